@@ -26,7 +26,7 @@ pub use banyan_program::backoff;
 
 use backoff::Backoff;
 use banyan_http::Uplink;
-use banyan_member::{clock, request::Desk};
+use banyan_member::{clock, request::RequestRouter};
 use banyan_model::Timestamp;
 use nscl::Nscl;
 use registration::{NextAction, Outcome, Registration};
@@ -69,10 +69,10 @@ pub struct Config {
 }
 
 /// Minimum and maximum backoff after a failure.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Polling interval while waiting for the local tree to become ready at startup.
-const START_PAUSE: Duration = Duration::from_millis(50);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Status of a gateway's registration; cheap to clone.
 #[derive(Clone, Debug)]
@@ -95,9 +95,9 @@ pub struct Gateway {
 
 impl Gateway {
     /// Creates a gateway over a local tree. Nothing happens until [`Gateway::run`] is called.
-    pub fn new(config: Config, uplink: Arc<dyn Uplink>, desk: Desk) -> Gateway {
+    pub fn new(config: Config, uplink: Arc<dyn Uplink>, router: RequestRouter) -> Gateway {
         let config = Arc::new(config);
-        let nscl = Arc::new(Nscl::new(Arc::clone(&config), uplink, desk));
+        let nscl = Arc::new(Nscl::new(Arc::clone(&config), uplink, router));
         Gateway { nscl, config, registered: watch::Sender::new(None), doubts: Arc::new(Notify::new()) }
     }
 
@@ -122,9 +122,9 @@ impl Gateway {
 
     async fn stay_registered(&self) {
         while !self.nscl.is_ready() {
-            sleep(START_PAUSE).await;
+            sleep(READY_POLL_INTERVAL).await;
         }
-        let mut registration = Registration::new(self.config.lifetime, Backoff::new(PAUSE_MIN, PAUSE_MAX));
+        let mut registration = Registration::new(self.config.lifetime, Backoff::new(BACKOFF_MIN, BACKOFF_MAX));
         loop {
             match registration.next(clock::now()) {
                 NextAction::Wait(until) => {

@@ -97,7 +97,7 @@ impl Command {
     }
 
     /// Returns true for an interactive command, and false for a service or a job that runs in a cluster.
-    fn is_typed(&self) -> bool {
+    fn is_interactive(&self) -> bool {
         match self {
             Command::Node(arguments) => arguments.check || arguments.print_config || arguments.ready,
             Command::Gateway(arguments) => arguments.ends_at_once(),
@@ -109,7 +109,7 @@ impl Command {
 
 /// Subcommands that other servers have, with a hint for each. By spelling alone, clap would suggest `secrets` for
 /// `serve`.
-const OTHER_WORDS: [(&str, &str); 5] = [
+const SUBCOMMAND_HINTS: [(&str, &str); 5] = [
     ("serve", SERVING),
     ("server", SERVING),
     ("start", SERVING),
@@ -125,7 +125,7 @@ fn parse(profile: Option<&Profile>) -> Program {
     let matches = program.try_get_matches();
     matches.and_then(|mut matches| Program::from_arg_matches_mut(&mut matches)).unwrap_or_else(|mut error| {
         let first = env::args().nth(1);
-        let hint = OTHER_WORDS.iter().find(|(word, _)| Some(*word) == first.as_deref());
+        let hint = SUBCOMMAND_HINTS.iter().find(|(word, _)| Some(*word) == first.as_deref());
         if let Some((_, meant)) = hint.filter(|_| error.get(ContextKind::InvalidSubcommand).is_some()) {
             error.remove(ContextKind::SuggestedSubcommand);
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*meant).into()]));
@@ -152,19 +152,19 @@ fn main() -> ExitCode {
         Command::Data(command) => command.prints_json(),
         _ => false,
     };
-    let is_typed = program.command.is_typed();
+    let is_interactive = program.command.is_interactive();
     let outcome = match profile {
         Ok(_) => run(program.command),
         Err(error) => Err(CtlError::from(error).into()),
     };
     let Err(failure) = outcome else { return ExitCode::SUCCESS };
     let exit_code = exit_code(&*failure);
-    if program.log_json || !is_typed && !exit_reason::print(&*failure) {
+    if program.log_json || !is_interactive && !exit_reason::print(&*failure) {
         let advice = exit_reason::advice(&*failure);
         tracing::error!(error = &*failure, advice, "banyan exiting");
     } else if prints_json {
         output::note(json!({ "error": exit_reason::sentence(&*failure), "exit_code": exit_code }));
-    } else if is_typed {
+    } else if is_interactive {
         exit_reason::print_always(&*failure);
     }
     ExitCode::from(exit_code)

@@ -37,6 +37,7 @@ fn a_failed_command_prints_a_readable_error() {
             format!("error: {free} is not reachable: Connection refused"),
         ),
         (&["certs", folder], 1, format!("error: {folder}/kek already exists; choose another directory")),
+        (&["init", folder, "--initial-members", "a,b"], 1, "error: --initial-members needs at least 3".to_owned()),
         (
             &["dev", "--listen", &taken],
             1,

@@ -1,6 +1,6 @@
 //! Architecture tests for the dependency rules: a crate may depend only on the crates listed in `CRATES`, a module of
-//! the node only on the modules listed in `ROOMS`, and a restricted third-party library may be used only in the crates
-//! listed in `FOREIGN`.
+//! the node only on the modules listed in `MODULES`, and a restricted third-party library may be used only in the crates
+//! listed in `RESTRICTED_LIBRARIES`.
 //!
 //! New dependencies between crates or modules are rare: write a decision record, then change the table here.
 
@@ -50,7 +50,7 @@ const CRATES: &[(&str, &str)] = &[
 ];
 
 /// Restricted third-party libraries, with the directories of the crates that may use them.
-const FOREIGN: &[(&str, &[&str])] = &[
+const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("sled", &["node/crates/storage"]),
     ("raft-engine", &["node/crates/storage"]),
     ("openraft", &["node/crates/raft"]),
@@ -103,7 +103,7 @@ const FOREIGN: &[(&str, &[&str])] = &[
 
 /// Top-level modules of `member` and of the binary, each with the modules that it may use. All may use `config`,
 /// `clock`, `task` and `telemetry`.
-const ROOMS: &[(&str, &[&str])] = &[
+const MODULES: &[(&str, &[&str])] = &[
     (
         "config",
         &["subtree", "directory", "security", "request", "delivery", "gateway", "rpc", "admin", "handover"],
@@ -128,11 +128,11 @@ const ROOMS: &[(&str, &[&str])] = &[
         &["subtree", "directory", "security", "request", "delivery", "devices", "rpc", "admin", "handover"],
     ),
     // Aliases for the names of release 0.1.0 (decision 50).
-    ("renamed", &["config", "subtree", "directory", "request", "delivery", "gateway", "roles"]),
+    ("renamed", &["config", "subtree", "directory", "request", "delivery", "handover", "node", "gateway", "roles"]),
 ];
 
 /// Path prefixes that only some of the node's modules may use in their sources.
-const NAMES: &[(&str, &[&str])] = &[
+const RESTRICTED_PATHS: &[(&str, &[&str])] = &[
     ("ractor::", &["subtree"]),
     ("tonic::transport::Server", &["rpc", "node"]),
     ("clap::", &["config", "main", "manual", "node", "roles"]),
@@ -200,7 +200,7 @@ fn every_workspace_member_is_listed() {
 #[test]
 fn restricted_libraries_are_used_only_in_their_crates() {
     let mut wrong = Vec::new();
-    for (library, rooms) in FOREIGN {
+    for (library, rooms) in RESTRICTED_LIBRARIES {
         for (folder, _) in CRATES {
             if dependencies(folder).contains(*library) && !rooms.contains(folder) {
                 wrong.push(format!("{folder} must not depend on {library}"));
@@ -335,7 +335,7 @@ fn forbidden_paths(room: &str, allowed: &[&str], text: &str) -> Vec<String> {
         // The aliases for a module in `renamed` count as part of that module.
         let other = path.strip_prefix("renamed::").unwrap_or(path).split("::").next().unwrap_or_default();
         let is_open = other == room || allowed.contains(&other) || OPEN_TO_ALL.contains(&other);
-        !is_open && ROOMS.iter().any(|(name, _)| *name == other)
+        !is_open && MODULES.iter().any(|(name, _)| *name == other)
     };
     paths(text).into_iter().filter(is_forbidden).collect()
 }
@@ -347,7 +347,7 @@ fn modules_have_only_allowed_dependencies() {
         if matches!(room.as_str(), "main" | "lib") {
             continue;
         }
-        let Some((_, allowed)) = ROOMS.iter().find(|(name, _)| *name == room) else {
+        let Some((_, allowed)) = MODULES.iter().find(|(name, _)| *name == room) else {
             wrong.push(format!("{}: module {room} is not in `ROOMS`", file.display()));
             continue;
         };
@@ -383,7 +383,7 @@ use crate::{
     rpc::Channels,
 };
 
-impl Desk {
+impl RequestRouter {
     #[cfg(test)]
     fn channels(
         &self,
@@ -411,7 +411,7 @@ fn restricted_paths_are_used_only_in_their_modules() {
     let mut wrong = Vec::new();
     for (room, file, text) in sources() {
         let paths = paths(&text);
-        for (name, rooms) in NAMES.iter().filter(|(_, rooms)| !rooms.contains(&room.as_str())) {
+        for (name, rooms) in RESTRICTED_PATHS.iter().filter(|(_, rooms)| !rooms.contains(&room.as_str())) {
             for path in paths.iter().filter(|path| path.starts_with(name)) {
                 wrong.push(format!("{}: {name} may be used only in {rooms:?}: {path}", file.display()));
             }

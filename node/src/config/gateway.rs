@@ -224,7 +224,7 @@ pub enum Protection {
 /// The shortest lifetime that can be refreshed in time over a slow link.
 const LIFETIME_MS_MIN: u64 = 1_000;
 const MIB: u64 = 1 << 20;
-const MAS_OCTETS_MAX: usize = 64;
+const MAS_BYTES_MAX: usize = 64;
 
 impl Config {
     /// Reads a TOML file; checks only its keys and types.
@@ -441,7 +441,7 @@ impl RootKeySettings {
         };
         let mas = self.mas.clone().unwrap_or_else(|| nscl.to_owned());
         // The whole PSK identity, which includes this name, must fit in 128 bytes.
-        if mas.is_empty() || mas.len() > MAS_OCTETS_MAX || mas.contains('\0') {
+        if mas.is_empty() || mas.len() > MAS_BYTES_MAX || mas.contains('\0') {
             return Err(setting_error("key.mas", "must be a host name of at most 64 bytes"));
         }
         let key = root_key::read_key(&self.kmr_file).map_err(|error| {

@@ -9,7 +9,7 @@ pub use crate::renamed::gateway::bootstrapped::*;
 use super::{
     backoff::Backoff,
     bootstrap::bootstrap,
-    connection::{Handshake, RootKey, ServiceConnector, is_root_refused},
+    connection::{Handshake, RootKey, ServiceConnector, is_root_key_rejected},
     root_key::{self, RootKeyError},
     uplink::{MidConnectFuture, MidConnector},
 };
@@ -22,9 +22,9 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 /// Number of consecutive rejections after which a key is discarded. More than one, because an edge that has lost its
 /// cluster also rejects keys for a while.
-const REFUSALS: u32 = 3;
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const REJECTIONS_MAX: u32 = 3;
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
 /// Address and certificates for a bootstrap.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
             connected: None,
             expires: None,
             refusals: 0,
-            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             not_before: Timestamp(0),
         };
         let root_key = root_key::read(&file)?;
@@ -105,10 +105,10 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
                 state.refusals = 0;
                 state.backoff.succeeded();
             }
-            Err(error) if is_root_refused(error) => {
+            Err(error) if is_root_key_rejected(error) => {
                 let is_this = state.connected.as_ref().is_some_and(|known| Arc::ptr_eq(known, &connected));
                 state.refusals += u32::from(is_this);
-                if is_this && state.refusals >= REFUSALS {
+                if is_this && state.refusals >= REJECTIONS_MAX {
                     tracing::warn!("root key rejected repeatedly; bootstrapping a new one");
                     state.connected = None;
                 }
@@ -219,17 +219,17 @@ mod tests {
         let shaken = Refusing::default();
         let channels = BootstrapConnector::new(msbf, file.clone(), shaken.clone(), "gw", "nscl")
             .expect("a key is there");
-        for _ in 0..REFUSALS {
+        for _ in 0..REJECTIONS_MAX {
             let refused = channels.connect(&address).await.err().expect("refused");
-            assert!(is_root_refused(&refused), "{refused}");
+            assert!(is_root_key_rejected(&refused), "{refused}");
         }
         assert!(channels.known().is_none(), "the key is discarded");
         for _ in 0..2 {
             assert!(channels.connect(&address).await.is_err(), "the MSBF is unreachable");
         }
         let pause = channels.state.lock().not_before.0 - clock::now().0;
-        assert!(pause > 0 && pause <= PAUSE_MIN.as_millis() as i64, "backoff after one attempt: {pause}");
-        assert_eq!(shaken.0.load(Ordering::SeqCst), REFUSALS as usize);
+        assert!(pause > 0 && pause <= BACKOFF_MIN.as_millis() as i64, "backoff after one attempt: {pause}");
+        assert_eq!(shaken.0.load(Ordering::SeqCst), REJECTIONS_MAX as usize);
         assert!(root_key::read(&file).expect("it is read").is_some(), "only another key replaces it");
     }
 }

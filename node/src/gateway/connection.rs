@@ -99,7 +99,7 @@ pub enum ConnectionError {
 }
 
 /// Returns true if the error means that the root key is not, or no longer, accepted.
-pub(super) fn is_root_refused(error: &io::Error) -> bool {
+pub(super) fn is_root_key_rejected(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     matches!(
         inner,
@@ -110,9 +110,9 @@ pub(super) fn is_root_refused(error: &io::Error) -> bool {
 }
 
 /// Maximum size of a response in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// AES key wrap adds eight bytes (RFC 3394).
-const WRAPPED_OCTETS: usize = KEY_OCTETS + 8;
+const WRAPPED_KEY_BYTES: usize = KEY_OCTETS + 8;
 
 /// Opens mId channels with service connections.
 pub struct ServiceConnector<H> {
@@ -237,7 +237,7 @@ pub(super) async fn post(
     let mut driver = JoinSet::new();
     task::spawn_in(&mut driver, connection);
     let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
     Ok(http::Response::from_parts(head, body.to_bytes()))
 }
 
@@ -278,7 +278,7 @@ fn confirmed(
 
 /// Unwraps a key (RFC 3394).
 pub(super) fn unwrapped(wrapping: &Key, wrapped: &[u8]) -> Option<Key> {
-    if wrapped.len() != WRAPPED_OCTETS {
+    if wrapped.len() != WRAPPED_KEY_BYTES {
         return None;
     }
     let kek = AesKek::new(&AES_256, wrapping.expose()).ok()?;

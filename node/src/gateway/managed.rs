@@ -5,7 +5,7 @@
 //! before the process starts, and is never started twice. If the gateway stops in between, the outcome is inferred from
 //! the restart or from the new version.
 
-use banyan_member::{clock, request::Desk};
+use banyan_member::{clock, request::RequestRouter};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
     Timestamp, Value, command_values,
@@ -23,10 +23,10 @@ use std::{
 use tokio::{process::Command, time::sleep};
 
 /// Polling interval for commands.
-const LOOK: Duration = Duration::from_secs(1);
+const COMMAND_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the description is rewritten if it has changed.
-const DESCRIBE: Duration = Duration::from_secs(3_600);
-const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+const DESCRIBE_INTERVAL: Duration = Duration::from_secs(3_600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of characters in a result that quotes the last line of the executable's standard error.
 const LINE_MAX: usize = 256;
 /// The accessRight of the management objects.
@@ -39,7 +39,7 @@ const SOFTWARE: &str = "softwareVersion";
 /// The device management task of a gateway.
 pub struct ManagedGateway {
     /// The local tree.
-    pub desk: Desk,
+    pub desk: RequestRouter,
     /// SCL-ID.
     pub scl_id: String,
     /// sclBase of the NSCL, which may manage the gateway.
@@ -53,7 +53,7 @@ impl ManagedGateway {
     pub async fn run(self) {
         let mut described: Option<Instant> = None;
         loop {
-            if described.is_none_or(|at| at.elapsed() >= DESCRIBE) {
+            if described.is_none_or(|at| at.elapsed() >= DESCRIBE_INTERVAL) {
                 match self.describe().await {
                     Ok(()) => described = Some(Instant::now()),
                     Err(why) => tracing::debug!(why, "failed to write the gateway's management objects; will retry"),
@@ -61,12 +61,12 @@ impl ManagedGateway {
             }
             if described.is_some()
                 && let Some(program) = &self.program
-                && self.carry_out(program).await
+                && self.execute(program).await
             {
                 // The command may have installed new software.
                 described = None;
             }
-            sleep(LOOK).await;
+            sleep(COMMAND_POLL_INTERVAL).await;
         }
     }
 
@@ -125,7 +125,7 @@ impl ManagedGateway {
     async fn ask(&self, method: Method, target: &Path, body: Body) -> Result<Body, String> {
         let entity = Entity(self.desk.scl().ok_or("the local resource tree is not ready")?.base);
         let request = RequestPrimitive { body, ..RequestPrimitive::new(method, target.clone(), entity) };
-        let answer = self.desk.call(&self.address(target)?, request, Instant::now() + REQUEST_WITHIN).await;
+        let answer = self.desk.call(&self.address(target)?, request, Instant::now() + REQUEST_TIMEOUT).await;
         match answer.status {
             StatusCode::Ok | StatusCode::Created => Ok(answer.body),
             StatusCode::NotFound if method == Method::Retrieve => Ok(Body::None),
@@ -138,7 +138,7 @@ impl ManagedGateway {
     }
 
     /// Executes the oldest pending command. Returns true if there was one.
-    async fn carry_out(&self, program: &PathBuf) -> bool {
+    async fn execute(&self, program: &PathBuf) -> bool {
         let Some(state) = self.desk.own_commands(&mgmt_objs()) else { return false };
         let Some(mut command) = state.commands.into_iter().next() else { return false };
         let results: Vec<(String, String)> = command_values::pairs(command.representation.get("execResult"))

@@ -6,7 +6,7 @@ use super::{
 };
 use banyan_codec::{Format, Limits};
 use banyan_http::{Caller, Client, ClientConfig, SendError, UPLINK_TIMEOUT, Uplink, response};
-use banyan_member::request::Desk;
+use banyan_member::request::RequestRouter;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Timestamp, Uri, Value, entity::normal, primitive::Correlation, value::Struct,
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for deregistration, which delays the exit of the process.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Names of the resources that this SCL creates below its scl at the NSCL.
 const POC: &str = "mid";
 const CHANNEL: &str = "mid";
@@ -30,7 +30,7 @@ pub(super) struct Nscl {
     config: Arc<Config>,
     client: Client,
     caller: Caller,
-    desk: Desk,
+    router: RequestRouter,
     /// URI at which the channel is polled, once there is one.
     poll_at: watch::Sender<Option<String>>,
 }
@@ -39,21 +39,21 @@ pub(super) struct Nscl {
 struct MissingResponse;
 
 impl Nscl {
-    pub(super) fn new(config: Arc<Config>, uplink: Arc<dyn Uplink>, desk: Desk) -> Nscl {
+    pub(super) fn new(config: Arc<Config>, uplink: Arc<dyn Uplink>, router: RequestRouter) -> Nscl {
         let connect_timeout = UPLINK_TIMEOUT;
         let client =
             Client::new(ClientConfig { uplink: Some(uplink), connect_timeout, ..ClientConfig::default() });
         let caller = Caller { scl_id: config.scl_id.clone(), public_uri: config.public_uri.clone() };
-        Nscl { config, client, caller, desk, poll_at: watch::Sender::new(None) }
+        Nscl { config, client, caller, router, poll_at: watch::Sender::new(None) }
     }
 
     /// Returns true once the local tree is ready.
     pub(super) fn is_ready(&self) -> bool {
-        self.desk.scl().is_some()
+        self.router.scl().is_some()
     }
 
-    pub(super) fn desk(&self) -> &Desk {
-        &self.desk
+    pub(super) fn router(&self) -> &RequestRouter {
+        &self.router
     }
 
     pub(super) fn config(&self) -> &Config {
@@ -94,7 +94,7 @@ impl Nscl {
             }
             self.forget().await
         };
-        if tokio::time::timeout(LEAVE_TIMEOUT, leave).await.is_err() {
+        if tokio::time::timeout(DEREGISTER_TIMEOUT, leave).await.is_err() {
             tracing::warn!(
                 "deregistration timed out; the registration will expire at its expirationTime"
             );
@@ -330,7 +330,7 @@ impl Nscl {
         let uri = format!("{base}{target}");
         let request =
             RequestPrimitive { body, ..RequestPrimitive::new(method, target, Entity(base.clone())) };
-        self.desk.call(&uri, request, Instant::now() + TIMEOUT).await
+        self.router.call(&uri, request, Instant::now() + TIMEOUT).await
     }
 }
 

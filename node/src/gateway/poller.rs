@@ -3,7 +3,7 @@
 //!
 //! A requestNotify is executed on the local tree, subject to its access rights, and the result is returned in a
 //! responseNotify. One poll is open at a time. Received requests run while the next poll waits, at most
-//! [`UNDER_WAY_MAX`] concurrently.
+//! [`IN_FLIGHT_MAX`] concurrently.
 //!
 //! The NSCL retries a stored request with the same correlationID until it has the response. Such a request is therefore
 //! handled as an asynchronous request, whose response the local tree stores, so that it is executed only once.
@@ -11,7 +11,7 @@
 use super::{backoff::Backoff, nscl::Nscl};
 use banyan_codec::{Limits, Style, response_notify_body};
 use banyan_http::{self as binding, ReceivedChannelRequest, asked};
-use banyan_member::{request::Desk, task};
+use banyan_member::{request::RequestRouter, task};
 use banyan_model::{Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode, value::Struct};
 use std::{
     sync::Arc,
@@ -27,18 +27,18 @@ use tokio::{
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for executing a request, and for sending its response.
 const TIMEOUT: Duration = Duration::from_secs(8);
-const UNDER_WAY_MAX: usize = 32;
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(15);
+const IN_FLIGHT_MAX: usize = 32;
+const BACKOFF_MIN: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// Minimum and maximum delay between two queries for the response to an asynchronous request.
-const ASK_MIN: Duration = Duration::from_millis(5);
-const ASK_MAX: Duration = Duration::from_millis(500);
+const QUERY_DELAY_MIN: Duration = Duration::from_millis(5);
+const QUERY_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// Polls the current channel, forever. Notifies `doubts` when a channel has disappeared.
 pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
     let mut poll_at = nscl.poll_at();
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-    let room = Arc::new(Semaphore::new(UNDER_WAY_MAX));
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+    let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     // Dropping this future aborts these tasks.
     let mut under_way = JoinSet::new();
     loop {
@@ -55,7 +55,7 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
                 let Ok(place) = Arc::clone(&room).acquire_owned().await else { return };
                 let nscl = Arc::clone(&nscl);
                 task::spawn_in(&mut under_way, async move {
-                    carry_out(&nscl, &message).await;
+                    execute(&nscl, &message).await;
                     drop(place);
                 });
             }
@@ -80,8 +80,8 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
 }
 
 /// Executes a received request and sends the response.
-async fn carry_out(nscl: &Nscl, message: &Struct) {
-    let Some(scl) = nscl.desk().scl() else { return };
+async fn execute(nscl: &Nscl, message: &Struct) {
+    let Some(scl) = nscl.router().scl() else { return };
     let channel_request =
         (message.name == "RequestNotify").then(|| asked(&scl, message, &Limits::default())).flatten();
     let Some(ReceivedChannelRequest { request, format, contact, correlation_id }) = channel_request else {
@@ -95,7 +95,7 @@ async fn carry_out(nscl: &Nscl, message: &Struct) {
                 // Mark the request as forwarded, so that its response is stored only as long as it may be retried.
                 request.via.push(nscl.config().nscl_id.clone());
             }
-            outcome(nscl.desk(), &uri, request).await
+            outcome(nscl.router(), &uri, request).await
         }
         Err(refusal) => refusal.into(),
     };
@@ -113,18 +113,18 @@ async fn carry_out(nscl: &Nscl, message: &Struct) {
 }
 
 /// Executes a request on the local tree. An asynchronous request is repeated until its response is available.
-async fn outcome(desk: &Desk, uri: &str, request: RequestPrimitive) -> ResponsePrimitive {
+async fn outcome(router: &RequestRouter, uri: &str, request: RequestPrimitive) -> ResponsePrimitive {
     let deadline = Instant::now() + TIMEOUT;
     let is_asynchronous = request.correlation.is_some();
-    let mut pause = ASK_MIN;
+    let mut pause = QUERY_DELAY_MIN;
     loop {
-        let answer = desk.call(uri, request.clone(), deadline).await;
+        let answer = router.call(uri, request.clone(), deadline).await;
         let next_try = Instant::now() + pause;
         // A synchronous request must not be executed twice.
         if !is_asynchronous || !answer.is_pending() || next_try >= deadline {
             return answer;
         }
         sleep_until(next_try.into()).await;
-        pause = (pause * 2).min(ASK_MAX);
+        pause = (pause * 2).min(QUERY_DELAY_MAX);
     }
 }

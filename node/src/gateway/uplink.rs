@@ -2,7 +2,7 @@
 
 pub use crate::renamed::gateway::uplink::*;
 
-use super::{backoff::Backoff, connection::is_root_refused, edges::Edges};
+use super::{backoff::Backoff, connection::is_root_key_rejected, edges::Edges};
 use banyan_http::{ConnectFuture, Uplink};
 use banyan_member::clock;
 use banyan_model::entity::normal_authority;
@@ -41,7 +41,7 @@ impl MidConnector for PlainConnector {
 
 /// Time without a reply after which a connection is considered broken. Without this timeout a poll, which sends
 /// nothing, would wait for its full duration on a connection that the network has dropped.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(20);
 /// TCP keepalive: the idle time before the first probe, and the interval between probes.
 const PROBES: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(3));
 
@@ -54,7 +54,7 @@ pub(super) async fn tcp(edge: &str) -> io::Result<TcpStream> {
         socket.set_nodelay(true),
         options.set_tcp_keepalive(&probes),
         // Covers probes as well as sent data.
-        options.set_tcp_user_timeout(Some(SILENCE_MAX)),
+        options.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT)),
     ];
     if let Some(failure) = set.into_iter().find_map(Result::err) {
         tracing::debug!(%failure, "failed to set a TCP socket option");
@@ -110,7 +110,7 @@ impl NsclUplink {
                     return Ok(stream);
                 }
                 Err(error) => {
-                    if is_root_refused(&error) {
+                    if is_root_key_rejected(&error) {
                         self.key_refused.store(true, Ordering::Relaxed);
                     }
                     tracing::debug!(edge, %error, "failed to connect to an NSCL edge");

@@ -37,7 +37,7 @@ use print::Printer;
 use rand::RngExt;
 use rand::distr::Alphanumeric;
 use std::{io, net::SocketAddr, time::Duration};
-use step::{JSON, Player, Request, TEXT, XML};
+use step::{JSON, StepRunner, Request, TEXT, XML};
 
 /// Reason why the demo failed.
 #[derive(Debug, thiserror::Error)]
@@ -89,16 +89,16 @@ pub enum DemoError {
 
 /// Timeouts of the demo.
 #[derive(Clone, Copy, Debug)]
-struct TimeLimits {
+struct Timeouts {
     /// For a notification of a measurement.
     notification: Duration,
     /// For a changed accessRight to take effect everywhere; permissions are cached for at most a second.
     right: Duration,
 }
 
-impl Default for TimeLimits {
-    fn default() -> TimeLimits {
-        TimeLimits { notification: Duration::from_secs(10), right: Duration::from_secs(3) }
+impl Default for Timeouts {
+    fn default() -> Timeouts {
+        Timeouts { notification: Duration::from_secs(10), right: Duration::from_secs(3) }
     }
 }
 
@@ -141,16 +141,16 @@ pub(super) fn play_with_ports<'a>(
     gateway: Option<&'a Participant>,
     ports: DevicePorts,
 ) -> LocalBoxFuture<'a, Result<(), DemoError>> {
-    Box::pin(perform(base_url, gateway, ports, Printer::stdout(), TimeLimits::default()))
+    Box::pin(perform(base_url, gateway, ports, Printer::stdout(), Timeouts::default()))
 }
 
 /// Paths of the parties' resources; their names end in the random suffix of this run.
-struct Cast {
+struct Parties {
     base: String,
     suffix: String,
 }
 
-impl Cast {
+impl Parties {
     fn supplier(&self) -> String {
         format!("{}/applications/supplier-{}", self.base, self.suffix)
     }
@@ -177,11 +177,11 @@ async fn perform(
     gateway: Option<&Participant>,
     ports: DevicePorts,
     printer: Printer,
-    patience: TimeLimits,
+    patience: Timeouts,
 ) -> Result<(), DemoError> {
-    let mut player = Player::new(base_url, printer)?;
+    let mut player = StepRunner::new(base_url, printer)?;
     let suffix = rand::rng().sample_iter(Alphanumeric).take(5).map(char::from).collect::<String>();
-    let cast = Cast { base: player.base().to_owned(), suffix: suffix.to_lowercase() };
+    let cast = Parties { base: player.base().to_owned(), suffix: suffix.to_lowercase() };
     let mut listener = Listener::start().await.map_err(DemoError::Listen)?;
 
     register(&mut player, &cast).await?;
@@ -202,7 +202,7 @@ async fn perform(
     Ok(())
 }
 
-async fn register(player: &mut Player, cast: &Cast) -> Result<(), DemoError> {
+async fn register(player: &mut StepRunner, cast: &Parties) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
     let applications = format!("{}/applications", cast.base);
@@ -224,7 +224,7 @@ async fn register(player: &mut Player, cast: &Cast) -> Result<(), DemoError> {
     Ok(())
 }
 
-async fn keep_measurements(player: &mut Player, cast: &Cast) -> Result<(), DemoError> {
+async fn keep_measurements(player: &mut StepRunner, cast: &Parties) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
     player.begin(
@@ -255,10 +255,10 @@ async fn keep_measurements(player: &mut Player, cast: &Cast) -> Result<(), DemoE
 }
 
 async fn notify(
-    player: &mut Player,
-    cast: &Cast,
+    player: &mut StepRunner,
+    cast: &Parties,
     listener: &mut Listener,
-    patience: TimeLimits,
+    patience: Timeouts,
 ) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
@@ -288,7 +288,7 @@ async fn notify(
     player.expect_notifications(listener, &MEASUREMENTS, patience.notification).await
 }
 
-async fn refuse_and_grant(player: &mut Player, cast: &Cast, patience: TimeLimits) -> Result<(), DemoError> {
+async fn refuse_and_grant(player: &mut StepRunner, cast: &Parties, patience: Timeouts) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
     let manufacturer = cast.manufacturer();
@@ -333,7 +333,7 @@ async fn refuse_and_grant(player: &mut Player, cast: &Cast, patience: TimeLimits
     player.compare(&answer, last)
 }
 
-async fn clean_up(player: &mut Player, cast: &Cast) -> Result<(), DemoError> {
+async fn clean_up(player: &mut StepRunner, cast: &Parties) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
     let manufacturer = cast.manufacturer();

@@ -49,7 +49,7 @@ const SHARDS: u64 = 4;
 /// state.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 /// Startup timeout, which is generous because a debug build is slow to replay a long log.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// The gateway's M2M-Node-ID and the index of its root key.
 const GATEWAY_NODE: M2mNodeId = M2mNodeId(*b"banyan dev's GSC");
@@ -529,7 +529,7 @@ async fn wait_registered(
 ) -> Result<Participant, DevError> {
     let not_ready = || DevError::NotReady("the gateway has not registered".to_owned());
     let RunningGateway { dia, status } = started.await.map_err(|_| not_ready())?;
-    let until = Instant::now() + READY_WITHIN;
+    let until = Instant::now() + STARTUP_TIMEOUT;
     while !status.is_registered() {
         if Instant::now() > until {
             return Err(not_ready());
@@ -578,7 +578,7 @@ async fn listeners(folder: &Path) -> Result<Vec<TcpListener>, DevError> {
 
 /// Waits until every node is ready and the edge serves requests.
 async fn wait_ready(nodes: &[impl Fn() -> Option<String>], url: &str) -> Result<(), DevError> {
-    let until = Instant::now() + READY_WITHIN;
+    let until = Instant::now() + STARTUP_TIMEOUT;
     let mut last = String::new();
     while Instant::now() < until {
         match nodes.iter().find_map(|not_ready| not_ready()) {

@@ -43,7 +43,7 @@ use tokio::{
 };
 
 /// Grace period for open connections to the admin port at shutdown.
-const ADMIN_END: Duration = Duration::from_millis(500);
+const ADMIN_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// File in the gateway's data directory that stores a bootstrapped root key.
 const ROOT_KEY: &str = "kmr.toml";
@@ -195,12 +195,12 @@ pub async fn serve(
     let counted = edge.metrics();
     let key = uplink.clone();
     let managed = ManagedGateway {
-        desk: node.desk(),
+        desk: node.router(),
         scl_id: checked.gateway.scl_id.clone(),
         nscl_base: checked.gateway.nscl_base.clone(),
         program: config.management_program.clone(),
     };
-    let gateway = Gateway::new(checked.gateway, uplink, node.desk());
+    let gateway = Gateway::new(checked.gateway, uplink, node.router());
     let status = gateway.status();
     let [leaving, ending, stopping, closing] = [(); 4].map(|()| watch::Sender::new(false));
     let probe =
@@ -223,9 +223,9 @@ pub async fn serve(
 
     let outcome = tokio::select! {
         () = stop => Ok(()),
-        ended = joined(&mut node) => Err(unasked(ended)),
-        ended = joined(&mut dia_part) => Err(unasked(ended)),
-        ended = joined(&mut registration) => Err(unasked(ended)),
+        ended = joined(&mut node) => Err(unexpected_exit(ended)),
+        ended = joined(&mut dia_part) => Err(unexpected_exit(ended)),
+        ended = joined(&mut registration) => Err(unexpected_exit(ended)),
     };
     tracing::info!("gateway stopping");
     let mut ends = vec![outcome];
@@ -235,7 +235,7 @@ pub async fn serve(
     }
     closing.send_replace(true);
     if let Some(mut admin) = admin
-        && timeout(ADMIN_END, &mut admin).await.is_err()
+        && timeout(ADMIN_GRACE_PERIOD, &mut admin).await.is_err()
     {
         // A scraper's open connection must not keep the process alive.
         admin.abort();
@@ -276,7 +276,7 @@ async fn joined(part: &mut Part) -> Result<(), GatewayError> {
     }
 }
 
-fn unasked(ended: Result<(), GatewayError>) -> GatewayError {
+fn unexpected_exit(ended: Result<(), GatewayError>) -> GatewayError {
     ended.err().unwrap_or_else(|| GatewayError::Part("it exited unexpectedly".to_owned()))
 }
 

@@ -19,20 +19,20 @@ pub const VERSION: &str = "999.0.0";
 const FIELD: [u8; 3] = [0x80, 0x7d, 0x01];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pretence {
+enum FakeRelease {
     Next,
     Hasty,
 }
 
-fn pretence() -> Option<Pretence> {
+fn pretence() -> Option<FakeRelease> {
     if !cfg!(debug_assertions) {
         return None;
     }
-    static OF_PROCESS: OnceLock<Option<Pretence>> = OnceLock::new();
+    static OF_PROCESS: OnceLock<Option<FakeRelease>> = OnceLock::new();
     *OF_PROCESS.get_or_init(|| {
         let pretence = match std::env::var("BANYAN_RELEASE").ok()?.as_str() {
-            "next" => Pretence::Next,
-            "hasty" => Pretence::Hasty,
+            "next" => FakeRelease::Next,
+            "hasty" => FakeRelease::Hasty,
             other => panic!("invalid BANYAN_RELEASE {other:?}; expected next or hasty"),
         };
         Some(pretence)
@@ -54,8 +54,8 @@ pub fn written(group: u64, command: Bytes, used: &[v1::Feature]) -> Bytes {
     let writes = match pretence() {
         _ if group == 0 => false,
         None => false,
-        Some(Pretence::Next) => used.iter().any(|feature| feature.name == TOMORROW),
-        Some(Pretence::Hasty) => true,
+        Some(FakeRelease::Next) => used.iter().any(|feature| feature.name == TOMORROW),
+        Some(FakeRelease::Hasty) => true,
     };
     if !writes {
         return command;

@@ -35,7 +35,7 @@ const RANGE_BYTES: u64 = 8 << 20;
 const RANGE_TRIES: u32 = 5;
 /// Default request and read timeouts, unless the environment sets them. Stores can take minutes to assemble the parts
 /// of a large upload.
-const PATIENCE: [(&str, ClientConfigKey, &str); 2] = [
+const DEFAULT_TIMEOUTS: [(&str, ClientConfigKey, &str); 2] = [
     ("AWS_TIMEOUT", ClientConfigKey::Timeout, "10 minutes"),
     ("AWS_READ_TIMEOUT", ClientConfigKey::ReadTimeout, "2 minutes"),
 ];
@@ -101,7 +101,7 @@ impl Place {
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let prefix = object_store::path::Path::parse(prefix).map_err(|error| refused(error.into()))?;
         let mut store = AmazonS3Builder::from_env().with_bucket_name(bucket);
-        for (variable, key, patience) in PATIENCE {
+        for (variable, key, patience) in DEFAULT_TIMEOUTS {
             if std::env::var_os(variable).is_none() {
                 store = store.with_config(AmazonS3ConfigKey::Client(key), patience);
             }
@@ -232,7 +232,7 @@ async fn range(store: &AmazonS3, of: &ObjectMeta, range: Range<u64>) -> Result<B
     loop {
         let response = async { store.get_opts(&of.location, options()).await?.bytes().await };
         match response.await {
-            Err(error) if tries < RANGE_TRIES && !is_final(&error) => {
+            Err(error) if tries < RANGE_TRIES && !is_permanent(&error) => {
                 tracing::debug!(%error, ?range, tries, "retrying a range request for a backup file");
                 tries += 1;
             }
@@ -242,7 +242,7 @@ async fn range(store: &AmazonS3, of: &ObjectMeta, range: Range<u64>) -> Result<B
 }
 
 /// Returns true if a retry would fail in the same way.
-fn is_final(error: &object_store::Error) -> bool {
+fn is_permanent(error: &object_store::Error) -> bool {
     use object_store::Error::{NotFound, PermissionDenied, Precondition, Unauthenticated};
     matches!(error, NotFound { .. } | Precondition { .. } | PermissionDenied { .. } | Unauthenticated { .. })
 }

@@ -17,15 +17,15 @@ use std::{
 };
 
 /// Lower bound of a reduced limit, unless the capacity is smaller.
-const PLACES_MIN: usize = 32;
+const PERMITS_MIN: usize = 32;
 /// Factor by which each reduction multiplies the limit.
-const KEPT: f64 = 0.8;
+const DECREASE_FACTOR: f64 = 0.8;
 /// Factor by which a reduced limit is raised for owners below their fair share.
 const BELOW_SHARE: f64 = 1.5;
 /// Minimum interval between two reductions. Requests that fail within it were admitted before the first reduction.
-const NARROW_EVERY: Duration = Duration::from_millis(200);
+const DECREASE_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of permits that the limit gains for each full window of completed requests.
-const WIDER_BY: f64 = 4.0;
+const INCREASE_PER_WINDOW: f64 = 4.0;
 
 /// Capacity of an admission limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,11 +49,11 @@ impl Capacity {
 #[derive(Debug)]
 pub struct AdmissionLimiter<K: Eq + Hash + Clone> {
     capacity: Capacity,
-    usage: Mutex<LimitUse<K>>,
+    usage: Mutex<LimiterUsage<K>>,
 }
 
 #[derive(Debug)]
-struct LimitUse<K> {
+struct LimiterUsage<K> {
     /// Current permit limit, at most the capacity.
     places: f64,
     last_narrowed: Option<Instant>,
@@ -80,7 +80,7 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
     pub fn new(capacity: Capacity) -> Arc<AdmissionLimiter<K>> {
         let places = capacity.places as f64;
         let usage =
-            LimitUse { places, last_narrowed: None, total: Share::default(), by_owner: HashMap::new() };
+            LimiterUsage { places, last_narrowed: None, total: Share::default(), by_owner: HashMap::new() };
         Arc::new(AdmissionLimiter { capacity, usage: Mutex::new(usage) })
     }
 
@@ -121,12 +121,12 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
     pub fn narrow(&self) {
         let mut usage = self.usage.lock();
         let now = Instant::now();
-        if usage.last_narrowed.is_some_and(|last| now < last + NARROW_EVERY) {
+        if usage.last_narrowed.is_some_and(|last| now < last + DECREASE_INTERVAL) {
             return;
         }
-        let places_min = PLACES_MIN.min(self.capacity.places) as f64;
+        let places_min = PERMITS_MIN.min(self.capacity.places) as f64;
         usage.last_narrowed = Some(now);
-        usage.places = (usage.places.min(usage.total.places as f64) * KEPT).max(places_min);
+        usage.places = (usage.places.min(usage.total.places as f64) * DECREASE_FACTOR).max(places_min);
     }
 
     /// Raises the limit after a request has completed in time.
@@ -134,7 +134,7 @@ impl<K: Eq + Hash + Clone> AdmissionLimiter<K> {
         let places_max = self.capacity.places as f64;
         let mut usage = self.usage.lock();
         if usage.places < places_max {
-            usage.places = (usage.places + WIDER_BY / usage.places).min(places_max);
+            usage.places = (usage.places + INCREASE_PER_WINDOW / usage.places).min(places_max);
         }
     }
 

@@ -13,11 +13,11 @@ pub(crate) use state::ClientState;
 
 use crate::{
     Config, ConfigError, RequestError, TransportError, connect,
-    link::Question,
+    link::OutboundRequest,
     map::{self, Map},
     one_request, request, route,
-    session::Ticket,
-    target::QuestionTarget,
+    session::RequestTicket,
+    target::RequestTarget,
 };
 use banyan_metrics::Counter;
 use banyan_model::{Method, RequestId, RequestPrimitive, ResponsePrimitive, placement::NodeId};
@@ -115,7 +115,7 @@ impl Client {
         mut request: RequestPrimitive,
         deadline: Instant,
     ) -> Result<ResponsePrimitive, RequestError> {
-        let target = QuestionTarget::Slot(route::subtree(&mut request).slot());
+        let target = RequestTarget::Slot(route::subtree(&mut request).slot());
         let is_mutating = request.method != Method::Retrieve;
         let id = if is_mutating && id.session == 0 { one_request::id_of(&request).unwrap_or(id) } else { id };
         let bytes = convert::request_into_bytes(request);
@@ -169,7 +169,7 @@ impl Client {
 
     pub(crate) async fn internal(
         &self,
-        target: QuestionTarget,
+        target: RequestTarget,
         kind: v1::internal::Kind,
         deadline: Instant,
     ) -> Result<answer::What, RequestError> {
@@ -181,7 +181,7 @@ impl Client {
     /// `in_flight_max`.
     pub(crate) async fn internal_held(
         &self,
-        target: QuestionTarget,
+        target: RequestTarget,
         kind: v1::internal::Kind,
         bytes: usize,
         hold: Duration,
@@ -190,7 +190,7 @@ impl Client {
         let shared = &*self.inner.shared;
         let shard = shared.shard(target, deadline).await?;
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
-        let question = Question {
+        let question = OutboundRequest {
             shard: shard.0,
             last_slot: target.last_slot(),
             deadline,
@@ -200,23 +200,23 @@ impl Client {
             bytes,
         };
         // The node counts as unresponsive only after the hold time has passed.
-        request::ask(shared, target, question, hold + request::PATIENCE).await
+        request::ask(shared, target, question, hold + request::ATTEMPT_TIMEOUT).await
     }
 
     fn ask(
         &self,
-        target: QuestionTarget,
+        target: RequestTarget,
         what: submission::What,
         bytes: usize,
         id_source: RequestIdSource,
         deadline: Instant,
     ) -> impl Future<Output = Result<answer::What, RequestError>> {
-        self.ask_patiently(target, what, bytes, id_source, deadline, request::PATIENCE)
+        self.ask_with_timeout(target, what, bytes, id_source, deadline, request::ATTEMPT_TIMEOUT)
     }
 
-    async fn ask_patiently(
+    async fn ask_with_timeout(
         &self,
-        target: QuestionTarget,
+        target: RequestTarget,
         what: submission::What,
         bytes: usize,
         id_source: RequestIdSource,
@@ -243,9 +243,9 @@ impl Client {
         let ticket = match id_source {
             RequestIdSource::None => None,
             RequestIdSource::Own => Some(shared.sessions.ticket(shard)),
-            RequestIdSource::Given(id) => Some(Ticket::Given(id)),
+            RequestIdSource::Given(id) => Some(RequestTicket::Given(id)),
         };
-        let question = Question {
+        let question = OutboundRequest {
             shard: shard.0,
             last_slot: target.last_slot(),
             deadline,

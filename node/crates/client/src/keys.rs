@@ -2,7 +2,7 @@
 
 pub use crate::renamed::keys::*;
 
-use crate::{Client, RequestError, client::unexpected, target::QuestionTarget};
+use crate::{Client, RequestError, client::unexpected, target::RequestTarget};
 use banyan_model::{
     Timestamp,
     security::{KEY_OCTETS, KeyRef, M2mNodeId},
@@ -310,7 +310,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<keys_answer::Kind>, RequestError> {
         let question = v1::internal::Kind::Keys(v1::KeysQuestion { kind: Some(kind) });
-        read_answer(self.internal(QuestionTarget::Keys, question, deadline).await?)
+        read_answer(self.internal(RequestTarget::Keys, question, deadline).await?)
     }
 
     async fn hold_keys(
@@ -320,7 +320,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<keys_answer::Kind>, RequestError> {
         let question = v1::internal::Kind::Keys(v1::KeysQuestion { kind: Some(kind) });
-        read_answer(self.internal_held(QuestionTarget::Keys, question, 0, hold, deadline).await?)
+        read_answer(self.internal_held(RequestTarget::Keys, question, 0, hold, deadline).await?)
     }
 }
 

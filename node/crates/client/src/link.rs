@@ -3,7 +3,7 @@
 //! The stream reconnects with exponential backoff for as long as the link exists. When the stream breaks, all pending
 //! requests are notified immediately, and their callers decide whether to retry.
 
-use crate::{Tls, TransportError, connect, session::Ticket};
+use crate::{Tls, TransportError, connect, session::RequestTicket};
 use banyan_model::Trace;
 use banyan_program::backoff::Backoff;
 use banyan_proto::v1::{self, answer, submission, submit_client::SubmitClient};
@@ -30,17 +30,17 @@ const SUBMISSION_BYTES: usize = 64;
 /// Limit for messages from a node, far above a frame with one submission of the largest size.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// A stream to a node, kept open until the link is dropped.
-pub(crate) struct Link {
+pub(crate) struct NodeLink {
     pub(crate) address: String,
     current: Arc<RwLock<Option<Arc<Connection>>>>,
     task: AbortHandle,
 }
 
-impl Drop for Link {
+impl Drop for NodeLink {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -48,24 +48,24 @@ impl Drop for Link {
 
 /// A request that can be sent any number of times. Clones share the encoded bytes.
 #[derive(Clone)]
-pub(crate) struct Question {
+pub(crate) struct OutboundRequest {
     pub(crate) shard: u64,
     /// For a query to a whole shard, the last slot that the map assigns to the shard; otherwise 0.
     pub(crate) last_slot: u64,
     pub(crate) deadline: Instant,
-    pub(crate) ticket: Option<Ticket>,
+    pub(crate) ticket: Option<RequestTicket>,
     /// The trace to which the request belongs.
     pub(crate) trace: Option<Trace>,
     pub(crate) what: submission::What,
     pub(crate) bytes: usize,
 }
 
-impl Link {
+impl NodeLink {
     /// Starts the stream. Must be called within a tokio runtime. `queue_max` limits the requests that wait to be sent.
-    pub(crate) fn new(address: String, tls: Option<Tls>, queue_max: usize) -> Link {
+    pub(crate) fn new(address: String, tls: Option<Tls>, queue_max: usize) -> NodeLink {
         let current = Arc::new(RwLock::new(None));
         let task = tokio::spawn(keep_open(address.clone(), tls, queue_max, current.clone())).abort_handle();
-        Link { address, current, task }
+        NodeLink { address, current, task }
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -73,29 +73,29 @@ impl Link {
     }
 
     /// Queues a request. Returns `None` if the stream is down or its queue is full.
-    pub(crate) fn send(&self, question: Question) -> Option<AnswerFuture> {
+    pub(crate) fn send(&self, question: OutboundRequest) -> Option<ResponseFuture> {
         let connection = self.current.read().clone()?;
         connection.send(question)
     }
 }
 
 struct Connection {
-    queue: mpsc::Sender<(u64, Question)>,
-    pending: Arc<PendingAnswers>,
+    queue: mpsc::Sender<(u64, OutboundRequest)>,
+    pending: Arc<PendingResponses>,
 }
 
 impl Connection {
-    fn send(self: Arc<Self>, question: Question) -> Option<AnswerFuture> {
+    fn send(self: Arc<Self>, question: OutboundRequest) -> Option<ResponseFuture> {
         let (sender, receiver) = oneshot::channel();
         let correlation = self.pending.add(sender)?;
-        let answer = AnswerFuture { pending: self.pending.clone(), correlation, receiver };
+        let answer = ResponseFuture { pending: self.pending.clone(), correlation, receiver };
         self.queue.try_send((correlation, question)).ok()?;
         Some(answer)
     }
 }
 
 /// Requests that await a response on one stream.
-struct PendingAnswers(Mutex<Table>);
+struct PendingResponses(Mutex<Table>);
 
 struct Table {
     next: u64,
@@ -103,9 +103,9 @@ struct Table {
     senders: Option<HashMap<u64, oneshot::Sender<answer::What>>>,
 }
 
-impl PendingAnswers {
-    fn new() -> PendingAnswers {
-        PendingAnswers(Mutex::new(Table { next: 1, senders: Some(HashMap::new()) }))
+impl PendingResponses {
+    fn new() -> PendingResponses {
+        PendingResponses(Mutex::new(Table { next: 1, senders: Some(HashMap::new()) }))
     }
 
     fn add(&self, sender: oneshot::Sender<answer::What>) -> Option<u64> {
@@ -130,13 +130,13 @@ impl PendingAnswers {
 }
 
 /// Resolves to the response to a request, or to `None` if the stream closes first.
-pub(crate) struct AnswerFuture {
-    pending: Arc<PendingAnswers>,
+pub(crate) struct ResponseFuture {
+    pending: Arc<PendingResponses>,
     correlation: u64,
     receiver: oneshot::Receiver<answer::What>,
 }
 
-impl Future for AnswerFuture {
+impl Future for ResponseFuture {
     type Output = Option<answer::What>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<answer::What>> {
@@ -144,7 +144,7 @@ impl Future for AnswerFuture {
     }
 }
 
-impl Drop for AnswerFuture {
+impl Drop for ResponseFuture {
     fn drop(&mut self) {
         self.pending.remove(self.correlation);
     }
@@ -174,7 +174,7 @@ async fn keep_open(
     queue_max: usize,
     current: Arc<RwLock<Option<Arc<Connection>>>>,
 ) {
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let mut up = false;
         let Err(error) = serve(&address, tls.as_ref(), queue_max, &current, &mut up).await;
@@ -199,7 +199,7 @@ async fn serve(
 ) -> Result<std::convert::Infallible, LinkError> {
     let channel = connect(address, tls).await?;
     let (queue, questions) = mpsc::channel(queue_max);
-    let pending = Arc::new(PendingAnswers::new());
+    let pending = Arc::new(PendingResponses::new());
     let mut client = SubmitClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let opening = client.stream(frames(questions, pending.clone()));
     let response = tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| LinkError::Timeout)?;
@@ -225,7 +225,7 @@ async fn serve(
 /// Makes the connection available through the link until the guard is dropped.
 struct ConnectionGuard<'a> {
     current: &'a RwLock<Option<Arc<Connection>>>,
-    pending: Arc<PendingAnswers>,
+    pending: Arc<PendingResponses>,
 }
 
 impl<'a> ConnectionGuard<'a> {
@@ -246,8 +246,8 @@ impl Drop for ConnectionGuard<'_> {
 /// Batches queued requests into frames. The transport polls for the next frame when it is ready, so frames grow while
 /// it is busy.
 fn frames(
-    questions: mpsc::Receiver<(u64, Question)>,
-    pending: Arc<PendingAnswers>,
+    questions: mpsc::Receiver<(u64, OutboundRequest)>,
+    pending: Arc<PendingResponses>,
 ) -> impl Stream<Item = v1::SubmitFrame> + Send + 'static {
     stream::unfold((questions, pending), |(mut questions, pending)| async move {
         loop {
@@ -271,7 +271,7 @@ fn frames(
     })
 }
 
-fn submission(correlation: u64, question: Question) -> v1::Submission {
+fn submission(correlation: u64, question: OutboundRequest) -> v1::Submission {
     let time_left = question.deadline.saturating_duration_since(Instant::now());
     v1::Submission {
         correlation,

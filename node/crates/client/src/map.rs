@@ -75,7 +75,7 @@ impl TryFrom<&v1::DirectoryState> for Map {
 /// map.
 const FIRST_MAP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between two rounds over all known nodes.
-const ROUND_PAUSE: Duration = Duration::from_millis(200);
+const ROUND_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of nodes whose failures are reported.
 const FAILURES_SHOWN: usize = 3;
 
@@ -110,7 +110,7 @@ pub(crate) async fn follow(
             }
         }
         fail(summary(failures));
-        tokio::time::sleep(ROUND_PAUSE).await;
+        tokio::time::sleep(ROUND_DELAY).await;
     }
 }
 

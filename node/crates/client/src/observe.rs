@@ -13,13 +13,13 @@
 mod part;
 mod progress;
 
-use crate::{Client, RequestError, target::QuestionTarget};
+use crate::{Client, RequestError, target::RequestTarget};
 use banyan_model::{Entity, Path, Timestamp, path::Slot, placement::Shard, readings::MeasuredInstance};
 use futures_util::{
     StreamExt,
     stream::{BoxStream, SelectAll},
 };
-use part::{Part, PartEvent};
+use part::{WatchPart, PartEvent};
 use progress::Progress;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -28,7 +28,7 @@ use std::{
 };
 use tokio::{sync::oneshot, time::Instant};
 
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Selects the instances that a watch returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -229,7 +229,7 @@ impl Client {
             observation: Arc::new(observation),
         };
         // Waits for the first map.
-        self.state().shard(QuestionTarget::Slot(observer.observation.scope.slot()), deadline).await?;
+        self.state().shard(RequestTarget::Slot(observer.observation.scope.slot()), deadline).await?;
         observer.start();
         let opening = async {
             while observer.opening > 0 {
@@ -238,7 +238,7 @@ impl Client {
             Ok(())
         };
         let opened = tokio::time::timeout_at(deadline, opening).await;
-        let no_leader = RequestError::Unavailable { why: "no leader", retry_after: PAUSE_MAX };
+        let no_leader = RequestError::Unavailable { why: "no leader", retry_after: BACKOFF_MAX };
         opened.unwrap_or(Err(no_leader)).map(|()| observer)
     }
 }
@@ -311,7 +311,7 @@ impl Observer {
 
     async fn receive(&mut self) -> Result<(), RequestError> {
         let Some((range, event)) = self.parts.next().await else {
-            return Err(RequestError::Unavailable { why: "no shard", retry_after: PAUSE_MAX });
+            return Err(RequestError::Unavailable { why: "no shard", retry_after: BACKOFF_MAX });
         };
         match event {
             PartEvent::Open(begins_at) => {
@@ -383,21 +383,21 @@ impl Observer {
     }
 
     /// Returns the shards that may hold watched containers, according to the current map.
-    fn shards(&self) -> Vec<(SlotRange, QuestionTarget)> {
+    fn shards(&self) -> Vec<(SlotRange, RequestTarget)> {
         let scope = &self.observation.scope;
         if !scope.holds_subtrees() {
-            return vec![(SlotRange::ALL, QuestionTarget::Slot(scope.slot()))];
+            return vec![(SlotRange::ALL, RequestTarget::Slot(scope.slot()))];
         }
         let map = self.client.map().borrow().clone();
         let target = |shard: &Shard| {
-            (SlotRange { first: shard.first, last: shard.last }, QuestionTarget::Shard(shard.extent()))
+            (SlotRange { first: shard.first, last: shard.last }, RequestTarget::Shard(shard.extent()))
         };
         map.iter().flat_map(|map| &map.shards.shards).map(target).collect()
     }
 
-    fn add_part(&mut self, range: SlotRange, target: QuestionTarget, progress: Progress, was_open: bool) {
+    fn add_part(&mut self, range: SlotRange, target: RequestTarget, progress: Progress, was_open: bool) {
         self.owing_retained += usize::from(progress.owes_retained());
-        let part = Part::new(self.client.clone(), Arc::clone(&self.observation), target, progress, was_open);
+        let part = WatchPart::new(self.client.clone(), Arc::clone(&self.observation), target, progress, was_open);
         let (attached, detach) = oneshot::channel();
         self.running.push((range, Some(attached)));
         self.parts.push(part.events(detach).map(move |event| (range, event)).boxed());

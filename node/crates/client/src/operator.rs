@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use tonic::{Response, Status, transport::Channel};
 
 /// Maximum response size of an operator RPC. The status of a node with 100,000 shards takes several megabytes.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// Returns the client for operator RPCs to a node.
 pub fn admin(channel: Channel) -> AdminClient<Channel> {
-    AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    AdminClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {

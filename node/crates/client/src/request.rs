@@ -4,9 +4,9 @@
 use crate::{
     RequestError,
     client::ClientState,
-    link::{AnswerFuture, Question},
+    link::{ResponseFuture, OutboundRequest},
     map::Map,
-    target::QuestionTarget,
+    target::RequestTarget,
     timeouts::{LEADER_CHECK, LEADERLESS_MAX, RETRY_AFTER, give_up},
 };
 use banyan_model::placement::{NodeId, ShardId};
@@ -17,9 +17,9 @@ use tokio::time::Instant;
 
 /// Time after which an unresponsive node may be frozen or partitioned, so that another replica is queried for the
 /// leader.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before the next attempt while there is no leader.
-const PAUSE: Duration = Duration::from_millis(30);
+const RETRY_DELAY: Duration = Duration::from_millis(30);
 /// Number of redirects that are followed without a delay. Two nodes that redirect to each other must not cause a tight
 /// loop.
 const REDIRECTIONS: u32 = 3;
@@ -31,8 +31,8 @@ pub const OVERLOADED_RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Sends a request, and retries until there is a response or the deadline is near.
 pub(crate) async fn ask(
     shared: &ClientState,
-    target: QuestionTarget,
-    question: Question,
+    target: RequestTarget,
+    question: OutboundRequest,
     patience: Duration,
 ) -> Result<answer::What, RequestError> {
     let now = Instant::now();
@@ -57,15 +57,15 @@ pub(crate) async fn ask(
     loop {
         let now = Instant::now();
         if now >= give_up {
-            return Err(state.verdict("timed out waiting for a response"));
+            return Err(state.final_error("timed out waiting for a response"));
         }
         if state.is_outdated() {
-            return Err(state.verdict("the shard was split"));
+            return Err(state.final_error("the shard was split"));
         }
         if state.unanswered.is_empty()
             && state.leaderless_since.is_some_and(|since| now - since > LEADERLESS_MAX)
         {
-            return Err(state.verdict("no leader"));
+            return Err(state.final_error("no leader"));
         }
         if now >= state.next
             && let Some((node, answer)) = state.send()
@@ -84,14 +84,14 @@ pub(crate) async fn ask(
     }
 }
 
-async fn attempt(node: NodeId, answer: AnswerFuture) -> (NodeId, Option<answer::What>) {
+async fn attempt(node: NodeId, answer: ResponseFuture) -> (NodeId, Option<answer::What>) {
     (node, answer.await)
 }
 
 struct RequestAttempts<'a> {
     shared: &'a ClientState,
-    target: QuestionTarget,
-    question: Question,
+    target: RequestTarget,
+    question: OutboundRequest,
     patience: Duration,
     started: Instant,
     /// Time of the next attempt, unless a response arrives first.
@@ -116,11 +116,11 @@ impl RequestAttempts<'_> {
     /// Returns true if the request targets a whole shard whose slot range has changed since.
     fn is_outdated(&self) -> bool {
         let is_split = |map: &Map| self.target.shard(map).is_none();
-        matches!(self.target, QuestionTarget::Shard(_)) && self.shared.map().is_some_and(|map| is_split(&map))
+        matches!(self.target, RequestTarget::Shard(_)) && self.shared.map().is_some_and(|map| is_split(&map))
     }
 
     /// Sends the request to the next node, if there is one.
-    fn send(&mut self) -> Option<(NodeId, AnswerFuture)> {
+    fn send(&mut self) -> Option<(NodeId, ResponseFuture)> {
         let now = Instant::now();
         let attempt = self.choose().and_then(|(node, shard)| {
             self.question.shard = shard.0;
@@ -133,7 +133,7 @@ impl RequestAttempts<'_> {
                 self.next = now + self.patience;
             }
             None => {
-                self.next = now + jitter(if self.is_leader_silent { 2 * LEADER_CHECK } else { PAUSE });
+                self.next = now + jitter(if self.is_leader_silent { 2 * LEADER_CHECK } else { RETRY_DELAY });
                 if self.unanswered.is_empty() {
                     self.leaderless_since.get_or_insert(now);
                     self.avoided = None;
@@ -194,7 +194,7 @@ impl RequestAttempts<'_> {
             }
             Some(answer::What::Refused(why)) => {
                 // An earlier attempt may have been accepted; that outcome takes precedence.
-                let end = match self.verdict("refused") {
+                let end = match self.final_error("refused") {
                     unknown @ RequestError::OutcomeUnknown { .. } => unknown,
                     _ => RequestError::Refused(why),
                 };
@@ -206,7 +206,7 @@ impl RequestAttempts<'_> {
                 let (since, _) = self.busy.unwrap_or((now, retry_after));
                 self.busy = Some((since, retry_after));
                 if self.unanswered.is_empty() && now + retry_after > since + BUSY_MAX {
-                    return ControlFlow::Break(Err(self.verdict("busy")));
+                    return ControlFlow::Break(Err(self.final_error("busy")));
                 }
                 self.next = now + retry_after + jitter(retry_after);
             }
@@ -233,13 +233,13 @@ impl RequestAttempts<'_> {
                 self.shared.set_leader(shard, leader);
                 (self.avoided, self.leaderless_since) = (Some(node), None);
                 self.redirections += 1;
-                self.next = if self.redirections <= REDIRECTIONS { now } else { now + jitter(PAUSE) };
+                self.next = if self.redirections <= REDIRECTIONS { now } else { now + jitter(RETRY_DELAY) };
             }
             // The leader is unknown, unreachable, or elected but not ready.
             _ => {
                 self.shared.remove_leader(shard, node);
                 self.avoided = (leader != Some(node)).then_some(node);
-                self.next = now + if self.unanswered.is_empty() { jitter(PAUSE) } else { self.patience };
+                self.next = now + if self.unanswered.is_empty() { jitter(RETRY_DELAY) } else { self.patience };
                 if self.unanswered.is_empty() {
                     self.leaderless_since.get_or_insert(now);
                 }
@@ -252,11 +252,11 @@ impl RequestAttempts<'_> {
         self.may_be_done = true;
         self.shared.remove_leader(shard, node);
         self.avoided = Some(node);
-        self.next = now + jitter(PAUSE);
+        self.next = now + jitter(RETRY_DELAY);
     }
 
     /// Returns the error for a request that got no response.
-    fn verdict(&self, why: &'static str) -> RequestError {
+    fn final_error(&self, why: &'static str) -> RequestError {
         let is_mutating = self.question.ticket.is_some();
         if is_mutating && (self.may_be_done || !self.unanswered.is_empty()) {
             return RequestError::OutcomeUnknown { waited: self.started.elapsed() };

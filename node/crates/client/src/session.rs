@@ -12,16 +12,16 @@ use std::{
 };
 
 #[derive(Default)]
-pub(crate) struct Sessions {
+pub(crate) struct ClientSessions {
     by_shard: Mutex<HashMap<ShardId, Arc<Session>>>,
 }
 
-impl Sessions {
+impl ClientSessions {
     /// Returns an id for a new request to this shard. The request is pending until the ticket is dropped.
-    pub(crate) fn ticket(&self, shard: ShardId) -> Ticket {
+    pub(crate) fn ticket(&self, shard: ShardId) -> RequestTicket {
         let session = self.by_shard.lock().entry(shard).or_default().clone();
         let sequence = session.open.lock().start();
-        Ticket::Own(Arc::new(SequenceGuard { session, sequence }))
+        RequestTicket::Own(Arc::new(SequenceGuard { session, sequence }))
     }
 }
 
@@ -64,7 +64,7 @@ impl OpenSequences {
 
 /// A request id.
 #[derive(Clone)]
-pub(crate) enum Ticket {
+pub(crate) enum RequestTicket {
     /// Assigned by this process. The request is pending while a clone exists.
     Own(Arc<SequenceGuard>),
     /// Assigned by the issuer, which reuses the id to retry the request.
@@ -76,12 +76,12 @@ pub(crate) struct SequenceGuard {
     sequence: u64,
 }
 
-impl Ticket {
+impl RequestTicket {
     /// Returns the id with the current watermark, which may change between two attempts.
     pub(crate) fn id(&self) -> banyan_model::RequestId {
         let guard = match self {
-            Ticket::Own(guard) => guard,
-            Ticket::Given(id) => return *id,
+            RequestTicket::Own(guard) => guard,
+            RequestTicket::Given(id) => return *id,
         };
         let SequenceGuard { session, sequence } = &**guard;
         let acked_below = session.open.lock().below;
@@ -101,9 +101,9 @@ mod tests {
 
     #[test]
     fn watermark_is_the_lowest_pending_sequence() {
-        let sessions = Sessions::default();
+        let sessions = ClientSessions::default();
         let [first, second, third] = [(); 3].map(|()| sessions.ticket(ShardId(1)));
-        let below = |ticket: &Ticket| (ticket.id().sequence, ticket.id().acked_below);
+        let below = |ticket: &RequestTicket| (ticket.id().sequence, ticket.id().acked_below);
         assert_eq!([&first, &second, &third].map(below), [(1, 1), (2, 1), (3, 1)]);
         drop(second);
         assert_eq!(below(&third), (3, 1));
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn each_shard_has_its_own_session() {
-        let sessions = Sessions::default();
+        let sessions = ClientSessions::default();
         let one = sessions.ticket(ShardId(1));
         let other = sessions.ticket(ShardId(2));
         assert_ne!(one.id().session, other.id().session);

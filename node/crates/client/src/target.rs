@@ -8,7 +8,7 @@ use banyan_model::{
 
 /// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum QuestionTarget {
+pub(crate) enum RequestTarget {
     /// The leader of the shard that owns this slot.
     Slot(Slot),
     /// The leader of this shard, provided that it still has these slots.
@@ -17,22 +17,22 @@ pub(crate) enum QuestionTarget {
     Keys,
 }
 
-impl QuestionTarget {
+impl RequestTarget {
     /// Returns the last slot for a query to a whole shard, and 0 for other requests.
     pub(crate) fn last_slot(self) -> u64 {
         match self {
-            QuestionTarget::Shard(extent) => extent.last.0,
-            QuestionTarget::Slot(_) | QuestionTarget::Keys => 0,
+            RequestTarget::Shard(extent) => extent.last.0,
+            RequestTarget::Slot(_) | RequestTarget::Keys => 0,
         }
     }
 
     pub(crate) fn shard(self, map: &Map) -> Option<&Shard> {
         match self {
-            QuestionTarget::Slot(slot) => map.shards.shard_of(slot),
-            QuestionTarget::Shard(extent) => {
+            RequestTarget::Slot(slot) => map.shards.shard_of(slot),
+            RequestTarget::Shard(extent) => {
                 map.shards.shard_of(extent.last).filter(|shard| shard.extent() == extent)
             }
-            QuestionTarget::Keys => map.keys.as_ref(),
+            RequestTarget::Keys => map.keys.as_ref(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Counters for CoAP.
 
 use crate::protocol::MessageCounters;
-use banyan_edge_core::metrics::{ProtocolMetrics, Strangers};
+use banyan_edge_core::metrics::{ProtocolMetrics, RejectedDevices};
 use banyan_metrics::{Counter, Gauge, Page};
 use std::{fmt, sync::Arc};
 
@@ -11,7 +11,7 @@ pub(crate) struct CoapMetrics {
     pub(crate) sessions: Gauge,
     pub(crate) handshakes_refused: Counter,
     /// The edge's list of rejected devices.
-    pub(crate) strangers: Arc<Strangers>,
+    pub(crate) strangers: Arc<RejectedDevices>,
 }
 
 impl ProtocolMetrics for CoapMetrics {

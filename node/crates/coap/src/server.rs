@@ -57,7 +57,7 @@ pub struct CoapListeners {
     udp: Option<DatagramPort>,
     dtls: Option<DatagramPort>,
     tcp: Option<Port>,
-    door: Arc<Door>,
+    handler: Arc<RequestHandler>,
     server: Option<Arc<Server>>,
     revocations: Option<Arc<Revocations>>,
 }
@@ -69,7 +69,7 @@ struct DatagramPort {
 }
 
 /// Handles requests once the edge has found the cluster. Until then requests are dropped, and devices retransmit them.
-struct Door {
+struct RequestHandler {
     management: Arc<dyn Management>,
     services: OnceOpen<Arc<Services>>,
 }
@@ -81,7 +81,7 @@ struct Services {
 }
 
 /// Executes the nodes' delivery jobs for peers that this edge can reach.
-struct Jobs {
+struct DeliveryHandler {
     services: Arc<Services>,
     /// For observers over plain UDP whose edge is gone.
     plain: Option<(Arc<Server>, Arc<UdpSocket>)>,
@@ -101,7 +101,7 @@ impl CoapListeners {
             udp: DatagramPort::bind("coap.listen", settings.listen)?,
             dtls: DatagramPort::bind("coap.listen_dtls", settings.listen_dtls)?,
             tcp: Port::bind("coap.listen_tcp", settings.listen_tcp)?,
-            door: Arc::new(Door { management, services: OnceOpen::default() }),
+            handler: Arc::new(RequestHandler { management, services: OnceOpen::default() }),
             server: None,
             revocations: None,
         })
@@ -170,7 +170,7 @@ impl Inbound for CoapListeners {
         };
         let budget =
             Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
-        let server = Server::new(Arc::clone(&self.door) as _, limits, budget, Arc::clone(&metrics.messages));
+        let server = Server::new(Arc::clone(&self.handler) as _, limits, budget, Arc::clone(&metrics.messages));
         let removals = Arc::new(Removals::new(edge.client.clone()));
         let mut dtls = None;
         let mut sessions = None;
@@ -236,12 +236,12 @@ impl Inbound for CoapListeners {
         let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
         let services = Arc::new(Services {
             observers: Observers::start(Arc::clone(&tree), self.settings.block_bytes, edge, cluster),
-            management: self.door.management.open(edge, cluster, port(&self.udp), port(&self.dtls)),
+            management: self.handler.management.open(edge, cluster, port(&self.udp), port(&self.dtls)),
             tree,
         });
-        self.door.services.open(Arc::clone(&services));
+        self.handler.services.open(Arc::clone(&services));
         let plain = self.udp.as_ref().map(|port| (Arc::clone(server), Arc::clone(&port.socket)));
-        vec![Box::new(Jobs { services, plain })]
+        vec![Box::new(DeliveryHandler { services, plain })]
     }
 }
 
@@ -270,7 +270,7 @@ fn serve_tcp(port: Port, server: &Arc<Server>, edge: &EdgeContext, tasks: &mut J
     });
 }
 
-impl Service for Door {
+impl Service for RequestHandler {
     fn call<'a>(&'a self, request: Request, link: &'a Link) -> BoxFuture<'a, Option<Answer>> {
         Box::pin(async move {
             let Services { tree, observers, management } = &**self.services.get()?;
@@ -319,7 +319,7 @@ async fn is_removed(tree: &Tree, link: &Link) -> Option<bool> {
         .ok()
 }
 
-impl Outbound for Jobs {
+impl Outbound for DeliveryHandler {
     fn ability(&self) -> EdgeAbility {
         EdgeAbility::Coap
     }

@@ -61,7 +61,7 @@ pub(crate) fn write(out: &mut String, field: &FieldDef, value: &Value) {
         Value::Text(text) => out.write_str(text),
         // Client-supplied times are returned in the form that clients usually write. Times set by the SCL have a fixed
         // width, so they sort as text.
-        Value::Datetime(at) if at.is_whole_second() && !is_of_scl(field) => write!(out, "{at}"),
+        Value::Datetime(at) if at.is_whole_second() && !is_set_by_scl(field) => write!(out, "{at}"),
         Value::Datetime(at) => write!(out, "{}", at.in_full()),
         Value::Duration(duration) => write_duration(out, *duration),
         Value::Bool(true) => out.write_str("true"),
@@ -78,7 +78,7 @@ pub(crate) fn write(out: &mut String, field: &FieldDef, value: &Value) {
 }
 
 /// True for the timestamps that the SCL sets itself.
-fn is_of_scl(field: &FieldDef) -> bool {
+fn is_set_by_scl(field: &FieldDef) -> bool {
     matches!(field.name, "creationTime" | "lastModifiedTime")
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn write_in(out: &mut String, edition: Edition, field: &FieldDef, val
 pub(crate) fn is_xml_text(text: &str) -> bool {
     let control = |b: u8| b < 0x20 && !matches!(b, b'\t' | b'\n' | b'\r');
     // In UTF-8, U+FFFE and U+FFFF start with 0xEF.
-    find_octet(text, |b| control(b) || b == 0xEF).is_none_or(|at| {
+    find_byte(text, |b| control(b) || b == 0xEF).is_none_or(|at| {
         let rest = &text[at..];
         !rest.bytes().any(control) && !rest.contains(['\u{FFFE}', '\u{FFFF}'])
     })
@@ -108,7 +108,7 @@ pub(crate) fn is_xml_text(text: &str) -> bool {
 
 /// Returns the position of the first byte that matches `is_wanted`. Tests 32 bytes at a time, so that the compiler can
 /// vectorize the loop.
-pub(crate) fn find_octet(text: &str, is_wanted: impl Fn(u8) -> bool) -> Option<usize> {
+pub(crate) fn find_byte(text: &str, is_wanted: impl Fn(u8) -> bool) -> Option<usize> {
     let octets = text.as_bytes();
     let chunk = octets.chunks(32).position(|chunk| chunk.iter().fold(false, |any, b| any | is_wanted(*b)))?;
     let from = chunk * 32;

@@ -17,7 +17,7 @@ pub(crate) enum ListHolder<'a> {
 }
 
 /// The insertion point at the end of an encoded list, before its end tag or bracket.
-pub(crate) struct Gap {
+pub(crate) struct ListGap {
     pub(crate) list: &'static str,
     pub(crate) at: usize,
     /// True if the list has entries.

@@ -74,7 +74,7 @@ pub(crate) fn ordered<'v>(
         let index = (hint..fields.len()).chain(0..hint).find(|&index| fields.get(index).name == *name);
         if let Some(index) = index {
             hint = index;
-            if edition == Edition::V2 || fields.get(index).v1.is_some() || came_with_v2(fields) {
+            if edition == Edition::V2 || fields.get(index).v1.is_some() || is_new_in_v2(fields) {
                 ordered_values.push((index, value));
             }
         }
@@ -179,7 +179,7 @@ pub(crate) fn name_in(edition: Edition, field: &FieldDef) -> &'static str {
 }
 
 /// True if V1 has none of these fields, because V2 introduced all of them.
-fn came_with_v2(fields: Fields) -> bool {
+fn is_new_in_v2(fields: Fields) -> bool {
     (0..fields.len()).all(|at| fields.get(at).v1.is_none())
 }
 

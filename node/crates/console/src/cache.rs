@@ -22,7 +22,7 @@ impl<T> Default for Cache<T> {
 impl<T: Send + Sync + 'static> Cache<T> {
     /// Returns the fresh or pending result. Otherwise calls `ask` with the stale result to obtain a new one and its
     /// lifetime.
-    pub(crate) async fn get_or_ask<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Arc<T>
+    pub(crate) async fn get_or_fetch<F>(&self, ask: impl FnOnce(Option<Arc<T>>) -> F) -> Arc<T>
     where
         F: Future<Output = (T, Duration)> + Send + 'static,
     {
@@ -66,7 +66,7 @@ mod tests {
     async fn a_query_runs_once_while_its_result_is_fresh() {
         let cache = Cache::<u32>::default();
         let count = || {
-            cache.get_or_ask(|before| async move {
+            cache.get_or_fetch(|before| async move {
                 sleep(SECOND).await;
                 (before.map_or(1, |before| *before + 1), 5 * SECOND)
             })
@@ -83,8 +83,8 @@ mod tests {
     #[tokio::test]
     async fn a_query_runs_again_after_a_panic() {
         let cache = Cache::<u32>::default();
-        let first = cache.get_or_ask(|_| async { panic!("a defect") });
+        let first = cache.get_or_fetch(|_| async { panic!("a defect") });
         AssertUnwindSafe(first).catch_unwind().await.unwrap_err();
-        assert_eq!(*cache.get_or_ask(|_| async { (1, SECOND) }).await, 1);
+        assert_eq!(*cache.get_or_fetch(|_| async { (1, SECOND) }).await, 1);
     }
 }

@@ -1,10 +1,10 @@
 //! Handles requests under `/console/`.
 
 use crate::{
-    Config, Door, People, Recorder, SclAccess, door, files,
+    Config, SclHandler, People, Recorder, SclAccess, handler, files,
     overview::Selection,
     people::Person,
-    questions::Questions,
+    queries::ClusterQueries,
     recorder::RequestFilter,
     reply::{self, CONSOLE, json, refusal},
     sessions::{LIFETIME, Sessions},
@@ -31,9 +31,9 @@ use zeroize::Zeroizing;
 const PREFIX: &str = "/console";
 /// Maximum size of a sign-in body, which holds a name and a password.
 const SIGN_IN_BYTES_MAX: usize = 4 << 10;
-const SIGN_IN_WITHIN: Duration = Duration::from_secs(10);
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for writing an event to the audit log.
-const AUDIT_WITHIN: Duration = Duration::from_secs(5);
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a request's description in the audit log, in bytes.
 const DETAIL_MAX: usize = 4 << 10;
 /// Maximum sequence number of a recorded request. JavaScript represents integers exactly up to this value.
@@ -48,9 +48,9 @@ pub fn is_at(path: &str) -> bool {
 pub struct Console<D> {
     people: People,
     plaintext: bool,
-    door: D,
+    handler: D,
     client: Client,
-    questions: Questions,
+    questions: ClusterQueries,
     recorder: Arc<Recorder>,
     sessions: Sessions,
     throttle: Throttle,
@@ -62,20 +62,20 @@ struct SignIn {
     password: Zeroizing<String>,
 }
 
-impl<D: Door> Console<D> {
+impl<D: SclHandler> Console<D> {
     /// Creates a console for the given users. The edge passes its requests to `recorder`.
     pub fn new(
         config: &Config,
         people: People,
-        door: D,
+        handler: D,
         client: Client,
         recorder: Arc<Recorder>,
     ) -> Console<D> {
         Console {
             people,
             plaintext: config.plaintext,
-            door,
-            questions: Questions::new(client.clone()),
+            handler,
+            questions: ClusterQueries::new(client.clone()),
             client,
             recorder,
             sessions: Sessions::default(),
@@ -135,7 +135,7 @@ impl<D: Door> Console<D> {
     async fn sign_in(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let source = source_of(peer.address.ip());
         let (head, body) = request.into_parts();
-        let read = timeout(SIGN_IN_WITHIN, Limited::new(body, SIGN_IN_BYTES_MAX).collect()).await;
+        let read = timeout(SIGN_IN_TIMEOUT, Limited::new(body, SIGN_IN_BYTES_MAX).collect()).await;
         let read = read.ok().and_then(Result::ok).map(|body| Zeroizing::new(body.to_bytes().to_vec()));
         let Some(SignIn { name, password }) = read.and_then(|read| serde_json::from_slice(&read).ok()) else {
             return refusal(StatusCode::BAD_REQUEST, "expected a JSON body with name and password");
@@ -163,7 +163,7 @@ impl<D: Door> Console<D> {
 
     /// Returns the signed-in user and the SCL's names.
     fn session(&self, person: &Person) -> Response {
-        let scl = self.door.reached().map(|SclAccess { scl, uri, open }| {
+        let scl = self.handler.reached().map(|SclAccess { scl, uri, open }| {
             serde_json::json!({
                 "id": scl.id, "base": scl.base, "authorities": scl.authorities, "uri": uri, "open": open,
             })
@@ -178,7 +178,7 @@ impl<D: Door> Console<D> {
     }
 
     async fn answer(&self, question: &str, query: &str) -> Response {
-        let Some(SclAccess { scl, .. }) = self.door.reached() else { return not_found_yet() };
+        let Some(SclAccess { scl, .. }) = self.handler.reached() else { return cluster_unavailable() };
         let query: HashMap<String, String> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         let text = |name: &str| query.get(name).cloned().unwrap_or_default();
         match question {
@@ -219,14 +219,14 @@ impl<D: Door> Console<D> {
     /// Forwards a request to the SCL. A request that may change state is first written to the audit log, and is not
     /// sent if that fails.
     async fn forward(&self, request: Request<Incoming>, person: &Person, peer: &Peer) -> Response {
-        let Some(SclAccess { scl, .. }) = self.door.reached() else { return not_found_yet() };
+        let Some(SclAccess { scl, .. }) = self.handler.reached() else { return cluster_unavailable() };
         let below = request.uri().path_and_query().map(PathAndQuery::as_str).unwrap_or_default();
         let below = below.strip_prefix(PREFIX).and_then(|below| below.strip_prefix("/scl"));
         let Some(path) = below.and_then(|below| PathAndQuery::try_from(below).ok()) else {
             return refusal(StatusCode::BAD_REQUEST, "invalid request path");
         };
-        if !door::changes(request.method(), &path) {
-            return door::forward(&self.door, scl, request, path, peer).await;
+        if !handler::changes(request.method(), &path) {
+            return handler::forward(&self.handler, scl, request, path, peer).await;
         }
         if person.read_only {
             return refusal(StatusCode::FORBIDDEN, format!("{} has read-only access", person.name));
@@ -245,23 +245,23 @@ impl<D: Door> Console<D> {
             ..AuditEvent::default()
         };
         let start_event = AuditEvent { result: "requested".to_owned(), ..event.clone() };
-        if let Err(error) = self.client.audit(start_event, Instant::now() + AUDIT_WITHIN).await {
+        if let Err(error) = self.client.audit(start_event, Instant::now() + AUDIT_TIMEOUT).await {
             let why = format!("request not executed: failed to write to the audit log: {error}");
             return refusal(StatusCode::SERVICE_UNAVAILABLE, why);
         }
-        let response = door::forward(&self.door, scl, request, path, peer).await;
+        let response = handler::forward(&self.handler, scl, request, path, peer).await;
         let status = response.status();
         let result = if status.is_success() { "accepted" } else { "refused" };
         let detail = format!("{status}: {}", event.detail);
         let end_event = AuditEvent { result: result.to_owned(), detail, ..event };
-        if let Err(error) = self.client.audit(end_event, Instant::now() + AUDIT_WITHIN).await {
+        if let Err(error) = self.client.audit(end_event, Instant::now() + AUDIT_TIMEOUT).await {
             tracing::warn!(%error, "failed to write the result of a console request to the audit log");
         }
         response
     }
 }
 
-fn not_found_yet() -> Response {
+fn cluster_unavailable() -> Response {
     refusal(StatusCode::SERVICE_UNAVAILABLE, "the edge is not connected to the cluster yet")
 }
 

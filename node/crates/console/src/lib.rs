@@ -2,11 +2,11 @@
 //! any entity.
 //!
 //! In reading order: [`Console`] handles requests under `/console/`; `people` holds the users, `sessions` their
-//! sessions, and `throttle` slows down password guessing; `door` sends requests to the SCL, `questions` queries the
+//! sessions, and `throttle` slows down password guessing; `handler` sends requests to the SCL, `queries` queries the
 //! cluster members, and `overview` paginates their responses; [`Recorder`] records the edge's incoming requests while a
 //! user is watching; `files` serves the frontend, which is built from `page/`.
 //!
-//! A console request passes through the edge's [`Door`] and is handled like any other, including access control.
+//! A console request passes through the edge's [`SclHandler`] and is handled like any other, including access control.
 //! Changes are written to the audit log before they are executed.
 //!
 //! Invariants: without a session, only the frontend and the sign-in are served; the cluster is queried only while the
@@ -17,11 +17,11 @@ pub use renamed::*;
 mod cache;
 mod config;
 mod console;
-mod door;
+mod handler;
 mod files;
 mod overview;
 mod people;
-mod questions;
+mod queries;
 mod reply;
 mod sessions;
 mod throttle;
@@ -31,6 +31,6 @@ mod renamed;
 
 pub use config::{Config, ConfigError};
 pub use console::{Console, is_at};
-pub use door::{Door, SclAccess};
+pub use handler::{SclHandler, SclAccess};
 pub use people::People;
 pub use recorder::Recorder;

@@ -15,9 +15,9 @@ const ROWS: usize = 25;
 /// Maximum number of names listed for a problem; the rest are only counted.
 const NAMED_MAX: usize = 5;
 /// Number of committed entries by which a replica may lag before it needs attention.
-const BEHIND: u64 = 100;
+const LAG_MAX: u64 = 100;
 /// Maximum age of the previous overview for computing rates.
-const RATES_WITHIN: Duration = Duration::from_secs(60);
+const RATE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// State of the cluster at one moment.
 pub(crate) struct Overview {
@@ -40,7 +40,7 @@ pub(crate) struct Selection {
 impl Overview {
     /// Creates an overview, with the rates since the previous one.
     pub(crate) fn new(cluster: Cluster, at: Instant, before: Option<&Overview>) -> Overview {
-        let before = before.filter(|before| before.at < at && at - before.at <= RATES_WITHIN);
+        let before = before.filter(|before| before.at < at && at - before.at <= RATE_INTERVAL_MAX);
         let rates = before.map(|before| rates(&before.cluster, &cluster, at - before.at));
         Overview { cluster, at, rates: rates.unwrap_or_default() }
     }
@@ -134,7 +134,7 @@ fn group_urgency(group: &Group) -> Urgency {
     let mut voters = group.replicas.iter().filter(|replica| !is_learner(&replica.role));
     if group.state == "leaderless" {
         Urgency::Down
-    } else if voters.any(|replica| replica.role.is_none() || replica.lag.is_some_and(|lag| lag > BEHIND)) {
+    } else if voters.any(|replica| replica.role.is_none() || replica.lag.is_some_and(|lag| lag > LAG_MAX)) {
         Urgency::Impaired
     } else if !matches!(group.state, "awake" | "asleep")
         || group.replicas.iter().any(|replica| is_learner(&replica.role))

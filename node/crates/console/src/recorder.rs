@@ -28,7 +28,7 @@ const TAPES_MAX: usize = 8;
 /// How long a buffer keeps recording after it was last read.
 const TAPE_LIFETIME: Duration = Duration::from_secs(10);
 /// Maximum recorded size of a response body, in bytes.
-const ANSWER_MAX: usize = 4 << 10;
+const RESPONSE_BYTES_MAX: usize = 4 << 10;
 
 /// Filter for requests; all conditions must match.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -152,7 +152,7 @@ impl OpenRecord<'_> {
         record.status = response.status().as_u16();
         record.millis = start.elapsed().as_secs_f64() * 1_000.0;
         let answer = response.body().beginning();
-        record.answer = text(&answer[..answer.len().min(ANSWER_MAX)]);
+        record.answer = text(&answer[..answer.len().min(RESPONSE_BYTES_MAX)]);
         let now = Instant::now();
         let mut tapes = recorder.tapes.lock();
         tapes.retain(|tape| now.duration_since(tape.last_read) < TAPE_LIFETIME);

@@ -1,6 +1,8 @@
 //! Deprecated aliases for names from release 0.1.0.
 
 #[doc(hidden)]
+pub use crate::SclHandler as Door;
+#[doc(hidden)]
 #[deprecated(since = "0.2.0", note = "renamed to `SclAccess`")]
 pub type Reached<'a> = crate::SclAccess<'a>;
 pub(crate) mod recorder {

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 pub(crate) const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 /// Maximum number of sessions; the oldest is evicted first.
 const SESSIONS_MAX: usize = 1_000;
-const OCTETS: usize = 32;
+const ID_BYTES: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Sessions(Mutex<HashMap<[u8; 32], Session>>);
@@ -28,7 +28,7 @@ type Session = (Arc<Person>, Instant);
 impl Sessions {
     /// Starts a session and returns its ID, or `None` if the system's random number generator fails.
     pub(crate) fn begin(&self, person: Arc<Person>) -> Option<String> {
-        let mut number = [0; OCTETS];
+        let mut number = [0; ID_BYTES];
         rand::fill(&mut number).ok()?;
         let number = BASE64_URL_SAFE_NO_PAD.encode(number);
         let now = Instant::now();

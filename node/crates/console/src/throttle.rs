@@ -6,7 +6,7 @@ use std::{collections::HashMap, net::IpAddr, time::Duration};
 use tokio::time::Instant;
 
 /// Number of consecutive wrong passwords that cause no delay, to allow for typos.
-const FREE: u32 = 4;
+const FREE_ATTEMPTS: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Time without a wrong password after which a source is forgotten.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
@@ -51,7 +51,7 @@ impl Throttle {
 
 /// Returns the delay after this many wrong passwords.
 fn pause(wrong: u32) -> Duration {
-    match wrong.checked_sub(FREE + 1) {
+    match wrong.checked_sub(FREE_ATTEMPTS + 1) {
         None => Duration::ZERO,
         Some(more) => Duration::from_secs(1 << more.min(6)).min(WAIT_MAX),
     }
@@ -68,7 +68,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_delay_grows_only_for_the_source_that_guesses() {
         let throttle = Throttle::default();
-        for _ in 0..=FREE {
+        for _ in 0..=FREE_ATTEMPTS {
             assert_eq!(throttle.count_attempt(EVE), Ok(()));
         }
         for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
@@ -81,7 +81,7 @@ mod tests {
         throttle.take_back(EVE);
         assert_eq!(throttle.count_attempt(EVE), Err(WAIT_MAX), "one password does not buy further guesses");
         throttle.take_back(ADA);
-        for _ in 0..=FREE {
+        for _ in 0..=FREE_ATTEMPTS {
             assert_eq!(throttle.count_attempt(ADA), Ok(()));
         }
     }

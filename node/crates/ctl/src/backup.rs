@@ -25,7 +25,7 @@ use tokio::{
 use tonic::{Code, Status, Streaming, transport::Channel};
 
 /// How long a group may have no leader, or a leader that is busy with another copy, before the backup fails.
-const LEADER_WITHIN: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before querying the members for the leader again.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum number of nodes that copy concurrently.
@@ -114,7 +114,7 @@ impl Job {
     fn failed(&mut self, error: CtlError) -> Result<(), CtlError> {
         if is_transient(&error) {
             let since = *self.refused_since.get_or_insert_with(Instant::now);
-            return if since.elapsed() > LEADER_WITHIN { Err(error) } else { Ok(()) };
+            return if since.elapsed() > LEADER_TIMEOUT { Err(error) } else { Ok(()) };
         }
         if !matches!(error, CtlError::Broken { .. }) || self.copies_broken >= TRIES {
             return Err(error);

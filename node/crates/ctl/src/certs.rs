@@ -4,10 +4,10 @@
 
 use crate::{
     CtlError,
-    new_files::{self, NewFile, NewFilesError, OPEN_FOLDER, PUBLIC, SECRET},
+    new_files::{self, NewFile, NewFilesError, SHARED_DIRECTORY_MODE, PUBLIC, SECRET},
     secrets::{
         certificates::{CA, CERTIFICATE, EDGE_CERTIFICATE, EDGE_KEY, KEY, of_cluster, of_hosts},
-        draw_key,
+        generate_key,
     },
 };
 use banyan_program::output::print;
@@ -53,7 +53,7 @@ pub enum CertsError {
 /// [`CertsError`]. Existing files are never replaced.
 pub fn run(arguments: &Arguments) -> Result<(), CertsError> {
     let files = Files::new(&arguments.hosts)?;
-    new_files::write(&files.at(&arguments.folder), OPEN_FOLDER)?;
+    new_files::write(&files.at(&arguments.folder), SHARED_DIRECTORY_MODE)?;
     for File { name, used_by, .. } in &files.0 {
         let file = arguments.folder.join(name);
         print(format_args!("{:<32} {used_by}\n", file.display())).map_err(CtlError::Print)?;
@@ -82,7 +82,7 @@ impl Files {
             ("cluster-ca.pem", PUBLIC, of_cluster(CA), "nodes and edges, as their CA"),
             ("node.pem", PUBLIC, of_cluster(CERTIFICATE), "every node"),
             ("node.key", SECRET, of_cluster(KEY), "every node, and banyan ctl"),
-            ("kek", SECRET, draw_key()?.to_string(), "every node; keep a copy in a safe place"),
+            ("kek", SECRET, generate_key()?.to_string(), "every node; keep a copy in a safe place"),
             ("edge.pem", PUBLIC, of_cluster(EDGE_CERTIFICATE), "every edge"),
             ("edge.key", SECRET, of_cluster(EDGE_KEY), "every edge"),
             ("https.pem", PUBLIC, of_https(CERTIFICATE), "every edge, for devices"),

@@ -5,7 +5,7 @@
 //! that cannot be deleted expires.
 
 use crate::{
-    CONNECT_PAUSE, CtlError, NodeArguments,
+    CONNECT_RETRY_DELAY, CtlError, NodeArguments,
     members::Members,
     output::Output,
     status::{Cluster, attention},
@@ -31,7 +31,7 @@ use zeroize::Zeroizing;
 /// Lifetime of the test's resources and token, in case they cannot be deleted.
 const LIFETIME: Duration = Duration::from_secs(600);
 /// Response timeout; the edge's own timeout is shorter.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 
@@ -178,7 +178,7 @@ impl Edge {
         let body = json!({ "application": { "appId": name, "expirationTime": expires() } }).to_string();
         let registering = self.ask(Method::POST, format!("{base}/applications"), JSON, body);
         let registered = steps.take("register an application", registering).await;
-        if registered.as_ref().is_err_and(is_refused) {
+        if registered.as_ref().is_err_and(is_rejected) {
             return registered.map(drop);
         }
         let used = match registered {
@@ -251,10 +251,10 @@ impl Edge {
         }
         let request = request.body(Bytes::from(body)).map_err(|_| CtlError::EdgeAddress(path))?;
         let answer = loop {
-            match self.client.send(request.clone(), ANSWER_WITHIN).await {
+            match self.client.send(request.clone(), RESPONSE_TIMEOUT).await {
                 // The connection failed, so the request was not sent.
-                Err(SendError::Transport(error)) if error.is_connect() && !self.node.patience().is_zero() => {
-                    sleep(CONNECT_PAUSE).await;
+                Err(SendError::Transport(error)) if error.is_connect() && !self.node.connect_time_left().is_zero() => {
+                    sleep(CONNECT_RETRY_DELAY).await;
                 }
                 answer => break answer.map_err(CtlError::EdgeSilent)?,
             }
@@ -268,7 +268,7 @@ impl Edge {
 }
 
 /// Returns true if the edge definitely did not execute the write.
-fn is_refused(error: &CtlError) -> bool {
+fn is_rejected(error: &CtlError) -> bool {
     let CtlError::Check { source, .. } = error else { return false };
     matches!(**source, CtlError::EdgeAnswered { status: 400..=407 | 409..=499, .. })
 }

@@ -25,7 +25,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// Polling interval for a running command.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
@@ -275,7 +275,7 @@ async fn execute(run: Run, output: Output) -> Result<(), CtlError> {
                 Ok(())
             };
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) async fn connected(node: &NodeArguments) -> Result<(Vec<ConnectedEdge
         let member = node.at(&member.address);
         questions.spawn(async move {
             let list = async |channel| ConnectedEdgesClient::new(channel).list(EdgesQuestion {}).await;
-            member.ask_by(TIMEOUT, list).await
+            member.call_with_timeout(TIMEOUT, list).await
         });
     }
     let mut connected = Vec::new();

@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-const WITHIN: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The HTTP/2 connection preface, with an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
@@ -26,7 +26,7 @@ impl NodeArguments {
             return error;
         }
         let has_files = self.tls.files().is_some();
-        match timeout(WITHIN, expects_tls(&self.node)).await {
+        match timeout(PROBE_TIMEOUT, expects_tls(&self.node)).await {
             Ok(Some(true)) if !has_files => CtlError::TlsExpected(self.node.clone()),
             Ok(Some(false)) if has_files => CtlError::PlaintextExpected(self.node.clone()),
             _ => error,

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use std::time::Duration;
 
 /// Request timeout, which leaves the node time to find the shard leader.
-const WITHIN: Duration = Duration::from_secs(15);
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Args, Debug)]
 pub(crate) struct Explain {
@@ -61,7 +61,7 @@ pub(crate) async fn run(explain: Explain, output: Output) -> Result<(), CtlError
         method: Method::from(method).into(),
         target: Some((&target).into()),
     };
-    let explanation = node.within(WITHIN, async |mut admin| admin.explain(request).await).await?;
+    let explanation = node.within(EXPLAIN_TIMEOUT, async |mut admin| admin.explain(request).await).await?;
     let Explanation { refused, because } = &explanation;
     let json = serde_json::json!({ "allowed": refused.is_empty(), "refused": refused, "because": because, "path": address, "ri": ri });
     output.print(json, || {

@@ -8,9 +8,9 @@ mod guide;
 use crate::{
     CtlError,
     certs::{CertsError, Files},
-    new_files::{self, NewFile, NewFilesError, PRIVATE_FOLDER, SECRET},
+    new_files::{self, NewFile, NewFilesError, PRIVATE_DIRECTORY_MODE, SECRET},
     profile::{self, Profile},
-    secrets::draw_key,
+    secrets::generate_key,
     token,
 };
 use banyan_program::{exit_reason, machine, output};
@@ -35,7 +35,7 @@ const PUBLIC_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// A cluster of two members cannot survive the loss of one.
 const INITIAL_MEMBERS_MIN: usize = 3;
 /// The console user's name and password length.
-const PERSON: &str = "operator";
+const CONSOLE_USER: &str = "operator";
 const PASSWORD_DIGITS: usize = 20;
 
 /// Options of `banyan init`.
@@ -132,7 +132,7 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
         nodes: format!("[{}]", nodes.join(", ")),
         public_uri,
         token: token::draw()?.to_string(),
-        password: draw_key()?[..PASSWORD_DIGITS].to_owned(),
+        password: generate_key()?[..PASSWORD_DIGITS].to_owned(),
     };
     let hosts: Vec<String> = arguments.hosts.iter().chain(&own).cloned().collect();
     let certificates = Files::new(&hosts)?;
@@ -141,7 +141,7 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
         files.extend(certificates.at(&machine.folder));
         files.extend(machine.files(&shared)?);
     }
-    new_files::write(&files, PRIVATE_FOLDER)?;
+    new_files::write(&files, PRIVATE_DIRECTORY_MODE)?;
     let profile = save_profile(&folder, &machines[0], arguments.initial_members.first());
     let guide = guide::text(&arguments.folder, &machines, &profile);
     output::print(guide).map_err(|error| CtlError::Print(error).into())
@@ -227,7 +227,7 @@ impl Machine {
             token = shared.token,
             trusted = trusted,
         );
-        let people = format!("[[people]]\nname = \"{PERSON}\"\npassword = \"{}\"\n", shared.password);
+        let people = format!("[[people]]\nname = \"{CONSOLE_USER}\"\npassword = \"{}\"\n", shared.password);
         let files = [
             ("node.toml", node),
             ("edge.toml", edge),

@@ -221,7 +221,7 @@ async fn import(file: &Path, key: &Path, node: &NodeArguments) -> Result<(), Ctl
     if refused.is_empty() {
         return print(sum).map_err(CtlError::Print);
     }
-    print(sum + &table::not_taken(&refused)).map_err(CtlError::Print)?;
+    print(sum + &table::rejected_keys(&refused)).map_err(CtlError::Print)?;
     Err(CtlError::NotTaken(refused.len()))
 }
 

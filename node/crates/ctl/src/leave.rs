@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 /// Polling interval; each poll queries every member.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An address whose first DNS label ends in a number: `banyan-node-3.peers:7000`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub(crate) async fn leave(
                 Err(error) => error,
             });
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -90,7 +90,7 @@ async fn poll(from: &OrdinalAddress, node: &NodeArguments) -> Result<(Vec<NodeIn
         return Ok((members, 0));
     }
     let nodes = members.iter().map(|member| member.node).collect();
-    let answer = place::ask_leader(node, Kind::Leave(LeaveMembers { nodes })).await?;
+    let answer = place::call_leader(node, Kind::Leave(LeaveMembers { nodes })).await?;
     Ok((members, answer.remaining))
 }
 

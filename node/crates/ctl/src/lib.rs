@@ -55,7 +55,7 @@ use tonic::{Status, transport::Channel};
 /// RPC timeout; a step-down adds its own deadline.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between connection attempts.
-const CONNECT_PAUSE: Duration = Duration::from_millis(250);
+const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Timeout for key requests; the node's own timeout is one minute.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(70);
 
@@ -446,10 +446,10 @@ impl CtlError {
 /// # Errors
 /// [`CtlError`].
 pub fn run(arguments: Arguments) -> LocalBoxFuture<'static, Result<(), CtlError>> {
-    Box::pin(ask_and_print(arguments))
+    Box::pin(run_command(arguments))
 }
 
-async fn ask_and_print(arguments: Arguments) -> Result<(), CtlError> {
+async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
     let Arguments { output, command, .. } = arguments;
     match command {
         Command::Status { here: false, expect_all, all, node } => {
@@ -537,11 +537,11 @@ impl NodeArguments {
         wait: Duration,
         question: impl AsyncFnOnce(AdminClient<Channel>) -> Result<tonic::Response<T>, Status>,
     ) -> Result<T, CtlError> {
-        self.ask_by(wait, async |channel| question(admin(channel)).await).await
+        self.call_with_timeout(wait, async |channel| question(admin(channel)).await).await
     }
 
     /// Sends an RPC over a new connection.
-    async fn ask_by<T>(
+    async fn call_with_timeout<T>(
         &self,
         wait: Duration,
         question: impl AsyncFnOnce(Channel) -> Result<tonic::Response<T>, Status>,
@@ -553,11 +553,11 @@ impl NodeArguments {
                 Err(status) => Err(self.explained(self.refused(status)).await),
             }
         };
-        timeout(wait + self.patience(), exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
+        timeout(wait + self.connect_time_left(), exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
     }
 
     /// Returns the remaining time for connection attempts.
-    fn patience(&self) -> Duration {
+    fn connect_time_left(&self) -> Duration {
         Duration::from_secs(self.connect_seconds.into()).saturating_sub(self.start.elapsed())
     }
 
@@ -570,9 +570,9 @@ impl NodeArguments {
             };
             match self.explained(CtlError::Transport { node: self.node.clone(), source }).await {
                 CtlError::Transport { source: TransportError::Connection(_), .. }
-                    if !self.patience().is_zero() =>
+                    if !self.connect_time_left().is_zero() =>
                 {
-                    sleep(CONNECT_PAUSE).await;
+                    sleep(CONNECT_RETRY_DELAY).await;
                 }
                 error => return Err(error),
             }

@@ -11,8 +11,8 @@ use std::{
 pub(crate) const PUBLIC: u32 = 0o644;
 pub(crate) const SECRET: u32 = 0o600;
 /// Modes of a new directory that services of several users read, and of a data directory. The umask also applies.
-pub(crate) const OPEN_FOLDER: u32 = 0o777;
-pub(crate) const PRIVATE_FOLDER: u32 = 0o700;
+pub(crate) const SHARED_DIRECTORY_MODE: u32 = 0o777;
+pub(crate) const PRIVATE_DIRECTORY_MODE: u32 = 0o700;
 
 /// A file to write.
 pub(crate) struct NewFile {
@@ -78,11 +78,11 @@ mod tests {
         let at = |name: &str| folder.path().join(name);
         let file = |name: &str| NewFile { path: at(name), mode: SECRET, content: "text".to_owned() };
         fs::write(at("taken"), "").unwrap();
-        let written = write(&[file("a"), file("taken/b")], PRIVATE_FOLDER);
+        let written = write(&[file("a"), file("taken/b")], PRIVATE_DIRECTORY_MODE);
         assert!(matches!(written, Err(NewFilesError::Write { .. })), "{written:?}");
         assert!(!at("a").exists());
-        write(&[file("a"), file("new/b")], PRIVATE_FOLDER).unwrap();
-        let again = write(&[file("c"), file("new/b")], PRIVATE_FOLDER);
+        write(&[file("a"), file("new/b")], PRIVATE_DIRECTORY_MODE).unwrap();
+        let again = write(&[file("c"), file("new/b")], PRIVATE_DIRECTORY_MODE);
         assert!(matches!(again, Err(NewFilesError::Exists(_))), "{again:?}");
         assert!(!at("c").exists());
     }

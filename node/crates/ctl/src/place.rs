@@ -15,14 +15,14 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A member that does not respond within this time counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 /// Number of polls for a split whose request got no response.
-const SPLIT_LOOKS_MAX: usize = 25;
+const SPLIT_POLLS_MAX: usize = 25;
 /// Maximum number of redirects and retries. The first member names the metadata group's leader, which may have changed
 /// by then.
-const ASKED_MAX: usize = 50;
+const ATTEMPTS_MAX: usize = 50;
 
 /// Shards of the cluster.
 #[derive(Subcommand, Debug)]
@@ -201,7 +201,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             let mut new = None;
             let what = "the new shard is not serving yet; watch `banyan ctl status`, because \
                         repeating the command would split the shard again";
-            wait.until_carried_out(&node, epoch, what, |state| {
+            wait.until_applied(&node, epoch, what, |state| {
                 let is_new = |one: &&ShardInfo| one.parent == shard && one.shard > before && !one.moving;
                 new = state.shards.iter().find(is_new).cloned();
                 if new.is_some() { Progress::Done } else { Progress::Left(String::new()) }
@@ -230,7 +230,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             };
             let mut is_over = None;
             let what = "the shard still exists; repeat the command to keep waiting";
-            wait.until_carried_out(&node, epoch, what, |state| {
+            wait.until_applied(&node, epoch, what, |state| {
                 let is_running = state.merges.iter().any(|merge| merge.shard == shard);
                 is_over = (!is_running).then(|| is_merged(state));
                 if is_running { Progress::Left(String::new()) } else { Progress::Done }
@@ -255,7 +255,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             let epoch = place(&node, Kind::Move(MoveReplica { shard, from: from.node, to: to.node })).await?;
             let what = format!("moving a replica of shard {shard} to {}", to.address);
             let bar = progress::Progress::of_waiting(what);
-            wait.until_carried_out(&node, epoch, "the replica is still moving", |state| {
+            wait.until_applied(&node, epoch, "the replica is still moving", |state| {
                 let moving = shards(state).any(|one| one.shard == shard && one.moving);
                 if moving { Progress::Left(String::new()) } else { Progress::Done }
             })
@@ -387,7 +387,7 @@ async fn drain(node: &NodeArguments, member: &NodeInfo, wait: Wait) -> Result<()
     let epoch = place(node, Kind::Drain(DrainMember { node: member.node, draining: true })).await?;
     let mut last = usize::MAX;
     let mut bar = None;
-    wait.until_carried_out(node, epoch, "replicas are left", |state| {
+    wait.until_applied(node, epoch, "replicas are left", |state| {
         let is_on = |shard: &&ShardInfo| {
             shard.replicas.contains(&member.node) || shard.leaving.contains(&member.node)
         };
@@ -430,13 +430,13 @@ impl Wait {
                     .map(|seen| if let Progress::Left(left) = seen { left } else { String::new() })?;
                 return Err(CtlError::NotDone(format!("{remaining}{what}")));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Polls a node's cluster metadata until it shows that the change in `epoch` is complete. Older metadata lacks the
     /// change: the node may lag behind the leader, or have restarted.
-    async fn until_carried_out(
+    async fn until_applied(
         self,
         node: &NodeArguments,
         epoch: u64,
@@ -453,20 +453,20 @@ impl Wait {
 
 /// Sends a placement request to the metadata group's leader, and returns the metadata epoch that includes the change.
 pub(crate) async fn place(node: &NodeArguments, kind: Kind) -> Result<u64, CtlError> {
-    Ok(ask_leader(node, kind).await?.epoch)
+    Ok(call_leader(node, kind).await?.epoch)
 }
 
 /// Sends a placement request to the metadata group's leader and returns the response.
-pub(crate) async fn ask_leader(node: &NodeArguments, kind: Kind) -> Result<PlaceAnswer, CtlError> {
+pub(crate) async fn call_leader(node: &NodeArguments, kind: Kind) -> Result<PlaceAnswer, CtlError> {
     let mut at = node.clone();
-    for _ in 0..ASKED_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         let question = PlaceQuestion { kind: Some(kind.clone()) };
         let answer = match at.within(TIMEOUT, async |mut admin| admin.place(question).await).await {
             Ok(answer) => answer,
             // The leader stopped. The first member will learn who the next leader is.
-            Err(error) if at.node != node.node && may_ask_again(&kind, &error) => {
+            Err(error) if at.node != node.node && is_safe_to_retry(&kind, &error) => {
                 at = node.clone();
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
             Err(error) => return Err(error),
@@ -479,7 +479,7 @@ pub(crate) async fn ask_leader(node: &NodeArguments, kind: Kind) -> Result<Place
         }
         if answer.leader_address.is_empty() {
             // An election takes a second or two.
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         } else {
             at.node = answer.leader_address;
         }
@@ -488,7 +488,7 @@ pub(crate) async fn ask_leader(node: &NodeArguments, kind: Kind) -> Result<Place
 }
 
 /// Returns true if the request is safe to retry after this error.
-fn may_ask_again(kind: &Kind, error: &CtlError) -> bool {
+fn is_safe_to_retry(kind: &Kind, error: &CtlError) -> bool {
     match error {
         CtlError::Transport { .. } => true,
         CtlError::Unanswered { .. } => !matches!(kind, Kind::Split(_) | Kind::FoundAnew(_) | Kind::Merge(_)),
@@ -499,7 +499,7 @@ fn may_ask_again(kind: &Kind, error: &CtlError) -> bool {
 /// Returns true if the shard is being split, or has a child with a number above `before`. Polls for as long as a leader
 /// election may take.
 async fn splits(node: &NodeArguments, shard: u64, before: u64) -> bool {
-    for _ in 0..SPLIT_LOOKS_MAX {
+    for _ in 0..SPLIT_POLLS_MAX {
         if let Ok(state) = directory(node).await {
             let is_it = |one: &ShardInfo| {
                 (one.shard == shard && one.split.is_some()) || (one.parent == shard && one.shard > before)
@@ -508,7 +508,7 @@ async fn splits(node: &NodeArguments, shard: u64, before: u64) -> bool {
                 return true;
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     false
 }

@@ -27,10 +27,10 @@ use tokio::{
 /// ID of the metadata group.
 const DIRECTORY: u64 = 0;
 /// Timeout for a node to resume a group alone; it first queries all other nodes and waits for their votes.
-const GO_ON_WITHIN: Duration = Duration::from_secs(30);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the metadata group to record the lost members, and for all groups to elect a leader.
-const SETTLED_WITHIN: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(200);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Args, Debug)]
 pub(crate) struct Recover {
@@ -154,7 +154,7 @@ async fn survey(node: &NodeArguments) -> Result<(DirectoryState, Vec<NodeSurvey>
 }
 
 async fn ask(node: &NodeArguments) -> Result<NodeSurvey, CtlError> {
-    node.ask_by(TIMEOUT, async |channel| RecoveryClient::new(channel).survey(SurveyRequest {}).await).await
+    node.call_with_timeout(TIMEOUT, async |channel| RecoveryClient::new(channel).survey(SurveyRequest {}).await).await
 }
 
 fn id(survey: &NodeSurvey) -> u64 {
@@ -342,7 +342,7 @@ async fn act(
         for member in &members {
             let request = GiveUpRequest { cluster, nodes: lost_nodes.iter().copied().collect(), only_ask };
             let question = async |channel| RecoveryClient::new(channel).give_up(request).await;
-            member.ask_by(TIMEOUT, question).await?;
+            member.call_with_timeout(TIMEOUT, question).await?;
         }
     }
     let go_on = async |group: &Group| {
@@ -350,7 +350,7 @@ async fn act(
         note(format_args!("resuming {} on {}", group.name, at.address));
         let request = GoOnRequest { cluster, group: group.group };
         let question = async |channel| RecoveryClient::new(channel).go_on(request).await;
-        node.at(&at.address).ask_by(GO_ON_WITHIN, question).await.map(drop)
+        node.at(&at.address).call_with_timeout(RESUME_TIMEOUT, question).await.map(drop)
     };
     let (directory, shards): (Vec<&Group>, Vec<&Group>) = report
         .groups
@@ -396,7 +396,7 @@ async fn wait_until(
     what: &str,
     is_so: impl Fn(&[NodeSurvey]) -> bool,
 ) -> Result<(), CtlError> {
-    let until = Instant::now() + SETTLED_WITHIN;
+    let until = Instant::now() + SETTLE_TIMEOUT;
     loop {
         let mut surveys = Vec::new();
         for member in members {
@@ -408,7 +408,7 @@ async fn wait_until(
         if Instant::now() >= until {
             return Err(CtlError::NotDone(format!("{what}; run the same command again")));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -237,11 +237,11 @@ fn report(name: &str, is_made: bool) -> Result<(), CtlError> {
 }
 
 fn key_encryption_key() -> Result<Entries, SecretsError> {
-    Ok(Entries::from([("kek".to_owned(), draw_key()?.to_string())]))
+    Ok(Entries::from([("kek".to_owned(), generate_key()?.to_string())]))
 }
 
 /// Generates a key-encryption key, in hexadecimal.
-pub(crate) fn draw_key() -> Result<Zeroizing<String>, CtlError> {
+pub(crate) fn generate_key() -> Result<Zeroizing<String>, CtlError> {
     let mut octets = Zeroizing::new([0; KEY_OCTETS]);
     rand::fill(octets.as_mut()).map_err(|_| CtlError::Random)?;
     Ok(to_hex(octets.as_ref()))

@@ -145,7 +145,7 @@ pub(crate) struct RefusedKey {
     pub(crate) why: String,
 }
 
-pub(crate) fn not_taken(refused: &[RefusedKey]) -> String {
+pub(crate) fn rejected_keys(refused: &[RefusedKey]) -> String {
     let row = |one: &RefusedKey| {
         vec![one.line.to_string(), one.node.clone(), one.index.to_string(), one.why.clone()]
     };

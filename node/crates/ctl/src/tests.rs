@@ -152,19 +152,19 @@ impl Admin for Node {
 }
 
 /// A mock node that serves until it is dropped.
-pub(crate) struct Answering {
+pub(crate) struct MockNode {
     asked: Asked,
     looks: Looks,
     pub(crate) address: String,
     serving: JoinHandle<()>,
 }
 
-impl Answering {
-    pub(crate) async fn start(tls: Option<ServerTlsConfig>) -> Answering {
-        Answering::at(TcpListener::bind("127.0.0.1:0").await.unwrap(), tls)
+impl MockNode {
+    pub(crate) async fn start(tls: Option<ServerTlsConfig>) -> MockNode {
+        MockNode::at(TcpListener::bind("127.0.0.1:0").await.unwrap(), tls)
     }
 
-    fn at(listener: TcpListener, tls: Option<ServerTlsConfig>) -> Answering {
+    fn at(listener: TcpListener, tls: Option<ServerTlsConfig>) -> MockNode {
         let address = listener.local_addr().unwrap().to_string();
         let asked = Asked::default();
         let looks = Looks::default();
@@ -177,11 +177,11 @@ impl Answering {
             let served = server.add_service(AdminServer::new(node));
             served.serve_with_incoming(TcpListenerStream::new(listener)).await.unwrap();
         });
-        Answering { asked, looks, address, serving }
+        MockNode { asked, looks, address, serving }
     }
 }
 
-impl Drop for Answering {
+impl Drop for MockNode {
     fn drop(&mut self) {
         self.serving.abort();
     }
@@ -189,7 +189,7 @@ impl Drop for Answering {
 
 struct Bench {
     folder: TempDir,
-    node: Answering,
+    node: MockNode,
 }
 
 #[derive(Parser)]
@@ -206,7 +206,7 @@ struct Certs {
 
 impl Bench {
     async fn start() -> Bench {
-        Bench { folder: tempfile::tempdir().unwrap(), node: Answering::start(None).await }
+        Bench { folder: tempfile::tempdir().unwrap(), node: MockNode::start(None).await }
     }
 
     fn file(&self, name: &str, text: &str) -> String {
@@ -392,8 +392,8 @@ async fn connecting_is_retried_until_the_node_is_reachable() {
     };
     assert!(matches!(status("0").await, Err(CtlError::Transport { .. })));
     let node = async {
-        tokio::time::sleep(2 * crate::CONNECT_PAUSE).await;
-        Answering::at(TcpListener::bind(address).await.unwrap(), None)
+        tokio::time::sleep(2 * crate::CONNECT_RETRY_DELAY).await;
+        MockNode::at(TcpListener::bind(address).await.unwrap(), None)
     };
     let (answer, _node) = tokio::join!(status("60"), node);
     answer.unwrap();
@@ -428,11 +428,11 @@ async fn a_tls_mismatch_reports_which_options_to_add_or_omit() {
     let tls = ServerTlsConfig::new()
         .identity(Identity::from_pem(read("node.pem"), read("node.key")))
         .client_ca_root(Certificate::from_pem(read("cluster-ca.pem")));
-    let encrypted = Answering::start(Some(tls)).await;
-    let plain = Answering::start(None).await;
+    let encrypted = MockNode::start(Some(tls)).await;
+    let plain = MockNode::start(None).await;
     let files = [("--ca", "cluster-ca.pem"), ("--certificate", "node.pem"), ("--key", "node.key")];
     let files = files.map(|(option, file)| format!("{option}={}", at(file).display()));
-    let status = async |node: &Answering, files: &[String]| {
+    let status = async |node: &MockNode, files: &[String]| {
         let words = ["ctl", "status", "--connect-seconds=60", "--node", &node.address];
         let words = words.map(str::to_owned).into_iter().chain(files.iter().cloned());
         run(Program::parse_from(words).arguments).await

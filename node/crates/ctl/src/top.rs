@@ -17,7 +17,7 @@ mod table;
 mod tests;
 
 use crate::{CtlError, NodeArguments, TlsArguments, output::Output, status::ROWS_MAX};
-use answers::ClusterAnswers;
+use answers::ClusterResponses;
 use banyan_client::{admin, cluster::status_after};
 use banyan_model::Timestamp;
 use banyan_program::{clock, error_chain::with_causes};
@@ -44,7 +44,7 @@ use tokio::{
 use tonic::transport::Channel;
 
 /// Response timeout, after which a member is shown as `silent`.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between the two polls of `--once`, from which rates are computed.
 const ONCE: Duration = Duration::from_secs(1);
 /// The delay before the next snapshot, as a multiple of the time that the last one took. In a large cluster, one
@@ -87,8 +87,8 @@ fn every(text: &str) -> Result<Duration, String> {
 
 pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
     let Top { nodes, tls, every, once, all } = top;
-    let mut answers = ClusterAnswers::new(nodes);
-    let mut asker = Asker { tls, ..Asker::default() };
+    let mut answers = ClusterResponses::new(nodes);
+    let mut asker = StatusPoller { tls, ..StatusPoller::default() };
     let is_dumb = env::var("TERM").map_or(true, |terminal| terminal.is_empty() || terminal == "dumb");
     if once || all || output == Output::Json || is_dumb || !io::stdout().is_terminal() {
         poll_twice(&mut answers, &mut asker).await?;
@@ -100,14 +100,14 @@ pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
 
 /// # Errors
 /// No member responded.
-async fn poll_twice(answers: &mut ClusterAnswers, asker: &mut Asker) -> Result<(), CtlError> {
+async fn poll_twice(answers: &mut ClusterResponses, asker: &mut StatusPoller) -> Result<(), CtlError> {
     let mut failure = None;
     for pause in [Duration::ZERO, ONCE] {
         sleep(pause).await;
-        asker.ask(answers, answers.to_ask());
+        asker.ask(answers, answers.addresses_to_poll());
         while let Some(answer) = asker.answer().await {
             failure = record(answers, answer).or(failure);
-            asker.ask(answers, answers.new_ones());
+            asker.ask(answers, answers.unpolled_addresses());
         }
     }
     match failure {
@@ -117,7 +117,7 @@ async fn poll_twice(answers: &mut ClusterAnswers, asker: &mut Asker) -> Result<(
 }
 
 /// Draws the view until a key press or a signal closes it.
-async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State) -> Result<(), CtlError> {
+async fn watch(answers: &mut ClusterResponses, asker: &mut StatusPoller, mut state: State) -> Result<(), CtlError> {
     // Install the signal handlers before entering raw mode, because the default handlers would not restore the
     // terminal.
     let mut resized = signal(SignalKind::window_change()).map_err(CtlError::Terminal)?;
@@ -125,7 +125,7 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
     let mut ends = ends.into_iter().map(signal).collect::<Result<Vec<_>, _>>().map_err(CtlError::Terminal)?;
     let mut screen = Screen::take().map_err(CtlError::Terminal)?;
     let mut keys = keys().map_err(CtlError::Terminal)?;
-    asker.ask(answers, answers.to_ask());
+    asker.ask(answers, answers.addresses_to_poll());
     let mut last_question = Instant::now();
     let mut view = snapshot(answers);
     let mut next_snapshot = Instant::now();
@@ -139,13 +139,13 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
         tokio::select! {
             () = sleep_until((last_question + state.every).into()), if !state.is_paused => {
                 last_question = Instant::now();
-                asker.ask(answers, answers.to_ask());
+                asker.ask(answers, answers.addresses_to_poll());
                 is_outdated = true;
             }
             Some(answer) = asker.answer() => {
                 // A failure is shown in the list of problems, and the next poll retries.
                 record(answers, answer);
-                asker.ask(answers, answers.new_ones());
+                asker.ask(answers, answers.unpolled_addresses());
                 is_outdated = true;
                 needs_drawing = false;
             }
@@ -167,14 +167,14 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
     }
 }
 
-fn snapshot(answers: &ClusterAnswers) -> Snapshot {
+fn snapshot(answers: &ClusterResponses) -> Snapshot {
     let now = Timestamp(clock::now_ms() / 1_000 * 1_000);
     Snapshot::of(answers, Instant::now(), now)
 }
 
 /// Records a response or a failure, and returns the failure.
 fn record(
-    answers: &mut ClusterAnswers,
+    answers: &mut ClusterResponses,
     (address, answer): (String, Result<NodeStatus, CtlError>),
 ) -> Option<CtlError> {
     match answer {
@@ -203,7 +203,7 @@ async fn first(signals: &mut [Signal]) {
 
 /// Polls members over persistent connections.
 #[derive(Default)]
-struct Asker {
+struct StatusPoller {
     tls: TlsArguments,
     /// Connections to the members that responded to their last request.
     channels: BTreeMap<String, Channel>,
@@ -214,9 +214,9 @@ struct Asker {
 /// A member's response, and the connection for the next request.
 type StatusResult = Result<(NodeStatus, Channel), CtlError>;
 
-impl Asker {
+impl StatusPoller {
     /// Queries the members, except those with a request in flight.
-    fn ask(&mut self, answers: &ClusterAnswers, addresses: BTreeSet<String>) {
+    fn ask(&mut self, answers: &ClusterResponses, addresses: BTreeSet<String>) {
         let request = status_after(answers.directory());
         for address in addresses {
             if !self.under_way.insert(address.clone()) {
@@ -256,6 +256,6 @@ impl NodeArguments {
             let status = admin(channel.clone()).status(request).await;
             Ok((status.map_err(|status| self.refused(status))?.into_inner(), channel))
         };
-        timeout(PATIENCE, exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
+        timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
     }
 }

@@ -11,11 +11,11 @@ use std::{fs, path::PathBuf, time::Duration};
 use zeroize::Zeroizing;
 
 /// Timeout for the response headers; the edge's own timeout is shorter.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Default path of sclBase, if the edge's URL has none.
 const SCL_BASE: &str = "/m2m";
 /// Maximum size of a buffered response, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 30;
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
@@ -107,7 +107,7 @@ impl Options {
         Ok(Edge {
             client: Client::new(ClientConfig {
                 tls,
-                answer_bytes_max: ANSWER_BYTES_MAX,
+                answer_bytes_max: RESPONSE_BYTES_MAX,
                 ..ClientConfig::default()
             }),
             from: self.from.clone().or_else(|| (!is_proved).then(|| base.clone())),
@@ -148,7 +148,7 @@ impl Edge {
         }
         let request = request.body(octets);
         let request = request.map_err(|error| DataError::Usage(format!("cannot build a valid request for {path}: {error}")))?;
-        let answer = self.client.open(request, ANSWER_WITHIN).await.map_err(|source| self.silent(source))?;
+        let answer = self.client.open(request, RESPONSE_TIMEOUT).await.map_err(|source| self.silent(source))?;
         if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(path, answer).await) }
     }
 

@@ -15,7 +15,7 @@ use http::Method;
 use serde_json::{Value, value::to_raw_value};
 
 /// Number of containers that are queried concurrently.
-const AT_ONCE: usize = 8;
+const CONCURRENT_REQUESTS: usize = 8;
 /// The CSV columns; `--long` adds those after the first `SHORT`.
 const COLUMNS: [&str; 7] = ["path", "time", "name", "value", "unit", "count", "size"];
 const SHORT: usize = 5;
@@ -45,7 +45,7 @@ impl Ls {
     pub(crate) async fn run(self) -> Result<(), DataError> {
         let edge = self.options.open()?;
         let entries = self.entries(&edge).await?;
-        let mut outcomes = stream::iter(&entries).map(|entry| self.details(&edge, entry)).buffered(AT_ONCE);
+        let mut outcomes = stream::iter(&entries).map(|entry| self.details(&edge, entry)).buffered(CONCURRENT_REQUESTS);
         let mut rows = Vec::with_capacity(entries.len());
         let mut failure = None;
         // An unreadable container is listed without details, and the command fails only after printing the list.

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 /// requests.
 const BUSY_MAX: Duration = Duration::from_secs(5);
 /// Delay between retries.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Options of `banyan put`.
 #[derive(Args, Debug)]
@@ -62,7 +62,7 @@ impl Put {
                 Ok(stored) => break stored,
                 Err(error) => match edge.explained(&self.address, error).await {
                     DataError::NoReadings | DataError::Busy { .. } if Instant::now() < until => {
-                        sleep(AGAIN).await
+                        sleep(RETRY_DELAY).await
                     }
                     error => return Err(error),
                 },

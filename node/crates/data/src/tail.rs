@@ -1,8 +1,8 @@
-//! `banyan tail`: prints readings as they arrive. `live` reads them from an edge's live stream, and `questions` polls
+//! `banyan tail`: prints readings as they arrive. `live` reads them from an edge's live stream, and `polling` polls
 //! older edges. If the container does not exist yet, the command waits for it.
 
 mod live;
-mod questions;
+mod polling;
 
 use crate::{
     DataError,
@@ -49,7 +49,7 @@ impl Tail {
             self.newest = self.newest.max(WAITED_FOR);
         }
         let Some(mut live) = LiveReadings::open(&edge, &self.address).await? else {
-            return self.ask_again_and_again(&edge).await;
+            return self.poll_for_readings(&edge).await;
         };
         // Readings that arrive before the existing ones are fetched are received twice, so deduplicate them.
         let older = self.older(&edge).await?;

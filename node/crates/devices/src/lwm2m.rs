@@ -15,7 +15,7 @@ mod values;
 pub(crate) use management::LwM2mSetup;
 
 use crate::{
-    common::{results::Results, sessions::Sessions, stored::Tree, writer::Writer},
+    common::{results::ResultRecorder, sessions::Sessions, stored::TreeClient, writer::ReportWriter},
     metrics::DeviceMetrics,
 };
 use banyan_client::Client;
@@ -33,7 +33,7 @@ use banyan_net::Budget;
 use lru::LruCache;
 use parking_lot::Mutex;
 use registrations::short_name;
-use session::{Needs, Session};
+use session::{PendingWork, Session};
 use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -45,17 +45,17 @@ const OBSERVATIONS_MAX: NonZeroUsize = NonZeroUsize::new(5 * DEVICES_MAX.get()).
 /// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
 const SESSIONS_MAX: usize = 2_000;
 /// Maximum size of a device's response.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Response timeout, which allows for three transmissions and for a radio to wake up.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The LwM2M management server.
 pub(crate) struct LwM2m {
     client: Client,
     guard: Arc<Guard>,
     scl: Scl,
-    results: Results,
-    writer: Arc<Writer>,
+    results: ResultRecorder,
+    writer: Arc<ReportWriter>,
     resources: Arc<Resources>,
     metrics: Arc<DeviceMetrics>,
     /// Downloads firmware for devices that cannot download it themselves.
@@ -70,11 +70,11 @@ pub(crate) struct LwM2m {
     plain_uri: Option<String>,
     secure_uri: Option<String>,
     permits: Semaphore,
-    memory: Mutex<Memory>,
+    memory: Mutex<DeviceCache>,
     stop: CancellationToken,
 }
 
-struct Memory {
+struct DeviceCache {
     devices: LruCache<Path, Arc<Device>>,
     /// Devices without a key, keyed by their last address.
     addresses: LruCache<SocketAddr, Path>,
@@ -94,7 +94,7 @@ struct Contact {
     last_heard: Instant,
     registration: Registration,
     /// Pending work other than the tasks in the tree.
-    needs: Needs,
+    needs: PendingWork,
     /// The tokens of the device's observations.
     tokens: Vec<[u8; 8]>,
     /// True if the tree may have tasks that the device has not received.
@@ -119,7 +119,7 @@ impl LwM2m {
             .filter(|_| !authority.ends_with(']'))
             .map_or(authority, |(host, _)| host);
         let host = settings.public_host.as_deref().unwrap_or(public_host);
-        let memory = Memory {
+        let memory = DeviceCache {
             devices: LruCache::sparse(DEVICES_MAX),
             addresses: LruCache::sparse(DEVICES_MAX),
             observations: LruCache::sparse(OBSERVATIONS_MAX),
@@ -128,16 +128,16 @@ impl LwM2m {
             client: client.clone(),
             guard: Arc::clone(&edge.guard),
             scl: cluster.scl().clone(),
-            results: Results::new(edge, Arc::clone(metrics)),
-            writer: Writer::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
+            results: ResultRecorder::new(edge, Arc::clone(metrics)),
+            writer: ReportWriter::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
             resources: Arc::clone(resources),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
             budget: cluster.budget(),
             limits: TransferLimits {
                 block_bytes: settings.block_bytes,
-                answer_bytes_max: ANSWER_BYTES_MAX,
-                timeout: ANSWER_WITHIN,
+                answer_bytes_max: RESPONSE_BYTES_MAX,
+                timeout: RESPONSE_TIMEOUT,
             },
             awake: millis(settings.awake_ms),
             is_open: config.open,
@@ -168,7 +168,7 @@ impl LwM2m {
             (Code::POST | Code::PUT, ["rd", id]) => self.update(id, &request, link, entity).await,
             (Code::DELETE, ["rd", id]) => self.deregister(id, link, entity).await,
             (Code::POST, ["bs"]) => Ok(self.bootstrap(&request, link, entity)),
-            (Code::POST, ["dp"]) => self.take_values(&request, link, entity).await,
+            (Code::POST, ["dp"]) => self.handle_send(&request, link, entity).await,
             _ => Ok(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "method not allowed; use POST on /rd, /bs or /dp").into()),
         };
         // Drop the request on failure: many devices give up after an error response, but all of them retransmit.
@@ -225,7 +225,7 @@ impl LwM2m {
     }
 
     /// Records a message from a device, and returns the device.
-    fn hear(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
+    fn record_contact(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
         let mut memory = self.memory.lock();
         if link.owner().is_none() {
             memory.addresses.put(link.address(), path.clone());
@@ -235,7 +235,7 @@ impl LwM2m {
                 link: link.clone(),
                 last_heard: Instant::now(),
                 registration: Registration::default(),
-                needs: Needs::default(),
+                needs: PendingWork::default(),
                 tokens: Vec::new(),
                 has_tasks: true,
                 is_in_session: false,
@@ -278,14 +278,14 @@ impl LwM2m {
         }));
     }
 
-    fn tree(&self) -> Tree<'_> {
-        Tree { client: &self.client, scl: &self.scl, deadline: self.results.deadline() }
+    fn tree(&self) -> TreeClient<'_> {
+        TreeClient { client: &self.client, scl: &self.scl, deadline: self.results.deadline() }
     }
 }
 
 impl Device {
     /// Returns the work for another session, if anything has happened since the last one started.
-    fn next_session(&self) -> Option<Needs> {
+    fn next_session(&self) -> Option<PendingWork> {
         let mut contact = self.contact.lock();
         contact.is_in_session = std::mem::take(&mut contact.has_tasks);
         contact.is_in_session.then(|| std::mem::take(&mut contact.needs))

@@ -1,6 +1,6 @@
 //! Counters for managed devices.
 
-use banyan_edge_core::metrics::{ProtocolMetrics, Strangers};
+use banyan_edge_core::metrics::{ProtocolMetrics, RejectedDevices};
 use banyan_metrics::{Page, counters};
 use std::{fmt, sync::Arc};
 
@@ -12,7 +12,7 @@ pub(crate) struct DeviceMetrics {
     pub(crate) positions: Positions,
     pub(crate) lwm2m: LwM2mCounters,
     /// The edge's list of rejected devices.
-    pub(crate) strangers: Arc<Strangers>,
+    pub(crate) strangers: Arc<RejectedDevices>,
 }
 
 counters! {

@@ -13,7 +13,7 @@ use crate::{
         login::{Authenticated, dm_device},
         now, plain,
         trace::Trace,
-        writer::Statement,
+        writer::DeviceReport,
     },
     config,
     server::service::Devices,
@@ -51,7 +51,7 @@ const NONCES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0"
 /// retry forever.
 const LOGINS_MAX: u32 = 4;
 /// Idle time after which a session may be evicted.
-const SILENCE: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Name of the query parameter that carries the session number.
 const NUMBER: &str = "session";
@@ -121,7 +121,7 @@ impl OpenSessions {
     /// Keeps a session for the next message. Returns false if there are too many.
     fn put(&mut self, open: OpenSession) -> bool {
         if self.by_number.len() >= SESSIONS_MAX {
-            self.make_room();
+            self.evict_sessions();
         }
         if self.by_number.len() >= SESSIONS_MAX {
             return false;
@@ -134,7 +134,7 @@ impl OpenSessions {
     /// Evicts idle sessions, all but the newest session of each device, and the older half of the unauthenticated
     /// sessions. This keeps a single device or a client without a password from exhausting the limit. An evicted device
     /// can authenticate again in a new session.
-    fn make_room(&mut self) {
+    fn evict_sessions(&mut self) {
         let mut sessions: Vec<&OpenSession> = self.by_number.values().collect();
         sessions.sort_unstable_by_key(|open| Reverse(open.last_used));
         let mut anonymous_left = sessions.iter().filter(|open| open.authenticated.is_none()).count() / 2;
@@ -148,7 +148,7 @@ impl OpenSessions {
                 anonymous_left = anonymous_left.saturating_sub(1);
                 stays
             };
-            if !stays || open.last_used.elapsed() >= SILENCE {
+            if !stays || open.last_used.elapsed() >= IDLE_TIMEOUT {
                 evicted.push(open.number);
             }
         }
@@ -189,7 +189,7 @@ pub(crate) fn is_dm(headers: &HeaderMap) -> bool {
 
 impl Devices {
     /// Responds to an OMA DM message.
-    pub(crate) async fn answer_dm(&self, scl: &Scl, head: &Parts, body: &[u8], peer: &Peer) -> Response {
+    pub(crate) async fn respond_dm(&self, scl: &Scl, head: &Parts, body: &[u8], peer: &Peer) -> Response {
         let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
         let media_type = text(header::CONTENT_TYPE.as_str()).unwrap_or_default();
         let request = match Request::read(media_type, text(HMAC), body) {
@@ -228,7 +228,7 @@ impl Devices {
                     server_id: SERVER_ID.to_owned(),
                     server_password: password,
                     next_nonce: self.dm.nonces.lock().get(&user).cloned().unwrap_or_default(),
-                    weakest: if peer.secure || self.logins.takes_plaintext() {
+                    weakest: if peer.secure || self.logins.accepts_plaintext() {
                         Scheme::Basic
                     } else {
                         Scheme::Md5
@@ -405,7 +405,7 @@ impl Devices {
             let values = work.parameters_of(&object.original);
             (object.clone(), values)
         });
-        let statement = Statement {
+        let statement = DeviceReport {
             device: open.device.clone(),
             trigger_address: None,
             objects: work.objects(),
@@ -442,7 +442,7 @@ impl Devices {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::login::Proof;
+    use crate::common::login::SessionCredential;
     use banyan_management::login::Nonces;
 
     /// Returns a session that is authenticated as this device, or unauthenticated for `None`.
@@ -460,7 +460,7 @@ mod tests {
         };
         let path = Path::scl_base().child("scls").child(device.unwrap_or("unknown"));
         let authenticated =
-            Authenticated { device: path.clone(), proof: Proof::Open, is_new_password: false };
+            Authenticated { device: path.clone(), proof: SessionCredential::Open, is_new_password: false };
         OpenSession {
             number,
             connection: SocketAddr::from(([192, 0, 2, 1], 1)),

@@ -7,8 +7,8 @@ pub(crate) mod service;
 
 use crate::{
     common::{
-        hooks::Hooks, located::Locator, login::Logins, registry::Registry, results::Results,
-        sessions::Sessions, wake::ConnectionRequests, writer::Writer,
+        hooks::Hooks, located::Locator, login::Logins, registry::Registry, results::ResultRecorder,
+        sessions::Sessions, wake::ConnectionRequests, writer::ReportWriter,
     },
     config,
     lwm2m::LwM2mSetup,
@@ -124,10 +124,10 @@ impl Inbound for DeviceListeners {
             logins: Arc::clone(&logins),
             mapping: Arc::clone(&self.mapping),
             takes_datagrams: settings.listen_udp.is_some(),
-            writer: Writer::new(client.clone(), Arc::clone(&sessions), Arc::clone(metrics)),
+            writer: ReportWriter::new(client.clone(), Arc::clone(&sessions), Arc::clone(metrics)),
             sessions,
             dm: settings.into(),
-            results: Results::new(edge, Arc::clone(metrics)),
+            results: ResultRecorder::new(edge, Arc::clone(metrics)),
             metrics: Arc::clone(metrics),
         });
         tasks.spawn(datagrams.serve(edge.stop.clone()));

@@ -9,7 +9,7 @@
 //! the device.
 
 pub(crate) mod datagrams;
-mod news;
+mod report;
 
 use crate::{
     common::{
@@ -56,7 +56,7 @@ const IN_EVERY_INFORM: [&str; 9] = [
 
 impl Devices {
     /// Responds to a TR-069 message.
-    pub(crate) async fn answer_cwmp(&self, scl: &Scl, head: &Parts, body: &Bytes, peer: &Peer) -> Response {
+    pub(crate) async fn respond_cwmp(&self, scl: &Scl, head: &Parts, body: &Bytes, peer: &Peer) -> Response {
         let text = intake::text_of(head, body);
         let envelope = if text.trim().is_empty() {
             None
@@ -138,7 +138,7 @@ impl Devices {
                 .collect(),
             additions: additions(&state),
             describe: describes,
-            objects: news::objects_to_read(&state, describes),
+            objects: report::objects_to_read(&state, describes),
             notifications: if describes && self.takes_datagrams && !is_notifying {
                 vec![PUBLIC_ADDRESS.to_owned()]
             } else {
@@ -296,7 +296,7 @@ impl Devices {
         if open.session.is_notifying() {
             self.sessions.record_notifying(&open.device);
         }
-        self.writer.write(scl.clone(), news::of_session(open, self.takes_datagrams), self.timeout).await;
+        self.writer.write(scl.clone(), report::of_session(open, self.takes_datagrams), self.timeout).await;
         plain(StatusCode::NO_CONTENT, "")
     }
 }

@@ -7,7 +7,7 @@ mod strangers;
 
 pub use history::{History, Totals};
 pub use requests::{CountingService, OneM2mOutcome};
-pub use strangers::Strangers;
+pub use strangers::RejectedDevices;
 
 use banyan_client::{Client, RequestError};
 use banyan_console::Recorder;
@@ -40,7 +40,7 @@ pub struct Metrics {
     /// Open live streams.
     pub live_streams: Gauge,
     /// Rejected devices, for the report to the nodes.
-    pub strangers: Arc<Strangers>,
+    pub strangers: Arc<RejectedDevices>,
     protocols: Mutex<Vec<Arc<dyn ProtocolMetrics>>>,
     /// Bootstraps on mId.
     pub bootstraps: CreationCounters,
@@ -214,7 +214,7 @@ impl Metrics {
         counter.expect("every result has a counter").1.inc();
     }
 
-    pub(crate) fn record_closures_update(&self) {
+    pub(crate) fn record_revocation_update(&self) {
         *self.closures_updated_at.lock() = Some(Instant::now());
     }
 

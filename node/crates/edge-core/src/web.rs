@@ -22,7 +22,7 @@ use std::{
 use tokio::time::timeout;
 
 /// How long a request waits for the edge to connect to the cluster.
-const FOUND_WITHIN: Duration = Duration::from_secs(1);
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An additional API for the resource tree, on the ETSI M2M listeners.
 pub trait HttpApi: Send + Sync {
@@ -94,8 +94,8 @@ impl WebService {
         }
         let page = self.cors.allowed(request.headers());
         // An edge that has just started connects to the cluster shortly.
-        let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
-            Ok(binding) => match (self.answer_early(binding, &request, peer), self.api_for(&request)) {
+        let mut response = match timeout(CLUSTER_TIMEOUT, self.binding.wait()).await {
+            Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
                 (None, Some(api)) => api.respond(binding, request, peer).await,
                 (None, None) => binding.respond(request, peer).await,
@@ -110,7 +110,7 @@ impl WebService {
 
     /// Returns the response to a request that does not reach the tree: one from a foreign web page, or one for the welcome
     /// page.
-    fn answer_early(
+    fn early_response(
         &self,
         binding: &EdgeBinding,
         request: &Request<RequestBody>,

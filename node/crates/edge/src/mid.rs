@@ -2,7 +2,7 @@
 //! termination.
 //!
 //! In reading order: `keys` looks up the key for a handshake and `owners` the owner of a certificate; `sessions` tracks
-//! all open channels and `closures` closes the revoked ones; `door` sits in front of the binding and handles
+//! all open channels and `closures` closes the revoked ones; `handlers` sits in front of the binding and handles
 //! `POST /m2m/bootstrap` and `POST /m2m/connection` (`creation`); `registry` identifies the SCL behind a request.
 //!
 //! Invariants: secrets leave this module only for a handshake; a session closes as soon as its key is revoked, and a
@@ -11,7 +11,7 @@
 
 mod closures;
 mod creation;
-mod door;
+mod handlers;
 mod keys;
 mod owners;
 mod registry;
@@ -33,7 +33,7 @@ use banyan_net::{
     tls::CertificateChannel,
 };
 use closures::MidSessions;
-use door::{BootstrapDoor, MidDoor};
+use handlers::{BootstrapHandler, MidHandler};
 use keys::{Keys, Lookup};
 use owners::DeviceCertificates;
 use registry::{NetworkRegistry, SessionRegistry};
@@ -93,8 +93,8 @@ impl Inbound for Mid {
             nodes: Arc::clone(&self.settings.nodes),
             sessions: Arc::clone(&sessions),
         };
-        let door = |binding: &Arc<CountingService<WebService>>| {
-            Arc::new(MidDoor {
+        let handler = |binding: &Arc<CountingService<WebService>>| {
+            Arc::new(MidHandler {
                 binding: Arc::clone(binding),
                 guard: Arc::clone(&edge.guard),
                 client: edge.client.clone(),
@@ -108,23 +108,23 @@ impl Inbound for Mid {
         };
         if let Some(port) = self.psk.take() {
             let channel = Psk::new(Lookup(Arc::clone(&keys)), PskConfig { legacy: config.legacy_psk })?;
-            edge.serve(port, Arc::new(channel), door(&by_session), tasks);
+            edge.serve(port, Arc::new(channel), handler(&by_session), tasks);
         }
         if let (Some(port), Some(tls)) = (self.tls.take(), self.settings.tls.take()) {
             let channel = CertificateChannel::new(tls, CONNECTION_LABEL, certificates());
-            edge.serve(port, Arc::new(channel), door(&by_session), tasks);
+            edge.serve(port, Arc::new(channel), handler(&by_session), tasks);
         }
         if let Some(port) = self.plain.take() {
-            edge.serve(port, Arc::new(Plain), door(&by_address), tasks);
+            edge.serve(port, Arc::new(Plain), handler(&by_address), tasks);
         }
         if let (Some(port), Some(tls)) = (self.bootstrap.take(), self.settings.bootstrap.take()) {
             let channel = CertificateChannel::new(tls, BOOTSTRAP_LABEL, certificates());
-            let door = BootstrapDoor {
+            let handler = BootstrapHandler {
                 guard: Arc::clone(&edge.guard),
                 client: edge.client.clone(),
                 metrics: Arc::clone(&edge.metrics),
             };
-            edge.serve(port, Arc::new(channel), Arc::new(door), tasks);
+            edge.serve(port, Arc::new(channel), Arc::new(handler), tasks);
         }
         let sessions = config.has_sessions().then(|| Arc::new(MidSessions { sessions, keys }));
         self.open = Some(OpenMid { by_session, by_address, sessions });

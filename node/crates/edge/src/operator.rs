@@ -15,7 +15,7 @@ use banyan_http::{Response, Server, ServerConfig, Service, identity::OpenMode};
 use banyan_metrics::{Program, RenderedPage};
 use banyan_net::Peer;
 use bytes::Bytes;
-use console::{OperatorBinding, OperatorDoor};
+use console::{OperatorBinding, OperatorHandler};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use std::sync::{
@@ -31,7 +31,7 @@ pub(crate) struct Operator {
     port: Option<Port>,
     /// People who may sign in to the console; `None` if there is no console.
     people: Option<People>,
-    door: Arc<OperatorDoor>,
+    handler: Arc<OperatorHandler>,
     recorder: Arc<Recorder>,
     stopped: CancellationToken,
 }
@@ -48,7 +48,7 @@ impl Operator {
             settings: config.console.clone(),
             port,
             people,
-            door: Arc::default(),
+            handler: Arc::default(),
             recorder: Arc::default(),
             stopped,
         })
@@ -68,8 +68,8 @@ impl Inbound for Operator {
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let Some(port) = self.port.take() else { return Ok(()) };
         let console = self.people.take().map(|people| {
-            let door = Arc::clone(&self.door);
-            Console::new(&self.settings, people, door, edge.client.clone(), Arc::clone(&self.recorder))
+            let handler = Arc::clone(&self.handler);
+            Console::new(&self.settings, people, handler, edge.client.clone(), Arc::clone(&self.recorder))
         });
         let service = Admin {
             client: edge.client.clone(),
@@ -87,7 +87,7 @@ impl Inbound for Operator {
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let binding = cluster.binding(Arc::new(OpenMode { scl: cluster.scl().clone() }));
         let uri = cluster.public_uri.clone();
-        self.door.open(OperatorBinding { binding, uri, open: edge.config.open });
+        self.handler.open(OperatorBinding { binding, uri, open: edge.config.open });
         Vec::new()
     }
 }
@@ -99,7 +99,7 @@ struct Admin {
     stop: CancellationToken,
     /// True once the edge accepts requests.
     is_open: Arc<AtomicBool>,
-    console: Option<Console<Arc<OperatorDoor>>>,
+    console: Option<Console<Arc<OperatorHandler>>>,
 }
 
 impl Admin {

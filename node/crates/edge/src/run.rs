@@ -41,8 +41,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info, warn};
 
 /// Delay before the first warning that no node responds, and the maximum interval between later ones.
-const SILENCE_FIRST: Duration = Duration::from_secs(5);
-const SILENCE_MAX: Duration = Duration::from_secs(300);
+const WARNING_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// Addresses of the edge's listeners, with the actual port numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -247,7 +247,7 @@ impl Edge {
         operator.serve(&edge, &mut operator_tasks)?;
         let drain_timeout = millis(edge.config.drain_timeout_ms);
         inbound.push(Box::new(operator));
-        tasks.spawn(let_requests_in(Startup { config, edge, inbound, uplink, addresses }));
+        tasks.spawn(start_accepting_requests(Startup { config, edge, inbound, uplink, addresses }));
         let Addresses { http, https, mid_psk, mid_bootstrap, mid_tls, mid_plain, admin } = addresses;
         info!(
             http = http.map(display),
@@ -298,13 +298,13 @@ struct Startup {
 
 /// Waits for the first shard map, which contains the SCL's names; then starts accepting requests and opens the egress
 /// streams.
-async fn let_requests_in(startup: Startup) {
+async fn start_accepting_requests(startup: Startup) {
     let Startup { config, edge, mut inbound, uplink, addresses } = startup;
     let EdgeContext { config: shared, guard, client, metrics, .. } = &edge;
     let mut maps = client.map();
     let scl = tokio::select! {
         () = edge.stop.cancelled() => return,
-        never = warn_of_silence(&config.nodes, client) => match never {},
+        never = warn_while_unreachable(&config.nodes, client) => match never {},
         map = maps.wait_for(Option::is_some) => match map.ok().and_then(|map| map.clone()) {
             Some(map) => map.scl.clone(),
             None => return,
@@ -360,14 +360,14 @@ async fn let_requests_in(startup: Startup) {
 }
 
 /// Warns at increasing intervals that no node has responded.
-async fn warn_of_silence(nodes: &[String], client: &Client) -> Infallible {
-    let mut pause = SILENCE_FIRST;
+async fn warn_while_unreachable(nodes: &[String], client: &Client) -> Infallible {
+    let mut pause = WARNING_INTERVAL_MIN;
     let failure = client.failure();
     loop {
         tokio::time::sleep(pause).await;
         let why = failure.borrow().clone();
         warn!(nodes = nodes.join(" "), why, "no node responds; requests are rejected until one does");
-        pause = (2 * pause).min(SILENCE_MAX);
+        pause = (2 * pause).min(WARNING_INTERVAL_MAX);
     }
 }
 

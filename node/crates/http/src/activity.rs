@@ -95,7 +95,7 @@ impl Activity {
     }
 
     /// True if the connection has not yet consumed all responses.
-    pub(super) fn is_answering(&self) -> bool {
+    pub(super) fn is_responding(&self) -> bool {
         self.unanswered.load(Ordering::Relaxed) > 0
     }
 

@@ -98,7 +98,7 @@ pub struct Binding<H, I> {
 
 /// The result of handling a request.
 #[allow(clippy::large_enum_variant, reason = "nearly all responses are local")]
-enum Answer {
+enum HandlerOutcome {
     Ours(Exchange),
     /// A finished HTTP response: readings, a live stream, or the response of the SCL or application to which the
     /// request was forwarded.
@@ -175,16 +175,16 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         body: RequestBody,
         peer: &Peer,
         context: &mut ResponseContext,
-    ) -> Answer {
+    ) -> HandlerOutcome {
         let claims = Claims::from(&head.headers);
         // The rare cases are boxed, because this future is copied several times for each request.
         match self.read(head, &claims, body, peer, context).await {
-            Err(refused) => Answer::Ours((*refused).into()),
+            Err(refused) => HandlerOutcome::Ours((*refused).into()),
             Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => {
                 Box::pin(async {
                     match self.handler.route_with_alternatives(uri).await {
-                        Ok(hop) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
-                        Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                        Ok(hop) => self.forward(&hop, head, body.as_ref(), &entity, &via).await,
+                        Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
                     }
                 })
                 .await
@@ -192,27 +192,27 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             Ok(ParsedRequest::Held { request, delay, body: _share }) => {
                 let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
                 let held = self.held_connections.answer(&self.handler, request, delay, peer);
-                Answer::Ours(Box::pin(self.while_valid(watch, context, held)).await)
+                HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, held)).await)
             }
             Ok(ParsedRequest::Ours { request, body, readings }) => {
                 let answer = match readings {
                     Some(readings) => {
-                        Box::pin(self.answer_readings(request, readings, head, peer, context)).await
+                        Box::pin(self.handle_readings(request, readings, head, peer, context)).await
                     }
                     None if channel::polled_at(&request.target).is_some() => {
                         let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
                         let poll = self.handler.exchange(request, peer);
-                        Answer::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
+                        HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
                     }
-                    None => Answer::Ours(self.handler.exchange(request, peer).await),
+                    None => HandlerOutcome::Ours(self.handler.exchange(request, peer).await),
                 };
                 match answer {
-                    Answer::Ours(Exchange {
+                    HandlerOutcome::Ours(Exchange {
                         response: ResponsePrimitive { retarget: Some(uri), .. },
                         ..
                     }) => Box::pin(self.retarget(uri, head, body.as_ref(), peer)).await,
-                    Answer::Ours(Exchange { response, handed, rest: Some(pages) }) => {
-                        Answer::Ours(match Box::pin(self.watch_request(head, peer)).await {
+                    HandlerOutcome::Ours(Exchange { response, handed, rest: Some(pages) }) => {
+                        HandlerOutcome::Ours(match Box::pin(self.watch_request(head, peer)).await {
                             Ok(watch) => {
                                 let rest = Some(Pages::new(expiry::until_ended(pages, watch)));
                                 Exchange { response, handed, rest }
@@ -226,14 +226,14 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    async fn answer_readings(
+    async fn handle_readings(
         &self,
         request: RequestPrimitive,
         readings: ReadingsPart,
         head: &Parts,
         peer: &Peer,
         context: &mut ResponseContext,
-    ) -> Answer {
+    ) -> HandlerOutcome {
         match readings {
             ReadingsPart::Selected { selection, format } => {
                 let container = request.target.parent().unwrap_or_default();
@@ -245,12 +245,12 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 Ok(watch) => {
                                     lines.rest = Some(LineStream::new(expiry::until_ended(rest, watch)))
                                 }
-                                Err(refusal) => return Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                                Err(refusal) => return HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
                             }
                         }
-                        Answer::Whole(readings::response(lines, writer, &container, head, context))
+                        HandlerOutcome::Whole(readings::response(lines, writer, &container, head, context))
                     }
-                    Err(answer) => Answer::Ours(answer.into()),
+                    Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
             ReadingsPart::Live(selection) => {
@@ -264,14 +264,14 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 };
                 let interval = self.config.comment_interval;
                 match self.handler.watch(request, selection).await {
-                    Ok(events) => Answer::Whole(events::response(events, requester, interval, context)),
-                    Err(answer) => Answer::Ours(answer.into()),
+                    Ok(events) => HandlerOutcome::Whole(events::response(events, requester, interval, context)),
+                    Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
             ReadingsPart::New(batch) => {
                 context.prefer_json();
                 let Exchange { response, .. } = self.handler.exchange(request, peer).await;
-                Answer::Ours(match batch {
+                HandlerOutcome::Ours(match batch {
                     Some(batch) => readings::receipt(response, &batch).into(),
                     None => response.into(),
                 })
@@ -280,7 +280,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     }
 
     /// Forwards a request to the address that the tree returned.
-    async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> Answer {
+    async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> HandlerOutcome {
         let next = async {
             let hop = if uri.starts_with('/') {
                 self.handler.route_with_alternatives(uri).await?
@@ -293,33 +293,33 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))
         };
         match next.await {
-            Ok((hop, entity, via)) => self.pass_on(&hop, head, body, &entity, &via).await,
-            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+            Ok((hop, entity, via)) => self.forward(&hop, head, body, &entity, &via).await,
+            Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
 
-    async fn pass_on(
+    async fn forward(
         &self,
         (hop, alternatives): &(Hop, Vec<String>),
         head: &Parts,
         body: Option<&BufferedBody>,
         entity: &Entity,
         via: &[String],
-    ) -> Answer {
+    ) -> HandlerOutcome {
         let Some(relay) = &self.relay else {
-            return Answer::Ours(ResponsePrimitive::from(Refusal::not_found()).into());
+            return HandlerOutcome::Ours(ResponsePrimitive::from(Refusal::not_found()).into());
         };
         let bytes = body.map(|body| body.bytes.clone()).unwrap_or_default();
         if let Some(channel) = &hop.channel {
             let request = RelayRequest { head, bytes, entity: &entity.0, via };
             return match self.send_through_channel(relay, hop, channel, request).await {
-                Ok(response) => Answer::Whole(response),
-                Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                Ok(response) => HandlerOutcome::Whole(response),
+                Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
             };
         }
-        match relay.pass_on(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
-            Ok(response) => Answer::Whole(response),
-            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+        match relay.forward(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
+            Ok(response) => HandlerOutcome::Whole(response),
+            Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
 
@@ -373,8 +373,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         self.with_body(head, claims, request, body, context.format)
     }
 
-    fn rules(&self) -> intake::Rules<'_> {
-        intake::Rules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
+    fn rules(&self) -> intake::DecodeRules<'_> {
+        intake::DecodeRules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
     }
 
     /// Reads a request body within the limits. Other protocols on the same port also use this method.
@@ -386,7 +386,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         head: &Parts,
         body: RequestBody,
     ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
-        let bounds = intake::Bounds {
+        let bounds = intake::BodyLimits {
             bytes_max: self.config.limits.bytes_max,
             timeout: self.config.body_timeout,
             rate_min: self.config.body_rate_min,
@@ -421,8 +421,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         };
         let Exchange { response: mut answer, handed: on_sent, rest } =
             match self.answer(&head, body, peer, &mut context).await {
-                Answer::Ours(exchange) => exchange,
-                Answer::Whole(response) => return response,
+                HandlerOutcome::Ours(exchange) => exchange,
+                HandlerOutcome::Whole(response) => return response,
             };
         if answer.next.is_some() && rest.is_none() {
             // A truncated list must not look complete.

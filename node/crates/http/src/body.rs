@@ -17,7 +17,7 @@ use std::{
 use tokio::time::{Sleep, sleep};
 
 /// Time within which the host of a disconnected client resets the connection after receiving data.
-const REFUSED_WITHIN: Duration = Duration::from_secs(1);
+const RESET_DELAY: Duration = Duration::from_secs(1);
 
 /// A complete body, or a body that is streamed page by page. A streamed body holds one page and fetches the next when
 /// the connection has consumed it.
@@ -149,7 +149,7 @@ impl ResponseBody {
             return Poll::Ready(None);
         }
         if self.last.len() > 1 && self.request.as_ref().is_some_and(OpenRequest::has_sending_ended) {
-            let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(REFUSED_WITHIN)));
+            let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(RESET_DELAY)));
             std::task::ready!(pause.as_mut().poll(cx));
             self.turn = false;
             return Poll::Ready(Some(Ok(self.last.split_to(1))));

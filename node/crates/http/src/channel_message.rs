@@ -42,7 +42,7 @@ pub struct OutgoingChannelRequest<'a> {
 pub fn request_notify(request: OutgoingChannelRequest<'_>) -> Result<Struct, Refusal> {
     // The ifMatch criterion of V1.1.1 is not written to the query; it is sent as a header.
     let (mut criteria, _) = criteria::read(request.query)?;
-    let rest = criteria::write(&of_instances(&mut criteria));
+    let rest = criteria::write(&take_instance_criteria(&mut criteria));
     let target =
         if rest.is_empty() { request.target.to_owned() } else { format!("{}?{rest}", request.target) };
     let text = |text: &str| Value::Text(text.to_owned());
@@ -130,7 +130,7 @@ pub fn channel_response(answer: &Struct) -> Response<Bytes> {
 }
 
 /// Removes and returns the criteria that only contentInstances have.
-fn of_instances(criteria: &mut FilterCriteria) -> FilterCriteria {
+fn take_instance_criteria(criteria: &mut FilterCriteria) -> FilterCriteria {
     FilterCriteria {
         size_from: criteria.size_from.take(),
         size_until: criteria.size_until.take(),

@@ -5,7 +5,7 @@
 //! a polling SCL does not forward requests.
 
 use crate::{
-    intake::{self, Rules},
+    intake::{self, DecodeRules},
     request::{claims::Claims, conditions, criteria},
 };
 use banyan_codec::{Format, Limits, tolerated_delay};
@@ -87,7 +87,7 @@ fn request(scl: &Scl, message: &Struct, limits: &Limits) -> Result<RequestPrimit
         request.correlation = id.map(|id| Correlation { id, contact: None });
     }
     request.body =
-        intake::decode(&verb, &request.target, &headers, &bytes, Rules { limits, plain_forms: false });
+        intake::decode(&verb, &request.target, &headers, &bytes, DecodeRules { limits, plain_forms: false });
     if intake::format(&headers) == Some(Format::Json) {
         request.notify_media = NotifyMedia::Json;
     }

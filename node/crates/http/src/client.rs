@@ -6,7 +6,7 @@
 //! Many peers are small devices that implement only part of HTTP, so the client writes headers in the form that they
 //! expect and parses their responses leniently.
 
-mod answer_stream;
+mod response_stream;
 mod connector;
 mod failover;
 mod transport;
@@ -15,7 +15,7 @@ mod uplink;
 pub use transport::Transport;
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
 
-use answer_stream::BrokenHeader;
+use response_stream::BrokenHeader;
 use banyan_program::error_chain::with_causes;
 use bytes::{Bytes, BytesMut};
 use connector::Connector;
@@ -125,7 +125,7 @@ fn reason(failure: &legacy::Error) -> String {
 }
 
 /// Timeout for draining an unused response body.
-const BODY_AFTER_HEAD: Duration = Duration::from_millis(200);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the request if its URI is http or https and has a host.
 fn checked(request: Request<Bytes>) -> Result<Request<Bytes>, SendError> {
@@ -225,7 +225,7 @@ impl Client {
         let (head, body) = answer.map_err(SendError::Transport)?.into_parts();
         // The connection can be reused only if the body was read to its end.
         let rest = Limited::new(body, self.answer_bytes_max).collect();
-        if !matches!(timeout(BODY_AFTER_HEAD, rest).await, Ok(Ok(_))) {
+        if !matches!(timeout(DRAIN_TIMEOUT, rest).await, Ok(Ok(_))) {
             tracing::debug!("failed to drain the response body");
         }
         Ok(Response::from_parts(head, ()))

@@ -13,7 +13,7 @@ use banyan_model::{
 use http::{HeaderMap, HeaderName, Uri};
 
 /// Maximum length of a correlationID in bytes. The id is stored as long as its response.
-const CORRELATION_ID_OCTETS_MAX: usize = 128;
+const CORRELATION_ID_BYTES_MAX: usize = 128;
 
 /// Values of the headers.
 #[derive(Default)]
@@ -49,7 +49,7 @@ fn correlation(scl: &Scl, headers: &HeaderMap) -> Result<Option<Correlation>, Re
         return Err(bad(&CONTACT_URI, "neither an absolute http, https or coap URI nor a path of this SCL"));
     }
     match (one(headers, &CORRELATION_ID)?, contact) {
-        (Some(id), _) if id.len() > CORRELATION_ID_OCTETS_MAX => {
+        (Some(id), _) if id.len() > CORRELATION_ID_BYTES_MAX => {
             Err(bad(&CORRELATION_ID, "longer than 128 bytes"))
         }
         (Some(id), contact) => {

@@ -38,7 +38,7 @@ const OTHER_TYPES: [&str; 6] = [
     "application/senml+json",
 ];
 /// Makes a browser reconnect one second after its stream has closed.
-const BEGINNING: Bytes = Bytes::from_static(b"retry: 1000\n\n");
+const PREAMBLE: Bytes = Bytes::from_static(b"retry: 1000\n\n");
 const COMMENT: Bytes = Bytes::from_static(b":\n\n");
 /// Comment interval for a client that may be gone, which only a write reveals.
 const GONE_INTERVAL: Duration = Duration::from_secs(1);
@@ -133,7 +133,7 @@ pub(super) fn response<I: Identity>(
         let (part, is_last) = open.next().await?;
         Some((part, (!is_last).then_some(open)))
     });
-    let mut response = Response::new(ResponseBody::stream(BEGINNING, parts));
+    let mut response = Response::new(ResponseBody::stream(PREAMBLE, parts));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     // A compressing proxy would delay events.

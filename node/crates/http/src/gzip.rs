@@ -9,14 +9,14 @@ use http::{HeaderMap, HeaderValue, header};
 use std::io::Write;
 
 /// Minimum size of a document to compress, in bytes.
-const LONG: usize = 16 << 10;
+const DOCUMENT_BYTES_MIN: usize = 16 << 10;
 /// Number of bytes that are compressed in one step.
-const PART: usize = 64 << 10;
+const PART_BYTES: usize = 64 << 10;
 
 /// Compresses a document if it is long and the client accepts gzip.
 pub(super) fn apply(request: &HeaderMap, response: &mut Response) {
     let body = response.body_mut();
-    if !(body.is_listing() || body.beginning().len() >= LONG) {
+    if !(body.is_listing() || body.beginning().len() >= DOCUMENT_BYTES_MIN) {
         return;
     }
     let is_accepted = accepts(request);
@@ -68,7 +68,7 @@ impl Compressor {
         if self.source.is_empty() {
             return None;
         }
-        let part = self.source.split_to(self.source.len().min(PART));
+        let part = self.source.split_to(self.source.len().min(PART_BYTES));
         // The flush makes everything so far readable for the client.
         let result = self.encoder.write_all(&part).and_then(|()| self.encoder.flush());
         result.expect("writing to a Vec cannot fail");

@@ -3,7 +3,7 @@
 //!
 //! The request is stored under a generated correlationID, like an asynchronous request, and polled until the response
 //! is available. If the client disconnects, the request stays stored and is still executed. A client that has
-//! half-closed may be gone, so its connection is held only for [`PATIENCE`].
+//! half-closed may be gone, so its connection is held only for [`HALF_CLOSED_TIMEOUT`].
 //!
 //! Limits: the delay is capped at [`HOLD_MS_MAX`]; at most [`HELD_MAX`] requests are held concurrently, of which one
 //! requestingEntity gets only a share. Further requests are rejected and not stored.
@@ -21,11 +21,11 @@ const HELD_MAX: usize = 1_024;
 /// Maximum delay: ten minutes.
 const HOLD_MS_MAX: i64 = 600_000;
 /// Grace period after the delay, in which the SCL makes a last attempt and reports the result.
-const LAST_WORD: Duration = Duration::from_secs(15);
+const RESULT_GRACE: Duration = Duration::from_secs(15);
 /// Time for which a connection is held after the client has half-closed it.
-const PATIENCE: Duration = Duration::from_secs(30);
-const ASK_MIN: Duration = Duration::from_millis(5);
-const ASK_MAX: Duration = Duration::from_millis(500);
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// Limits the number of held requests.
 #[derive(Debug)]
@@ -53,12 +53,12 @@ impl HeldConnections {
         let now = now();
         let until = delay.deadline(now).min(Timestamp(now.0.saturating_add(HOLD_MS_MAX)));
         let time_left = Duration::from_millis(until.0.saturating_sub(now.0).max(0).unsigned_abs());
-        let end = Instant::now() + time_left + LAST_WORD;
+        let end = Instant::now() + time_left + RESULT_GRACE;
         request.trpdt = Some(Trpdt::At(until));
         request.correlation = Some(Correlation { id: handler.correlation_id(), contact: None });
         let mut is_stored = false;
-        let mut pause = ASK_MIN;
-        let mut may_be_gone = pin!(sending_ended(PATIENCE));
+        let mut pause = POLL_INTERVAL_MIN;
+        let mut may_be_gone = pin!(sending_ended(HALF_CLOSED_TIMEOUT));
         loop {
             let answer = handler.exchange(request.clone(), peer).await;
             is_stored |= answer.response.is_pending();
@@ -74,7 +74,7 @@ impl HeldConnections {
                 let why = "timed out waiting for the response; the outcome of the request is unknown";
                 return ResponsePrimitive::from(Refusal::new(StatusCode::GatewayTimeout, why)).into();
             }
-            pause = (pause * 2).min(ASK_MAX);
+            pause = (pause * 2).min(POLL_INTERVAL_MAX);
         }
     }
 }
@@ -153,7 +153,7 @@ mod tests {
         for (ms, held) in [(30_000, Duration::from_secs(30)), (u64::MAX, Duration::from_secs(600))] {
             let (status, asked, took) = play(&[StatusCode::Accepted], ms).await;
             assert_eq!(status, StatusCode::GatewayTimeout);
-            assert!(took >= held && took <= held + LAST_WORD, "{took:?}");
+            assert!(took >= held && took <= held + RESULT_GRACE, "{took:?}");
             let Some(Trpdt::At(until)) = asked[0].trpdt else { panic!("{:?}", asked[0].trpdt) };
             let left = u128::try_from(until.0 - now().0).expect("the deadline is in the future");
             assert!(left <= held.as_millis(), "{left}");
@@ -177,6 +177,6 @@ mod tests {
         let held = HeldConnections::default();
         let answer = held.answer(&Started, request, delay(60_000), &peer()).await;
         assert_eq!(answer.response.resource_uri.as_deref(), Some("/m2m/command"));
-        assert!(began.elapsed() < ASK_MIN, "it is not executed again");
+        assert!(began.elapsed() < POLL_INTERVAL_MIN, "it is not executed again");
     }
 }

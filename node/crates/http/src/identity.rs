@@ -171,7 +171,7 @@ fn not_accepted() -> Refusal {
 }
 
 /// Returns the error for a request that names an entity but has no credential.
-fn no_proof() -> Refusal {
+fn missing_credential() -> Refusal {
     let info = "Authorization: missing; send a token, a password or a client certificate (docs/access.md)";
     Refusal::new(StatusCode::PermissionDenied, info)
 }

@@ -24,7 +24,7 @@ pub struct BufferedBody {
 
 /// Limits for one body.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
+pub(super) struct BodyLimits {
     pub(super) bytes_max: usize,
     /// Timeout from the end of the header to the end of the body.
     pub(super) timeout: Duration,
@@ -32,7 +32,7 @@ pub(super) struct Bounds {
     pub(super) rate_min: u64,
 }
 
-impl Bounds {
+impl BodyLimits {
     /// Returns the minimum rate for a body of this declared length. A body that is small enough to arrive in time at
     /// that rate gets the full `timeout`: a rate is meaningless for a four-byte measurement from a radio that may stall
     /// for seconds.
@@ -74,10 +74,10 @@ pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
 /// exhausted) and `BadRequest` if the body is truncated (the client may be gone).
 pub(super) async fn read(
     mut body: RequestBody,
-    bounds: Bounds,
+    bounds: BodyLimits,
     budget: &Budget,
 ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
-    let Bounds { bytes_max, timeout, .. } = bounds;
+    let BodyLimits { bytes_max, timeout, .. } = bounds;
     let too_large = || refuse(StatusCode::PayloadTooLarge, format!("body: larger than {bytes_max} bytes"));
     let announced = body.size_hint().lower();
     let rate_min = bounds.rate_for(announced);
@@ -196,7 +196,7 @@ pub(super) fn check_readings(headers: &HeaderMap, bytes: &Bytes) -> Result<(), R
 
 /// Rules for decoding a body.
 #[derive(Clone, Copy)]
-pub(super) struct Rules<'a> {
+pub(super) struct DecodeRules<'a> {
     pub(super) limits: &'a Limits,
     /// True if a form body is treated as a document or plain text.
     pub(super) plain_forms: bool,
@@ -208,7 +208,7 @@ pub(super) fn decode(
     path: &Path,
     headers: &HeaderMap,
     bytes: &Bytes,
-    Rules { limits, plain_forms }: Rules<'_>,
+    DecodeRules { limits, plain_forms }: DecodeRules<'_>,
 ) -> Body {
     let content_type = match headers.get(header::CONTENT_TYPE).map(|value| value.to_str()) {
         Some(Ok(text)) if !text.trim().is_empty() => text.trim(),

@@ -45,7 +45,7 @@ impl Caller {
         *request.method_mut() = verb(primitive.method);
         *request.uri_mut() = uri;
         let headers = request.headers_mut();
-        self.introduce(&primitive.requesting_entity.0, &primitive.via, headers)?;
+        self.add_from_and_via(&primitive.requesting_entity.0, &primitive.via, headers)?;
         // Prefers a document in our format, but accepts content of any type.
         set(headers, header::ACCEPT, &format!("{}, */*;q=0.1", format.media_type()))?;
         if let Some(correlation) = &primitive.correlation {
@@ -72,7 +72,7 @@ impl Caller {
     }
 
     /// Adds `From` (V2.1.1) with the requestingEntity, and `Via` with this SCL at the end.
-    pub(super) fn introduce(
+    pub(super) fn add_from_and_via(
         &self,
         requesting_entity: &str,
         via_so_far: &[String],

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use std::{net::SocketAddr, time::Duration};
 
-const WITHIN: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reason why a process is not ready, or cannot be queried.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +36,7 @@ pub async fn ask(admin: Option<SocketAddr>) -> Result<(), NotReady> {
     // Linux connects to the loopback address if the unspecified address is given.
     let request = Request::get(format!("http://{admin}/readyz")).body(Bytes::new());
     let request = request.expect("an address and a path form a valid URI");
-    let answer = Client::new(ClientConfig::default()).send(request, WITHIN).await;
+    let answer = Client::new(ClientConfig::default()).send(request, REQUEST_TIMEOUT).await;
     let answer = answer.map_err(|source| NotReady::Silent { admin, source })?;
     match answer.status() {
         StatusCode::OK => Ok(()),

@@ -48,7 +48,7 @@ pub(super) struct RelayRequest<'a> {
 }
 
 /// Request headers that matter to the final recipient.
-const ONWARD: [HeaderName; 12] = [
+const FORWARDED_REQUEST_HEADERS: [HeaderName; 12] = [
     header::CONTENT_TYPE,
     header::ACCEPT,
     header::IF_MATCH,
@@ -64,7 +64,7 @@ const ONWARD: [HeaderName; 12] = [
 ];
 
 /// Response headers that matter to the requester.
-const BACK: [HeaderName; 11] = [
+const FORWARDED_RESPONSE_HEADERS: [HeaderName; 11] = [
     header::CONTENT_TYPE,
     header::CONTENT_ENCODING,
     header::CONTENT_LANGUAGE,
@@ -81,7 +81,7 @@ const BACK: [HeaderName; 11] = [
 impl Relay {
     /// Forwards a request and returns the unchanged response; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT after a
     /// timeout. `alternatives`: see [`Client::send_to_any`].
-    pub(super) async fn pass_on(
+    pub(super) async fn forward(
         &self,
         hop: &Hop,
         alternatives: &[String],
@@ -134,13 +134,13 @@ impl Relay {
         let mut request = Request::new(original.bytes);
         *request.method_mut() = original.head.method.clone();
         *request.uri_mut() = uri.parse::<Uri>().map_err(|error| impossible(&error))?;
-        copy(&ONWARD, &original.head.headers, request.headers_mut());
+        copy(&FORWARDED_REQUEST_HEADERS, &original.head.headers, request.headers_mut());
         events::refuse(request.headers_mut());
         // Some servers wait for a body, or reject the request, if a POST does not declare that it has none.
         if request.body().is_empty() && matches!(*request.method(), http::Method::POST | http::Method::PUT) {
             request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
-        self.caller.introduce(original.entity, original.via, request.headers_mut())?;
+        self.caller.add_from_and_via(original.entity, original.via, request.headers_mut())?;
         if let Some(host) = &hop.host {
             let host = HeaderValue::from_str(host).map_err(|error| impossible(&error))?;
             request.headers_mut().insert(header::HOST, host);
@@ -154,7 +154,7 @@ pub(super) fn response_for_requester(answer: http::Response<Bytes>) -> Response 
     let (head, bytes) = answer.into_parts();
     let mut response = Response::new(bytes.into());
     *response.status_mut() = head.status;
-    copy(&BACK, &head.headers, response.headers_mut());
+    copy(&FORWARDED_RESPONSE_HEADERS, &head.headers, response.headers_mut());
     sandbox(response.headers_mut());
     if head.status == http::StatusCode::UNAUTHORIZED && !head.headers.contains_key(header::WWW_AUTHENTICATE) {
         challenge(None, response.headers_mut());

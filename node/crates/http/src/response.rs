@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 
 /// Statuses of group members that executed a request successfully.
-const CARRIED_OUT: [&str; 4] = ["STATUS_OK", "STATUS_CREATED", "STATUS_ACCEPTED", "STATUS_NOT_MODIFIED"];
+const SUCCESS_STATUSES: [&str; 4] = ["STATUS_OK", "STATUS_CREATED", "STATUS_ACCEPTED", "STATUS_NOT_MODIFIED"];
 
 /// Default Retry-After of a 503, in milliseconds.
 const RETRY_AFTER_MS: u32 = 1_000;
@@ -260,7 +260,7 @@ fn failed_members(body: &Body) -> Option<String> {
     let is_failed = |(_, member): &&(&str, Value)| {
         let Value::Struct(member) = member else { return false };
         let status = member.fields.iter().find(|(name, _)| *name == "statusCode");
-        !matches!(status, Some((_, Value::Text(status))) if CARRIED_OUT.contains(&status.as_str()))
+        !matches!(status, Some((_, Value::Text(status))) if SUCCESS_STATUSES.contains(&status.as_str()))
     };
     let failed = members.iter().filter(is_failed).count();
     (failed > 0).then(|| format!("{failed}/{}", members.len()))

@@ -123,10 +123,10 @@ impl Default for Server {
 }
 
 /// Time for which a response may be blocked before the minimum rate applies.
-const ANSWER_GRACE: Duration = Duration::from_secs(60);
+const RESPONSE_GRACE: Duration = Duration::from_secs(60);
 
 /// Timeout for the acknowledgment of sent data, in milliseconds. It also closes a connection whose receive window stays
-/// closed, so it is longer than [`ANSWER_GRACE`].
+/// closed, so it is longer than [`RESPONSE_GRACE`].
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS_MAX: u32 = 120_000;
 
@@ -217,7 +217,7 @@ async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection
             let config = &shared.server.config;
             let limits = SlowPeerLimits {
                 header_timeout: config.header_timeout,
-                answer_grace: ANSWER_GRACE,
+                answer_grace: RESPONSE_GRACE,
                 answer_rate_min: config.answer_rate_min,
             };
             let guard = Guard::new(stream, limits, half_open, Arc::clone(&activity));

@@ -13,7 +13,7 @@ const DEPTH_MAX: usize = 64;
 /// Number of elements allowed in a document of any size.
 const ELEMENTS_MAX: usize = 10_000;
 /// A larger document may have one element per this many bytes. A data model listing needs about 30 bytes per element.
-const ELEMENT_OCTETS_MIN: usize = 24;
+const ELEMENT_BYTES_MIN: usize = 24;
 
 /// An element with its text and children. Attributes other than `xsi:type` are dropped.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -54,7 +54,7 @@ impl Element {
         // The root becomes a child of this placeholder.
         let mut open = vec![Element::default()];
         let mut elements = 0;
-        let elements_max = ELEMENTS_MAX.max(text.len() / ELEMENT_OCTETS_MIN);
+        let elements_max = ELEMENTS_MAX.max(text.len() / ELEMENT_BYTES_MIN);
         loop {
             match reader.read_event().map_err(syntax)? {
                 Event::Start(start) => {

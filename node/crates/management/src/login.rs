@@ -14,9 +14,9 @@ use subtle::ConstantTimeEq;
 /// The realm of devices.
 pub const REALM: &str = "banyan";
 /// Lifetime of a nonce, in seconds.
-const NONCE_LASTS: u64 = 300;
+const NONCE_LIFETIME_SECONDS: u64 = 300;
 /// Size of the HMAC in a nonce, in bytes. The whole nonce has 24 characters, because some devices store at most 32.
-const MAC_OCTETS: usize = 10;
+const MAC_BYTES: usize = 10;
 
 /// Generates and verifies nonces.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Nonces {
     pub fn make(&self, now: u64) -> String {
         let time = now.to_be_bytes();
         let mac = hmac::sign(&self.0, &time);
-        BASE64_URL_SAFE_NO_PAD.encode([&time[..], &mac.as_ref()[..MAC_OCTETS]].concat())
+        BASE64_URL_SAFE_NO_PAD.encode([&time[..], &mac.as_ref()[..MAC_BYTES]].concat())
     }
 
     /// Returns the state of a nonce.
@@ -51,11 +51,11 @@ impl Nonces {
         let Ok(octets) = BASE64_URL_SAFE_NO_PAD.decode(nonce) else { return Nonce::Unknown };
         let Some((time, mac)) = octets.split_first_chunk::<8>() else { return Nonce::Unknown };
         let expected = hmac::sign(&self.0, time);
-        if mac.len() != MAC_OCTETS || !bool::from(expected.as_ref()[..MAC_OCTETS].ct_eq(mac)) {
+        if mac.len() != MAC_BYTES || !bool::from(expected.as_ref()[..MAC_BYTES].ct_eq(mac)) {
             return Nonce::Unknown;
         }
         let age = now.saturating_sub(u64::from_be_bytes(*time));
-        if age <= NONCE_LASTS { Nonce::Fresh } else { Nonce::Stale }
+        if age <= NONCE_LIFETIME_SECONDS { Nonce::Fresh } else { Nonce::Stale }
     }
 
     /// Returns the value of WWW-Authenticate for a 401.

@@ -30,7 +30,7 @@ pub use crate::renamed::delivery::*;
 mod announcement;
 mod attempt;
 mod counters;
-mod courier;
+mod dispatcher;
 mod deferred;
 mod dependent;
 mod edges;
@@ -55,12 +55,12 @@ pub use edges::{Edges, Jobs, Results};
 pub use failures::{DeliveryFailure, DeliveryFailures};
 
 use crate::{
-    request::Desk,
+    request::RequestRouter,
     subtree::{ShardHandle, Shards},
 };
 use banyan_client::Client;
-use courier::{Courier, CourierContext};
-use outbound::EgressOutside;
+use dispatcher::{Dispatcher, DispatcherContext};
+use outbound::EdgeOutboundClient;
 use revocation::Triggers;
 use shard::ShardSource;
 use std::{sync::Arc, time::Duration};
@@ -120,18 +120,18 @@ impl Default for Config {
 /// The dispatchers of this node.
 pub struct Delivery {
     shards: Shards,
-    desk: Desk,
+    router: RequestRouter,
     client: Client,
-    context: Arc<CourierContext>,
+    context: Arc<DispatcherContext>,
 }
 
 impl Delivery {
     /// Creates the delivery service. Edges may connect immediately, and the router sends outgoing requests through
     /// them, but outbox entries are delivered only by [`Delivery::run`].
-    pub fn new(config: Config, shards: Shards, desk: Desk, client: Client) -> Delivery {
-        let context = CourierContext::new(config.clone());
-        desk.connect(Arc::new(EgressOutside { edges: context.edges.clone(), config }));
-        Delivery { shards, desk, client, context: Arc::new(context) }
+    pub fn new(config: Config, shards: Shards, router: RequestRouter, client: Client) -> Delivery {
+        let context = DispatcherContext::new(config.clone());
+        router.connect(Arc::new(EdgeOutboundClient { edges: context.edges.clone(), config }));
+        Delivery { shards, router, client, context: Arc::new(context) }
     }
 
     /// Returns the connected edges.
@@ -172,7 +172,7 @@ impl Delivery {
     ) -> impl Future<Output = ()> + Send + use<> {
         let deliveries = handle.deliveries();
         let released = handle.released();
-        let source = ShardSource { handle, desk: self.desk.clone(), client: self.client.clone() };
+        let source = ShardSource { handle, router: self.router.clone(), client: self.client.clone() };
         let triggers = Triggers {
             rights: source.handle.right_changes(),
             subscriptions: source.handle.governed(),
@@ -180,10 +180,10 @@ impl Delivery {
         };
         let every = self.context.config.rights_check;
         let source = Arc::new(source);
-        let courier = Courier::new(source.clone(), self.context.clone());
+        let dispatcher = Dispatcher::new(source.clone(), self.context.clone());
         async move {
             tokio::select! {
-                () = courier.run(deliveries, stopping) => {}
+                () = dispatcher.run(deliveries, stopping) => {}
                 () = released => {}
                 () = revocation::run(&*source, every, triggers) => {}
             }

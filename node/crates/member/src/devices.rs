@@ -11,7 +11,7 @@ mod wakes;
 
 use crate::{
     delivery::Edges,
-    request::Desk,
+    request::RequestRouter,
     subtree::{ShardHandle, Shards},
 };
 use std::time::Duration;
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// The parts of a node that managed devices need.
 pub(crate) struct Devices {
     pub(crate) shards: Shards,
-    pub(crate) desk: Desk,
+    pub(crate) router: RequestRouter,
     pub(crate) edges: Edges,
     /// Interval between location server queries for a device; zero disables them.
     pub(crate) positions: Duration,
@@ -32,7 +32,7 @@ impl Devices {
         let serve = |shard| self.serve(shard, stopping.clone());
         let on_panic = |panic| tracing::error!(%panic, "device management task panicked");
         let each = self.shards.run_each(stopping.clone(), serve, on_panic);
-        tokio::join!(each, campaign::run(self.shards.clone(), self.desk.clone(), stopping.clone()));
+        tokio::join!(each, campaign::run(self.shards.clone(), self.router.clone(), stopping.clone()));
     }
 
     /// Runs the device tasks of one shard until this node releases its replica.
@@ -43,8 +43,8 @@ impl Devices {
     ) -> impl Future<Output = ()> + Send + use<> {
         let released = shard.released();
         let overdue = overdue::run(shard.clone());
-        let wakes = wakes::run(shard.clone(), self.desk.clone(), self.edges.clone());
-        let positions = positions::run(shard, self.desk.clone(), self.edges.clone(), self.positions);
+        let wakes = wakes::run(shard.clone(), self.router.clone(), self.edges.clone());
+        let positions = positions::run(shard, self.router.clone(), self.edges.clone(), self.positions);
         async move {
             tokio::select! {
                 _ = stopping.wait_for(|stopping| *stopping) => {}

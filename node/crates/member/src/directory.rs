@@ -446,7 +446,7 @@ impl Directory {
         if !founders.is_empty() {
             self.load(&shards).await?;
         }
-        self.ask_first(&neighbours).await?;
+        self.check_membership_at_start(&neighbours).await?;
         let inner = &self.inner;
         let group = inner.groups.start(GroupId(GROUP), inner.replica.clone()).await?;
         if inner.group.set(group.clone()).is_err() {
@@ -461,7 +461,7 @@ impl Directory {
             end = self.keep_registered(&group, &neighbours) => end,
             end = self.start_shards(&shards) => end,
             end = self.found_keys(&group) => end,
-            end = self.tend_groups() => end,
+            end = self.reconcile_groups() => end,
             end = self.split_shards(&shards) => end,
             end = self.measure_shards(&shards) => end,
             end = self.merge_shards(&shards) => end,

@@ -10,6 +10,8 @@ mod posted;
 #[cfg(test)]
 mod tests;
 
+pub use crate::renamed::handover::*;
+
 use banyan_client::{Client, RequestError};
 use banyan_http::{Response, Server, ServerConfig, Service};
 use banyan_net::{
@@ -37,13 +39,13 @@ const KEYS: &str = "/keys";
 const BODY_MAX: usize = 4 << 10;
 const CONNECTIONS_MAX: usize = 64;
 /// Timeout for the handshake and for a request header.
-const ASKED_WITHIN: Duration = Duration::from_secs(5);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for an idle connection.
 const IDLE: Duration = Duration::from_secs(10);
 /// Timeout for the body.
-const BODY_WITHIN: Duration = Duration::from_secs(5);
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the key group's response.
-const KEPT_WITHIN: Duration = Duration::from_secs(10);
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Grace period for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -60,16 +62,16 @@ pub struct Config {
 }
 
 /// Access to the key group.
-pub trait Keeper: Send + Sync + 'static {
+pub trait KeyImporter: Send + Sync + 'static {
     /// Imports keys. The reply has one message for each key, empty if the key was accepted.
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>>;
 }
 
-impl Keeper for Client {
+impl KeyImporter for Client {
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>> {
         Box::pin(async {
             let question = keys_question::Kind::Import(keys);
-            match self.operate_keys(question, Instant::now() + KEPT_WITHIN).await?.kind {
+            match self.operate_keys(question, Instant::now() + IMPORT_TIMEOUT).await?.kind {
                 Some(keys_answer::Kind::Imported(imported)) => Ok(imported),
                 _ => Err(RequestError::Refused("unexpected response to the key import".to_owned())),
             }
@@ -81,7 +83,7 @@ impl Keeper for Client {
 pub async fn serve(
     listener: TcpListener,
     tls: ReloadingTls,
-    keeper: Arc<dyn Keeper>,
+    importer: Arc<dyn KeyImporter>,
     mut stopping: watch::Receiver<bool>,
 ) {
     let stop = async move {
@@ -89,7 +91,7 @@ pub async fn serve(
         let _ = stopping.wait_for(|stopping| *stopping).await;
     };
     let server = Server { config: limits(), channel: Arc::new(tls), ..Server::default() };
-    server.serve(listener, Port { keeper }, stop).await;
+    server.serve(listener, Port { importer }, stop).await;
 }
 
 fn limits() -> ServerConfig {
@@ -98,8 +100,8 @@ fn limits() -> ServerConfig {
         source_connections_max: CONNECTIONS_MAX,
         source_half_open_max: CONNECTIONS_MAX,
         streams_max: 1,
-        handshake_timeout: ASKED_WITHIN,
-        header_timeout: ASKED_WITHIN,
+        handshake_timeout: HEADER_TIMEOUT,
+        header_timeout: HEADER_TIMEOUT,
         idle_timeout: IDLE,
         drain_timeout: DRAIN,
         ..ServerConfig::default()
@@ -107,7 +109,7 @@ fn limits() -> ServerConfig {
 }
 
 struct Port {
-    keeper: Arc<dyn Keeper>,
+    importer: Arc<dyn KeyImporter>,
 }
 
 impl Service for Port {
@@ -120,7 +122,7 @@ impl Service for Port {
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
             return response;
         }
-        let body = match timeout(BODY_WITHIN, body(request.into_body())).await {
+        let body = match timeout(BODY_TIMEOUT, body(request.into_body())).await {
             Ok(Ok(body)) => body,
             Ok(Err(status)) => return refused(status, &Refusal::of("the body is unreadable or larger than 4 KiB")),
             Err(_) => return refused(StatusCode::REQUEST_TIMEOUT, &Refusal::of("timed out reading the body")),
@@ -138,7 +140,7 @@ impl Port {
         let index = posted.index;
         let key = posted.provisioned();
         let octets = key.kmr.clone();
-        let imported = self.keeper.import(v1::ImportKeys { keys: vec![key], source: source.clone() }).await;
+        let imported = self.importer.import(v1::ImportKeys { keys: vec![key], source: source.clone() }).await;
         // Fails if another reference to the buffer exists.
         if let Ok(mut octets) = octets.try_into_mut() {
             octets.as_mut().zeroize();
@@ -148,7 +150,7 @@ impl Port {
                 tracing::info!(%node, index, source, "imported a root key from the handover port");
                 answer(StatusCode::CREATED, Bytes::new())
             }
-            Ok([why]) => refused(StatusCode::CONFLICT, &Refusal::by_keeper(why)),
+            Ok([why]) => refused(StatusCode::CONFLICT, &Refusal::from_key_group(why)),
             Ok(_) => unavailable("the key group did not return exactly one result for the key", None),
             Err(error) => unavailable(&error.to_string(), error.retry_after()),
         }

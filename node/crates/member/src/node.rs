@@ -16,7 +16,7 @@ use crate::{
     devices::Devices,
     directory::{self, Directory, DirectoryError, View},
     handover,
-    request::{Desk, RightsCache},
+    request::{RequestRouter, RightsCache},
     rpc,
     security::Keys,
     subtree::Shards,
@@ -51,17 +51,17 @@ use tokio::{
 /// Key under which the store keeps the node's ID.
 const NODE: &str = "node/id";
 /// Interval for checking whether every shard keeps its quorum without this node.
-const NEEDED_LOOK: Duration = Duration::from_millis(200);
+const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time to wait for a new leader of the metadata group, which decides whether this node may stop.
-const UNANSWERED_MAX: Duration = Duration::from_secs(5);
+const STOP_PERMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shutdown timeout for deliveries in flight.
-const DELIVERIES_END: Duration = Duration::from_secs(1);
+const DELIVERY_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shutdown timeout for requests in flight.
-const STREAMS_END: Duration = Duration::from_secs(2);
+const STREAM_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shutdown timeout for replicas, which never stop if the disk hangs.
-const REPLICAS_END: Duration = Duration::from_secs(5);
+const REPLICA_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shutdown timeout for open connections to the admin port.
-const ADMIN_END: Duration = Duration::from_millis(500);
+const ADMIN_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -154,7 +154,7 @@ pub struct Node {
     store: Store,
     groups: Arc<Groups>,
     shards: Shards,
-    desk: Desk,
+    router: RequestRouter,
     keys: Keys,
     condition: Arc<NodeMonitor>,
     /// True once the node reports not ready because it is stopping.
@@ -209,7 +209,7 @@ async fn stay_while_needed(
     while Instant::now() < until {
         let may_stop = match directory.may_stop(neighbours).await {
             Ok(allowed) => allowed,
-            Err(_) => unanswered_since.get_or_insert_with(Instant::now).elapsed() >= UNANSWERED_MAX,
+            Err(_) => unanswered_since.get_or_insert_with(Instant::now).elapsed() >= STOP_PERMISSION_TIMEOUT,
         };
         if may_stop && !is_needed(directory, groups) {
             return;
@@ -218,7 +218,7 @@ async fn stay_while_needed(
             tracing::warn!("delaying shutdown because shards would lose their quorum without this node");
             is_told = true;
         }
-        sleep(NEEDED_LOOK).await;
+        sleep(QUORUM_CHECK_INTERVAL).await;
     }
 }
 
@@ -241,7 +241,7 @@ impl Node {
     /// [`StartError`].
     pub async fn start(config: ValidConfig) -> Result<Node, StartError> {
         let store = open(&config.data, config.storage.clone()).await?;
-        let store = renewed(&config, store).await?;
+        let store = reset_if_left_cluster(&config, store).await?;
         let listener = listen(config.listen).await?;
         Node::start_on(config, store, listener).await
     }
@@ -296,14 +296,14 @@ impl Node {
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
         rights.connect(&shards, client.clone());
-        let desk = Desk::new(config.request, shards.clone(), directory.views(), client.clone());
-        rights.reach_out(&desk);
+        let router = RequestRouter::new(config.request, shards.clone(), directory.views(), client.clone());
+        rights.reach_out(&router);
         let keys = Keys::new(config.keys, &store, groups.clone()).map_err(StartError::Audit)?;
-        desk.keep_keys(keys.clone());
+        router.keep_keys(keys.clone());
         let operated = client.clone();
         let indexed = client.clone();
         let positions = config.delivery.positions;
-        let delivery = Delivery::new(config.delivery, shards.clone(), desk.clone(), client);
+        let delivery = Delivery::new(config.delivery, shards.clone(), router.clone(), client);
 
         let [draining, stopping, ending] = [(); 3].map(|()| watch::Sender::new(false));
         let disk = watch::Sender::new(DiskHealth::Well);
@@ -318,7 +318,7 @@ impl Node {
             edges: delivery.edges().count(),
             draining: draining.subscribe(),
             disk: disk.subscribe(),
-            desk: desk.clone(),
+            router: router.clone(),
             rights,
             certificates,
             metrics_groups_max: config.metrics_groups_max,
@@ -329,7 +329,7 @@ impl Node {
             crate::task::spawn(handover::serve(listener, tls, keeper, stopping.subscribe()))
         });
         let services = rpc::Services {
-            desk: desk.clone(),
+            desk: router.clone(),
             directory: directory.clone(),
             links: links.clone(),
             edges: delivery.edges(),
@@ -344,20 +344,20 @@ impl Node {
         crate::task::spawn_in(&mut parts, {
             let directory = directory.clone();
             let neighbours = rpc::Remote { tls: tls.clone() };
-            let starter = Starter { shards: shards.clone(), keys: keys.clone() };
+            let starter = ReplicaStarter { shards: shards.clone(), keys: keys.clone() };
             async move {
                 match directory.run(neighbours, starter).await {
                     Err(error) => Err(error.into()),
                 }
             }
         });
-        crate::task::spawn_in(&mut parts, trusted(store.clone()));
+        crate::task::spawn_in(&mut parts, wait_for_storage_failure(store.clone()));
         crate::task::spawn_in(&mut parts, {
             let looks = disk::monitor(store.clone(), groups.clone(), directory.clone(), disk);
             async move { match looks.await {} }
         });
         crate::task::spawn_in(&mut parts, {
-            let entering = links::enter_all(shards.clone(), indexed, directory.clone(), draining.subscribe());
+            let entering = links::backfill_index(shards.clone(), indexed, directory.clone(), draining.subscribe());
             async move {
                 entering.await;
                 std::future::pending().await
@@ -367,7 +367,7 @@ impl Node {
         let delivery = crate::task::spawn({
             let draining = draining.subscribe();
             let shards = shards.clone();
-            let devices = Devices { shards, desk: desk.clone(), edges: delivery.edges(), positions };
+            let devices = Devices { shards, router: router.clone(), edges: delivery.edges(), positions };
             async move {
                 tokio::join!(delivery.run(draining.clone()), devices.run(draining));
             }
@@ -385,7 +385,7 @@ impl Node {
             store,
             groups,
             shards,
-            desk,
+            router,
             keys,
             condition,
             draining,
@@ -405,8 +405,8 @@ impl Node {
     }
 
     /// Returns the router for in-process requests.
-    pub fn desk(&self) -> Desk {
-        self.desk.clone()
+    pub fn router(&self) -> RequestRouter {
+        self.router.clone()
     }
 
     /// Returns this node's handle to the key group.
@@ -453,7 +453,7 @@ impl Node {
     async fn stop(mut self) -> Result<(), RunError> {
         tracing::info!("node stopping");
         self.draining.send_replace(true);
-        if timeout(DELIVERIES_END, &mut self.delivery).await.is_err() {
+        if timeout(DELIVERY_DRAIN_TIMEOUT, &mut self.delivery).await.is_err() {
             tracing::debug!("aborting deliveries in flight; the next leader retries them");
             self.delivery.abort();
         }
@@ -479,7 +479,7 @@ impl Node {
                 }
             }
         };
-        if timeout(STREAMS_END, server_ended).await.is_err() {
+        if timeout(STREAM_DRAIN_TIMEOUT, server_ended).await.is_err() {
             tracing::warn!("timed out waiting for requests in flight during shutdown");
         }
         self.links.abort();
@@ -488,7 +488,7 @@ impl Node {
         }
         self.parts.shutdown().await;
         self.shards.stop().await;
-        if timeout(REPLICAS_END, self.groups.shutdown()).await.is_err() {
+        if timeout(REPLICA_STOP_TIMEOUT, self.groups.shutdown()).await.is_err() {
             tracing::warn!("timed out waiting for replicas to stop during shutdown");
         }
         let store = self.store.clone();
@@ -496,7 +496,7 @@ impl Node {
         closed.map_err(|panic| RunError::Part(panic.to_string()))??;
         self.ending.send_replace(true);
         if let Some(mut admin) = self.admin.take()
-            && timeout(ADMIN_END, &mut admin).await.is_err()
+            && timeout(ADMIN_DRAIN_TIMEOUT, &mut admin).await.is_err()
         {
             // A scraper's open connection must not keep the process alive.
             admin.abort();
@@ -518,7 +518,7 @@ pub async fn open(data: &Path, config: banyan_storage::Config) -> Result<Store, 
 
 /// Clears the data directory of a node that restarts after it left its cluster gracefully, because the data is
 /// obsolete.
-async fn renewed(config: &ValidConfig, store: Store) -> Result<Store, StartError> {
+async fn reset_if_left_cluster(config: &ValidConfig, store: Store) -> Result<Store, StartError> {
     let node = identity(&store).await?;
     let neighbours = rpc::Remote { tls: config.tls.clone() };
     if !directory::was_emptied(&config.directory, node, &store, &neighbours).await? {
@@ -554,7 +554,7 @@ fn bound(listener: &TcpListener, address: SocketAddr) -> Result<SocketAddr, Star
 }
 
 /// Resolves when storage has failed.
-async fn trusted(store: Store) -> Result<(), RunError> {
+async fn wait_for_storage_failure(store: Store) -> Result<(), RunError> {
     let mut fatal = store.fatal();
     let failure = fatal.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone());
     match failure {
@@ -565,12 +565,12 @@ async fn trusted(store: Store) -> Result<(), RunError> {
 }
 
 /// Starts shard replicas on behalf of the metadata group.
-struct Starter {
+struct ReplicaStarter {
     shards: Shards,
     keys: Keys,
 }
 
-impl directory::Shards for Starter {
+impl directory::Shards for ReplicaStarter {
     async fn start(&self, shard: &Shard, view: &View) -> Result<Group, Box<dyn Error + Send + Sync>> {
         Ok(self.shards.start(shard, Arc::new(view.map.scl.clone())).await?)
     }

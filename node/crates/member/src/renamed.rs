@@ -8,6 +8,14 @@ impl crate::subtree::ShardHandle {
     }
 }
 
+impl crate::node::Node {
+    #[doc(hidden)]
+    #[deprecated(since = "0.4.0", note = "renamed to `router`")]
+    pub fn desk(&self) -> crate::request::RequestRouter {
+        self.router()
+    }
+}
+
 pub(crate) mod config {
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `ValidConfig`")]
@@ -26,10 +34,20 @@ pub(crate) mod directory {
     #[deprecated(since = "0.2.0", note = "renamed to `FoundingSettings`")]
     pub type Founding = crate::directory::FoundingSettings;
 }
+pub(crate) mod handover {
+    #[doc(hidden)]
+    pub use crate::handover::KeyImporter as Keeper;
+}
 pub(crate) mod request {
     #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "renamed to `DeskRefusals`")]
-    pub type Refused = crate::request::DeskRefusals;
+    #[deprecated(since = "0.4.0", note = "renamed to `RequestRouter`")]
+    pub type Desk = crate::request::RequestRouter;
+    #[doc(hidden)]
+    #[deprecated(since = "0.4.0", note = "renamed to `RouterRejections`")]
+    pub type DeskRefusals = crate::request::RouterRejections;
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "renamed to `RouterRejections`")]
+    pub type Refused = crate::request::RouterRejections;
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `ForwardOutcome`")]
     pub type Forwarded = crate::request::ForwardOutcome;

@@ -1,6 +1,6 @@
 //! The request router: receives every request at this node and routes it to the responsible shard.
 //!
-//! [`Desk::submit`] decodes a submission, finds the shard and responds: immediately if possible, otherwise when the
+//! [`RequestRouter::submit`] decodes a submission, finds the shard and responds: immediately if possible, otherwise when the
 //! shard responds, and always before the deadline. If another node is responsible, the response names that node.
 //!
 //! Invariants: `submit` never blocks; every submission gets exactly one response; the number of pending submissions is
@@ -72,7 +72,7 @@ use banyan_trace::{Step, Trace};
 use bytes::Bytes;
 use fan_out_registry::FanOutRegistry;
 use pending::{Kind, PendingRequests, Ticket};
-use revocation::KnownRights;
+use revocation::DependencyCache;
 use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -82,7 +82,7 @@ use waiting_changes::WaitingChanges;
 
 /// This node's request router; cheap to clone.
 #[derive(Clone)]
-pub struct Desk {
+pub struct RequestRouter {
     inner: Arc<Inner>,
 }
 
@@ -103,19 +103,19 @@ struct Inner {
     observers: FairPool,
     /// Updates that wait for managed devices.
     parameter_changes: WaitingChanges,
-    known_rights: KnownRights,
+    known_rights: DependencyCache,
     /// Other SCLs for which requests are stored.
     targets: saf::Targets,
     /// Set once edges can send requests out of the cluster.
-    outside: rights::WayOut,
+    outside: rights::OutboundClientCell,
     /// Set once this node participates in the key group.
     keys: OnceLock<Keys>,
-    refused: DeskRefusals,
+    refused: RouterRejections,
 }
 
 counters! {
     /// Requests rejected because this node had no capacity, by the setting whose limit was reached.
-    pub struct DeskRefusals {
+    pub struct RouterRejections {
         /// Requests.
         requests = "request.requests_max",
         /// Long polls.
@@ -163,21 +163,21 @@ struct OpenRequest {
     ticket: Ticket,
 }
 
-impl Desk {
+impl RequestRouter {
     /// Creates a router for this node's shards. Must be called in a tokio runtime.
     pub fn new(
         config: Config,
         shards: Shards,
         views: watch::Receiver<Option<Arc<View>>>,
         client: Client,
-    ) -> Desk {
+    ) -> RequestRouter {
         let pending = PendingRequests::new(config.requests_max);
         let waking = Arc::new(Semaphore::new(config.requests_max.min(Semaphore::MAX_PERMITS)));
         let fan_outs = FanOutRegistry::new(config.fan_outs_max);
         let fan_out_permits = Semaphore::new(config.fan_out_node_concurrency);
         let polls = FairPool::new(config.polls_max);
         let observers = FairPool::new(config.observers_max);
-        let outside = rights::WayOut::default();
+        let outside = rights::OutboundClientCell::default();
         let targets = saf::Targets::default();
         let inner = Inner {
             config,
@@ -191,13 +191,13 @@ impl Desk {
             polls,
             observers,
             parameter_changes: WaitingChanges::default(),
-            known_rights: KnownRights::default(),
+            known_rights: DependencyCache::default(),
             targets,
             outside,
             keys: OnceLock::new(),
-            refused: DeskRefusals::default(),
+            refused: RouterRejections::default(),
         };
-        Desk { inner: Arc::new(inner) }
+        RequestRouter { inner: Arc::new(inner) }
     }
 
     /// Routes key group queries to `keys` from now on.
@@ -213,7 +213,7 @@ impl Desk {
     }
 
     /// Returns the counters of rejected requests.
-    pub fn refused(&self) -> &DeskRefusals {
+    pub fn refused(&self) -> &RouterRejections {
         &self.inner.refused
     }
 
@@ -253,11 +253,11 @@ impl Desk {
             self.inner.refused.requests.inc();
             return answer(busy(self.inner.config.retry_after, "too many requests are waiting for sleeping shards"));
         };
-        let desk = self.clone();
+        let router = self.clone();
         tokio::spawn(async move {
             asleep.group().wake().await;
             drop(permit);
-            banyan_trace::during(trace, || desk.enter_request(submission, internal, deadline, answer));
+            banyan_trace::during(trace, || router.enter_request(submission, internal, deadline, answer));
         });
     }
 
@@ -345,7 +345,7 @@ impl Desk {
     fn dispatch(&self, mut routed: RoutedRequest) {
         if channel::answered_at(&routed.request.target).is_some() {
             let Some(open) = self.open(routed, Kind::Write) else { return };
-            return self.take_answer(open);
+            return self.accept_channel_response(open);
         }
         notified::open(&mut routed.request);
         let kind = if routed.request.method == Method::Retrieve { Kind::Read } else { Kind::Write };
@@ -373,7 +373,7 @@ impl Desk {
     }
 
     /// Executes a request that turned out not to be a fan-out.
-    fn carry_out_alone(&self, open: OpenRequest) {
+    fn execute_without_fan_out(&self, open: OpenRequest) {
         if open.request.method != Method::Retrieve {
             return open.write(None);
         }
@@ -388,9 +388,9 @@ impl Desk {
         }
         let RoutedRequest { subtree, request, id, shard, responsible, deadline, answer } = routed;
         let slot = request.target.slot();
-        self.confirm_leadership(shard.clone(), responsible, slot, deadline, answer, move |desk, answer| {
+        self.confirm_leadership(shard.clone(), responsible, slot, deadline, answer, move |router, answer| {
             let routed = RoutedRequest { subtree, request, id, shard, responsible, deadline, answer };
-            desk.retrieve_by_lease(routed);
+            router.retrieve_by_lease(routed);
         });
     }
 
@@ -402,13 +402,13 @@ impl Desk {
         slot: Slot,
         deadline: Instant,
         answer: pending::Answer,
-        read: impl FnOnce(&Desk, pending::Answer) + Send + 'static,
+        read: impl FnOnce(&RequestRouter, pending::Answer) + Send + 'static,
     ) {
         let Some(ticket) = self.register(slot, deadline, Kind::Read, answer) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             match shard.group().confirm_leadership().await {
-                Ok(()) => read(&desk, Box::new(move |what| ticket.answer(what))),
+                Ok(()) => read(&router, Box::new(move |what| ticket.answer(what))),
                 Err(not_leader) => ticket.answer(responsible.encode(Err(not_leader.into()))),
             }
         });
@@ -431,15 +431,15 @@ impl Desk {
             }
         }
         let Some(ticket) = self.register(request.target.slot(), deadline, Kind::Read, answer) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         tokio::spawn(async move {
-            if discovers && let Some(response) = desk.discovered_elsewhere(&request, deadline).await {
+            if discovers && let Some(response) = router.discovered_elsewhere(&request, deadline).await {
                 return ticket.answer(response_of(&response));
             }
             let response = match shard.retrieve(&request, deadline).await {
                 Ok(response) => match collection {
-                    Some(collection) => Ok(desk.with_members(response, collection, &request, deadline).await),
-                    None if discovers => Ok(desk.with_discovered(response, &request, deadline).await),
+                    Some(collection) => Ok(router.with_members(response, collection, &request, deadline).await),
+                    None if discovers => Ok(router.with_discovered(response, &request, deadline).await),
                     None => Ok(response),
                 },
                 Err(error) => Err(error),

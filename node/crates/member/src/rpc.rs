@@ -36,7 +36,7 @@ pub use admin::Operator;
 pub use neighbours::Remote;
 pub use peers::keep_linked;
 
-use crate::{delivery::Edges, directory::Directory, request::Desk};
+use crate::{delivery::Edges, directory::Directory, request::RequestRouter};
 use banyan_client::{Client, Tls};
 use banyan_proto::v1::{
     admin_server::AdminServer, connected_edges_server::ConnectedEdgesServer,
@@ -67,7 +67,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct Services {
     /// Receives submissions.
-    pub desk: Desk,
+    pub desk: RequestRouter,
     /// Handles requests to the metadata group.
     pub directory: Directory,
     /// Receives frames from peers.
@@ -104,11 +104,11 @@ pub async fn serve(
     services: Services,
     stopping: watch::Receiver<bool>,
 ) -> Result<(), ServeError> {
-    let Services { desk, directory, links, edges, operator, client } = services;
+    let Services { desk: router, directory, links, edges, operator, client } = services;
     let secure = tls.is_some();
     let guard = role::Guard { secure };
-    let observe = observe::Service { desk: desk.clone(), guard, stopping: stopping.clone() };
-    let submit = submit::Service { desk, guard, stopping: stopping.clone() };
+    let observe = observe::Service { router: router.clone(), guard, stopping: stopping.clone() };
+    let submit = submit::Service { router, guard, stopping: stopping.clone() };
     let raft_peer =
         raft_peer::Service { directory: directory.clone(), links, guard, stopping: stopping.clone() };
     let copies = Arc::new(Semaphore::new(1));
@@ -124,7 +124,7 @@ pub async fn serve(
     let recovery = recovery::Service { directory: directory.clone(), neighbours, guard };
     let watched = directory::Service { directory, guard, stopping: stopping.clone() };
     let egress = egress::Service { edges, guard, stopping: stopping.clone() };
-    let router = Server::builder()
+    let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
@@ -140,11 +140,11 @@ pub async fn serve(
     match tls {
         None => {
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            router.serve_with_incoming_shutdown(incoming, stopped(stopping)).await?;
+            server.serve_with_incoming_shutdown(incoming, stopped(stopping)).await?;
         }
         Some(files) => {
             let incoming = tls::incoming(listener, files)?;
-            router.serve_with_incoming_shutdown(incoming, stopped(stopping)).await?;
+            server.serve_with_incoming_shutdown(incoming, stopped(stopping)).await?;
         }
     }
     Ok(())

@@ -36,7 +36,7 @@ use banyan_proto::{
 };
 use banyan_raft::{Group, Groups, ProposeError, StartError};
 use banyan_storage::{GroupId, GroupState, KeyRange, Store};
-use closures::ClosureHistory;
+use closures::RevocationHistory;
 use kek::Secret;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -91,7 +91,7 @@ struct Inner {
     config: Config,
     groups: Arc<Groups>,
     state: GroupState,
-    ring: Arc<ClosureHistory>,
+    ring: Arc<RevocationHistory>,
     audit: Audit,
     failures: audit::Failures,
     /// The unwrapped data key, with its wrapped form.

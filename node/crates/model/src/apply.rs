@@ -35,7 +35,7 @@ use crate::{
     Command, Entity, Operation, Path, Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     aggregation::is_aggregation, key::Key, record::Record,
 };
-use writer::Writer;
+use writer::CommandContext;
 
 pub use crate::view::Change;
 pub use expire::next_due;
@@ -113,11 +113,11 @@ pub fn apply<V: TreeView>(
             return Ok(unchanged(refusal.into()));
         }
     }
-    let mut writer = Writer::new(view, scl, at, command);
+    let mut writer = CommandContext::new(view, scl, at, command);
     let response = match run(&mut writer, &command.entity, &command.operation)? {
         Ok(response) => response,
         Err(refusal) => {
-            writer = Writer::new(view, scl, at, command);
+            writer = CommandContext::new(view, scl, at, command);
             refusal.into()
         }
     };
@@ -126,7 +126,7 @@ pub fn apply<V: TreeView>(
     Ok(Outcome { response, replayed: None, reply, changes, effects })
 }
 
-fn run<V: TreeView>(writer: &mut Writer<'_, V>, entity: &Entity, operation: &Operation) -> Answer<V> {
+fn run<V: TreeView>(writer: &mut CommandContext<'_, V>, entity: &Entity, operation: &Operation) -> Answer<V> {
     match operation {
         Operation::NamingMembers(operation) => {
             writer.names_members = true;

@@ -52,7 +52,7 @@ pub fn retrieve<V: TreeView>(
     }
     let tree = Tree::new(view, scl);
     if let Some(purpose) = request.purpose() {
-        return viewed(&tree, purpose, &admission.target);
+        return retrieve_onem2m(&tree, purpose, &admission.target);
     }
     let filter = match &request.filter {
         Ok(filter) => filter,
@@ -104,7 +104,7 @@ pub fn retrieve<V: TreeView>(
 }
 
 /// Handles a oneM2M RETRIEVE.
-fn viewed<V: TreeView>(
+fn retrieve_onem2m<V: TreeView>(
     tree: &Tree<'_, V>,
     purpose: Purpose,
     target: &Target,

@@ -23,6 +23,14 @@ pub(crate) mod aggregation {
     #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "renamed to `QueueBacklog`")]
     pub type Waiting = crate::aggregation::QueueBacklog;
+    #[doc(hidden)]
+    #[deprecated(since = "0.4.0", note = "renamed to `ENDPOINT`")]
+    pub const DOOR: &str = crate::aggregation::ENDPOINT;
+    #[doc(hidden)]
+    #[deprecated(since = "0.4.0", note = "renamed to `endpoint`")]
+    pub fn door(aggregation: &crate::Path) -> crate::Path {
+        crate::aggregation::endpoint(aggregation)
+    }
 }
 pub(crate) mod announce {
     #[doc(hidden)]

@@ -184,7 +184,7 @@ fn owners() -> BTreeMap<String, String> {
 }
 
 /// Repeatedly removes the modules that depend on no remaining module. Returns the rest: cycles and their dependents.
-fn rings(mut uses: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTreeSet<String>> {
+fn cycles(mut uses: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTreeSet<String>> {
     loop {
         let free: Vec<String> =
             uses.iter().filter(|(_, used)| used.is_empty()).map(|(name, _)| name.clone()).collect();
@@ -220,8 +220,8 @@ fn modules_of_a_layer_have_no_dependency_cycle() {
     for (layer, mut uses) in layers {
         let modules: BTreeSet<String> = uses.keys().cloned().collect();
         uses.values_mut().for_each(|used| used.retain(|name| modules.contains(name)));
-        let rings = rings(uses);
-        assert!(rings.is_empty(), "{layer}: {rings:#?}");
+        let cycles = cycles(uses);
+        assert!(cycles.is_empty(), "{layer}: {cycles:#?}");
     }
 }
 
@@ -230,5 +230,5 @@ fn a_cycle_is_detected() {
     let uses =
         |name: &str, used: &[&str]| (name.to_owned(), used.iter().map(|name| (*name).to_owned()).collect());
     let modules = [uses("a", &["b"]), uses("b", &["c"]), uses("c", &["b", "d"]), uses("d", &[])];
-    assert_eq!(rings(BTreeMap::from(modules)).into_keys().collect::<Vec<_>>(), ["a", "b", "c"]);
+    assert_eq!(cycles(BTreeMap::from(modules)).into_keys().collect::<Vec<_>>(), ["a", "b", "c"]);
 }

@@ -39,7 +39,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use writer::{Outcome, Sender, Writer};
+use writer::{Outcome, Sender, MessageWriter};
 
 /// How long one message is retried under the same request id, which deduplicates it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -79,7 +79,7 @@ struct Cluster {
     /// True in open mode, in which every client acts as the operator.
     is_open: bool,
     rules: TopicRules,
-    writer: Arc<Writer>,
+    writer: Arc<MessageWriter>,
     guard: Arc<Guard>,
     /// For watches.
     client: banyan_client::Client,
@@ -184,7 +184,7 @@ impl Inbound for MqttListeners {
             identity: Arc::clone(&cluster.identity),
             is_open: edge.config.open,
             rules: self.rules.clone(),
-            writer: Arc::new(Writer::new(forwarder, cluster, edge, Arc::clone(&self.metrics))),
+            writer: Arc::new(MessageWriter::new(forwarder, cluster, edge, Arc::clone(&self.metrics))),
             guard: Arc::clone(&edge.guard),
             client: edge.client.clone(),
             budget: cluster.budget(),

@@ -8,7 +8,7 @@ mod answer;
 mod api;
 mod descendants;
 mod head;
-mod later;
+mod non_blocking;
 mod members;
 mod names;
 mod notify;
@@ -24,7 +24,7 @@ pub use api::OneM2mApi;
 
 use crate::{config, metrics::OneM2mCounters};
 use address::Address;
-use answer::{Answer, Code};
+use answer::{OneM2mResponse, Code};
 use banyan_codec::onem2m::Dialect;
 use banyan_edge_core::{
     cluster::Forwarder,
@@ -44,7 +44,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// Maximum number of concurrent requests that wait for a response from a notification target.
-const CALLING_MAX: usize = 1_024;
+const OUTBOUND_REQUESTS_MAX: usize = 1_024;
 
 /// The CSE, which presents the resource tree in oneM2M terms.
 struct Cse {
@@ -89,7 +89,7 @@ impl Cse {
             counters,
             forwarder: cluster.forwarder().clone(),
             contacts: cluster.contacts.clone(),
-            calling: Arc::new(Semaphore::new(CALLING_MAX)),
+            calling: Arc::new(Semaphore::new(OUTBOUND_REQUESTS_MAX)),
             root_names: RootNames::default(),
             demands_proof,
             hides_resources: demands_proof && !settings.reveal_resources,
@@ -100,7 +100,7 @@ impl Cse {
 
     /// Returns true for a oneM2M request, which is recognized by its headers or by an address that ETSI M2M does not
     /// have.
-    fn is_meant<B>(&self, request: &Request<B>) -> bool {
+    fn is_onem2m_request<B>(&self, request: &Request<B>) -> bool {
         let path = request.uri().path();
         let is_below_scl_base =
             path.strip_prefix(&self.scl.base).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -131,13 +131,13 @@ impl Cse {
         parts: &Parts,
         body: RequestBody,
         peer: &Peer,
-    ) -> Result<Answer, Answer> {
-        binding.count_source(peer).map_err(|refusal| Answer::over_rate(*refusal))?;
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
+        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
         let mut parameters = Parameters::new(Head::read(parts, &self.names)?)?;
         let address = self.address(&parameters.head.to)?;
         if address.is_cse_base() && parameters.is_plain_retrieve() {
             // CSEBase is readable by everyone, because clients retrieve it first.
-            return Ok(Answer::ok(
+            return Ok(OneM2mResponse::ok(
                 parameters.selected("m2m:cb".to_owned(), self.attributes(parameters.is_old)),
             ));
         }
@@ -145,27 +145,27 @@ impl Cse {
         parameters.head.from.clone_from(&originator.id);
         binding
             .count_entity(parts, peer, &originator.entity)
-            .map_err(|refusal| Answer::over_rate(*refusal))?;
+            .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
         self.check_feature()?;
         // The body counts toward the limit on all request bodies until the response is ready.
         let body = match parameters.head.operation {
             Operation::Retrieve | Operation::Delete => None,
-            _ => Some(binding.read_body(parts, body).await.map_err(|refusal| Answer::from(*refusal))?),
+            _ => Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?),
         };
         let bytes = body.as_ref().map(|body| body.bytes.clone()).unwrap_or_default();
         Call { cse: Arc::clone(self), parameters, originator, body: bytes }.answer(address).await
     }
 
     /// Rejects requests until every node supports oneM2M, because an older node would treat them as ETSI M2M requests.
-    fn check_feature(&self) -> Result<(), Answer> {
+    fn check_feature(&self) -> Result<(), OneM2mResponse> {
         let map = self.forwarder.client.map();
         if map.borrow().as_ref().is_some_and(|map| Feature::OneM2m.is_in(&map.features)) {
             return Ok(());
         }
-        Err(Answer::busy("oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)"))
+        Err(OneM2mResponse::busy("oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)"))
     }
 
-    fn address(&self, text: &str) -> Result<Address, Answer> {
+    fn address(&self, text: &str) -> Result<Address, OneM2mResponse> {
         Address::parse(&self.names, &self.provider, text)
     }
 
@@ -175,7 +175,7 @@ impl Cse {
 }
 
 impl Call {
-    async fn answer(self, address: Address) -> Result<Answer, Answer> {
+    async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
         if let Some(id) = &address.request {
             return self.state_of_request(id).await;
@@ -187,7 +187,7 @@ impl Call {
             Operation::Retrieve => self.retrieve(&address).await,
             Operation::Create => self.create(address).await,
             Operation::Update | Operation::Delete if address.is_cse_base() => {
-                Err(Answer::refusal(Code::NOT_ALLOWED, "CSEBase cannot be updated or deleted"))
+                Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, "CSEBase cannot be updated or deleted"))
             }
             Operation::Update => self.update(address).await,
             Operation::Delete => self.delete(&address).await,

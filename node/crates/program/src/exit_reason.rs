@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Messages of intermediate causes that add nothing to the causes below them.
-const EMPTY: [&str; 4] =
+const REDUNDANT_CAUSES: [&str; 4] =
     ["no connection", "transport error", "tcp connect error", "error trying to connect: tcp connect error"];
 
 /// Prints `error: ...` and returns true if stderr is a terminal. Otherwise, the caller should log the error.
@@ -30,7 +30,7 @@ pub fn print_always(failure: &(dyn Error + 'static)) {
 /// Returns an error with its deduplicated causes and any known remedy, separated by colons.
 pub fn sentence(failure: &(dyn Error + 'static)) -> String {
     let mut texts = vec![failure.to_string()];
-    for text in causes(failure).map(ToString::to_string).filter(|text| !EMPTY.contains(&text.as_str())) {
+    for text in causes(failure).map(ToString::to_string).filter(|text| !REDUNDANT_CAUSES.contains(&text.as_str())) {
         // Some errors repeat their causes.
         if !texts.iter().any(|earlier| earlier.contains(&text)) {
             texts.push(text);

@@ -11,7 +11,7 @@ const LEVELS: [(&str, &str); 4] =
     [("warning", "warn"), ("err", "error"), ("information", "info"), ("none", "off")];
 
 /// Minimum similarity between a misspelled level and the intended one, from 0 to 1.
-const ALIKE: f64 = 0.5;
+const SIMILARITY_MIN: f64 = 0.5;
 
 /// Returns the directives in `RUST_LOG`, or `default` if it is unset, empty or invalid.
 pub fn directives(default: &str) -> String {
@@ -25,10 +25,10 @@ pub fn directives(default: &str) -> String {
 /// Returns a description of any problem with `RUST_LOG`. Log it at error level, because a misspelled level hides all
 /// other lines.
 pub fn problem() -> Option<String> {
-    std::env::var(EnvFilter::DEFAULT_ENV).ok().and_then(|text| complain(&text))
+    std::env::var(EnvFilter::DEFAULT_ENV).ok().and_then(|text| diagnose(&text))
 }
 
-fn complain(text: &str) -> Option<String> {
+fn diagnose(text: &str) -> Option<String> {
     if text.trim().is_empty() {
         return None;
     }
@@ -42,7 +42,7 @@ fn complain(text: &str) -> Option<String> {
             .map(|level| (strsim::normalized_damerau_levenshtein(&written, level), level));
         let (likeness, level) = alike.into_iter().max_by(|one, other| one.0.total_cmp(&other.0))?;
         let is_level = likeness == 1.0 || LEVELS.iter().any(|(alias, _)| *alias == written);
-        (likeness >= ALIKE && !is_level).then(|| {
+        (likeness >= SIMILARITY_MIN && !is_level).then(|| {
             format!("unknown level \"{written}\" is treated as a module name; did you mean \"{level}\"?")
         })
     })
@@ -97,7 +97,7 @@ mod tests {
             ("banyan,openraft,hyper,h2,tokio,rustls", None),
             ("banyan_edge=debug,warn", None),
         ] {
-            let problem = complain(text);
+            let problem = diagnose(text);
             let is_right = match expected {
                 Some(part) => problem.as_ref().is_some_and(|problem| problem.contains(part)),
                 None => problem.is_none(),

@@ -1,7 +1,7 @@
 //! Explains why a settings file cannot be parsed, and suggests the correct name for a misspelled setting.
 
 /// Minimum similarity of two names, from 0 to 1.
-const ALIKE: f64 = 0.8;
+const SIMILARITY_MIN: f64 = 0.8;
 
 /// The parser's type names and their user-facing descriptions.
 const TYPES: [(&str, &str); 7] = [
@@ -53,7 +53,7 @@ pub(crate) fn reason(error: &toml::de::Error) -> String {
 pub(crate) fn nearest(error: &toml::de::Error) -> Option<&str> {
     let (name, settings) = names(error)?;
     let alike = settings.into_iter().map(|known| (strsim::jaro_winkler(name, known), known));
-    let alike = alike.filter(|(alike, _)| *alike >= ALIKE);
+    let alike = alike.filter(|(alike, _)| *alike >= SIMILARITY_MIN);
     alike.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, known)| known)
 }
 

@@ -19,8 +19,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
 use crate::hibernation::{Hibernation, WakeReason};
-use crate::machine::{Machine, Snapshot};
-use crate::proposal::{Answer, outcome};
+use crate::machine::{StateMachine, Snapshot};
+use crate::proposal::{ProposalResponder, outcome};
 use crate::renamed::node_ids;
 use crate::serve::Server;
 use crate::shared::ReplicaContext;
@@ -28,12 +28,12 @@ use crate::snapshot::{Content, Copy};
 use crate::types::{Command, LogId, Types};
 use crate::{ChangeError, Config, CopyError, Links, ProposeError, task};
 
-pub(crate) type Raft = openraft::Raft<Types, Machine>;
+pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
 /// Timeout for tasks to release the store; long enough to apply a batch or process the next snapshot chunk.
 const STORE_RELEASE_MAX: Duration = Duration::from_secs(5);
 /// Number of entries that a responsive voter can catch up on almost immediately.
-const NEARLY_LEVEL_ENTRIES: u64 = 1_000;
+const SUCCESSOR_LAG_MAX: u64 = 1_000;
 
 /// A handle to one group's replica; cheap to clone.
 #[derive(Clone)]
@@ -265,7 +265,7 @@ impl Group {
         let Some(share) = shared.in_flight.take(bytes, count_max, bytes_max) else {
             return answer(Err(ProposeError::Busy));
         };
-        let answer = Answer::new(move |result| {
+        let answer = ProposalResponder::new(move |result| {
             drop(share);
             answer(outcome(result));
         });
@@ -329,7 +329,7 @@ impl Group {
             group: shared.group,
             term: metrics.current_term,
             leader: self.serving_leader(&metrics),
-            leaderless: !self.is_led(&metrics),
+            leaderless: !self.has_leader_contact(&metrics),
             leads: metrics.current_leader == Some(shared.node) && metrics.replication.is_some(),
             voters: members.voter_ids().collect(),
             learners: members.learner_ids().collect(),
@@ -337,7 +337,7 @@ impl Group {
                 && index(metrics.membership_config.log_id()) <= index(&metrics.local_committed),
             members_at: index(metrics.membership_config.log_id()).unwrap_or_default(),
             matched: matched.filter_map(|(node, id)| Some((*node, index(id)?))).collect(),
-            answering: match hibernation.rests_on() {
+            answering: match hibernation.monitored_peers() {
                 Some(peers) => peers.iter().copied().collect(),
                 None => self.answering(&metrics),
             },
@@ -380,7 +380,7 @@ impl Group {
                 let leader = metrics.current_leader;
                 match metrics.last_quorum_acked.filter(|_| is_me) {
                     // After stepping down, the last quorum acknowledgment counts as the last leader contact.
-                    None => acked.take().into_iter().for_each(|at| shared.see_leader(at.elapsed())),
+                    None => acked.take().into_iter().for_each(|at| shared.record_leader_contact(at.elapsed())),
                     last => acked = last,
                 }
                 // The metrics change with every entry, but the membership rarely does.
@@ -488,7 +488,7 @@ impl Group {
     /// be quick.
     pub(crate) fn has_successor(&self, may_lead: impl Fn(NodeId) -> bool) -> bool {
         let answering = self.answering(&self.inner.raft.metrics().borrow_watched());
-        self.successor_within(&|voter| answering.contains(&voter) && may_lead(voter), NEARLY_LEVEL_ENTRIES)
+        self.successor_within(&|voter| answering.contains(&voter) && may_lead(voter), SUCCESSOR_LAG_MAX)
             .is_some()
     }
 

@@ -20,10 +20,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::group::Raft;
-use crate::hibernation::{LOOKS, WakeReason};
+use crate::hibernation::{IDLE_CHECKS, WakeReason};
 use crate::link::{Connection, RequestHandler};
 use crate::log::Log;
-use crate::machine::{Machine, meta_range};
+use crate::machine::{StateMachine, meta_range};
 use crate::network::Network;
 use crate::shared::ReplicaContext;
 use crate::snapshot::Source;
@@ -59,11 +59,11 @@ enum ReplicaSlot {
 }
 
 /// Delay between the campaigns of two surviving voters.
-const TURN: Duration = Duration::from_millis(150);
+const CAMPAIGN_STAGGER: Duration = Duration::from_millis(150);
 /// Interval between checks of the log sizes.
-const RECLAIM: Duration = Duration::from_millis(500);
+const COMPACTION_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of groups that a node puts to sleep at the same time.
-const DOZING_MAX: usize = 16;
+const SLEEP_ATTEMPTS_CONCURRENT_MAX: usize = 16;
 
 impl Groups {
     /// Creates the node's set of groups, empty at first. `node` is this node's id: random, never reused, stored with
@@ -90,7 +90,7 @@ impl Groups {
         groups.links.set_owner(groups.me.clone() as Weak<dyn RequestHandler>);
         task::spawn(Groups::reclaim_logs(groups.me.clone()));
         if !groups.config.hibernate_after.is_zero() {
-            task::spawn(Groups::watch_over_sleep(groups.me.clone(), groups.config.clone()));
+            task::spawn(Groups::manage_hibernation(groups.me.clone(), groups.config.clone()));
         }
         groups
     }
@@ -179,7 +179,7 @@ impl Groups {
         let shared = Arc::new(shared);
         let source = Source { group, state: self.store.state(group), replica, _store_guard: store_guard };
         let machine =
-            Machine::open(source, shared.clone()).await.map_err(|error| storage(error.to_string()))?;
+            StateMachine::open(source, shared.clone()).await.map_err(|error| storage(error.to_string()))?;
         // The log is purged only up to the durable state. If the state is older than that, the entries in between are
         // missing, and continuing would lose applied changes.
         if log.purged_index() > machine.applied_index() {
@@ -304,7 +304,7 @@ impl Groups {
             } else {
                 // Fails only if the replica has stopped, and then no election is needed.
                 let _ = group.inner.raft.trigger().elect(false).await;
-                tokio::time::sleep(TURN).await;
+                tokio::time::sleep(CAMPAIGN_STAGGER).await;
             }
         })
     }
@@ -355,7 +355,7 @@ impl Groups {
     /// entry is purged, because it has written nothing since the last check.
     async fn reclaim_logs(groups: Weak<Groups>) {
         loop {
-            tokio::time::sleep(RECLAIM).await;
+            tokio::time::sleep(COMPACTION_INTERVAL).await;
             let Some(this) = groups.upgrade() else { return };
             for group in this.running() {
                 group.drop_copy();
@@ -367,8 +367,8 @@ impl Groups {
     }
 
     /// Puts idle groups to sleep, and pings the peers on whose links sleeping groups rely.
-    async fn watch_over_sleep(groups: Weak<Groups>, config: Arc<Config>) {
-        let look_every = config.hibernate_after / LOOKS;
+    async fn manage_hibernation(groups: Weak<Groups>, config: Arc<Config>) {
+        let look_every = config.hibernate_after / IDLE_CHECKS;
         let mut look_at = Instant::now() + look_every;
         let mut beat = tokio::time::interval(config.heartbeat.min(look_every));
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -381,7 +381,7 @@ impl Groups {
                 look_at = Instant::now() + look_every;
                 let idle = this.running().into_iter().filter(|group| group.inner.hibernation.is_idle());
                 let idle: Vec<Group> = idle.filter(|group| group.leadership().borrow().ready).collect();
-                task::spawn(stream::iter(idle).for_each_concurrent(DOZING_MAX, |group| async move {
+                task::spawn(stream::iter(idle).for_each_concurrent(SLEEP_ATTEMPTS_CONCURRENT_MAX, |group| async move {
                     group.doze().await;
                 }));
             }
@@ -389,8 +389,8 @@ impl Groups {
     }
 
     fn check_peers(self: &Arc<Self>, silence_max: Duration) {
-        let rests_on = self.running().into_iter().filter_map(|group| group.inner.hibernation.rests_on());
-        let peers: BTreeSet<NodeId> = rests_on.flat_map(|peers| peers.to_vec()).collect();
+        let monitored_peers = self.running().into_iter().filter_map(|group| group.inner.hibernation.monitored_peers());
+        let peers: BTreeSet<NodeId> = monitored_peers.flat_map(|peers| peers.to_vec()).collect();
         for peer in peers {
             match self.links.get(peer) {
                 Some(connection) if connection.heard().elapsed() > silence_max => {
@@ -424,10 +424,10 @@ impl Groups {
                 continue;
             }
             let shared = &group.inner.shared;
-            let rests = hibernation.rests_on().is_some_and(|peers| peers.contains(&peer));
+            let rests = hibernation.monitored_peers().is_some_and(|peers| peers.contains(&peer));
             let slept = rests && hibernation.wake(WakeReason::Lost(peer));
             if leadership.leader == Some(peer) {
-                if slept || shared.end_silence() {
+                if slept || shared.end_grace_period() {
                     lease_left = lease_left.max(hibernation.lease_left(lease));
                     rested_groups.push((group.clone(), leadership.term));
                 }
@@ -488,7 +488,7 @@ impl Groups {
             if !waiting {
                 return;
             }
-            tokio::time::sleep(TURN).await;
+            tokio::time::sleep(CAMPAIGN_STAGGER).await;
         }
     }
 }
@@ -543,7 +543,7 @@ impl RequestHandler for Groups {
 
     fn down(&self, peer: NodeId, connection: u64) {
         for group in self.running() {
-            group.inner.server.link_ended(connection);
+            group.inner.server.link_closed(connection);
         }
         if !self.closed.load(Ordering::Acquire)
             && let Some(this) = self.me.upgrade()

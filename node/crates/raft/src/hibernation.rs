@@ -30,7 +30,7 @@ use crate::shared::ReplicaContext;
 use crate::{Links, task};
 
 /// Number of consecutive idle checks after which a group may sleep.
-pub(crate) const LOOKS: u32 = 4;
+pub(crate) const IDLE_CHECKS: u32 = 4;
 
 /// The sleep state of one replica.
 pub(crate) struct Hibernation {
@@ -85,7 +85,7 @@ impl Hibernation {
         config: &Config,
     ) -> Hibernation {
         let starts = shared.may_sleep;
-        let awake = State::Awake { checks_left: LOOKS, last: None };
+        let awake = State::Awake { checks_left: IDLE_CHECKS, last: None };
         Hibernation {
             raft,
             shared,
@@ -137,7 +137,7 @@ impl Hibernation {
     }
 
     /// Returns the peers whose liveness this sleeping replica relies on; `None` if the replica is awake.
-    pub(crate) fn rests_on(&self) -> Option<Arc<[NodeId]>> {
+    pub(crate) fn monitored_peers(&self) -> Option<Arc<[NodeId]>> {
         if self.is_awake.load(Ordering::Acquire) {
             return None;
         }
@@ -187,11 +187,11 @@ impl Hibernation {
             return true;
         }
         tracing::debug!(group = self.shared.group.0, ?why, "replica woke up");
-        self.shared.see_leader(Duration::ZERO);
+        self.shared.record_leader_contact(Duration::ZERO);
         let is_orphan = leader.is_some_and(|leader| why == WakeReason::Lost(leader));
         // This also applies to the leader, which could otherwise grant its vote before it receives a heartbeat
         // response.
-        self.shared.be_silent_for(if is_orphan { Duration::ZERO } else { self.grace });
+        self.shared.start_grace_period(if is_orphan { Duration::ZERO } else { self.grace });
         if !leads {
             self.hold_elections();
             if why == WakeReason::Used
@@ -288,7 +288,7 @@ impl Hibernation {
         true
     }
 
-    /// Returns true if the group may try to sleep: it was unused for [`LOOKS`] checks, and has no new entry since the
+    /// Returns true if the group may try to sleep: it was unused for [`IDLE_CHECKS`] checks, and has no new entry since the
     /// last check.
     pub(crate) fn is_idle(&self) -> bool {
         let was_used = self.used.swap(false, Ordering::AcqRel);
@@ -302,7 +302,7 @@ impl Hibernation {
                 let has_entry = *last != last_index;
                 *last = last_index;
                 *checks_left = match (was_used, has_entry) {
-                    (true, _) => LOOKS,
+                    (true, _) => IDLE_CHECKS,
                     (false, true) => (*checks_left).max(1),
                     (false, false) => checks_left.saturating_sub(1),
                 };

@@ -27,12 +27,12 @@ impl Group {
     }
 
     pub(crate) fn serving_leader(&self, metrics: &RaftMetrics<Types>) -> Option<NodeId> {
-        metrics.current_leader.filter(|_| self.is_led(metrics))
+        metrics.current_leader.filter(|_| self.has_leader_contact(metrics))
     }
 
     /// Returns true if there was recent leader contact. During an election there is no leader, but the last contact
     /// still counts, so that a normal election goes unnoticed.
-    pub(crate) fn is_led(&self, metrics: &RaftMetrics<Types>) -> bool {
+    pub(crate) fn has_leader_contact(&self, metrics: &RaftMetrics<Types>) -> bool {
         let Inner { shared, hibernation, config, .. } = &*self.inner;
         let within = config.leaderless_after();
         let is_me = metrics.current_leader == Some(shared.node);
@@ -40,7 +40,7 @@ impl Group {
         if members.voter_ids().eq([shared.node]) {
             return is_me && metrics.replication.is_some();
         }
-        if hibernation.rests_on().is_none() {
+        if hibernation.monitored_peers().is_none() {
             let acked = metrics.last_quorum_acked.as_ref().filter(|_| is_me);
             return acked.is_some_and(|at| at.elapsed() < within)
                 || shared.leader_seen().is_some_and(|at| at.elapsed() < within);

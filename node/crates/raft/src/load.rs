@@ -65,13 +65,13 @@ impl Groups {
             if !log.is_new() {
                 return Ok(());
             }
-            let applied = founded(voters, Vec::new());
+            let applied = initial_applied_state(voters, Vec::new());
             let state = store.state(group);
             let release = self.release().clone();
             let loaded =
                 task::blocking(move || install(group, &state, ranges, &file, applied, &release)).await;
             loaded.map_err(|panic| storage(panic.to_string()))?.map_err(|error| storage(chain(&error)))?;
-            log.purge(founding()).await.map_err(|error| storage(error.to_string()))
+            log.purge(initial_log_id()).await.map_err(|error| storage(error.to_string()))
         })
     }
 
@@ -116,10 +116,10 @@ impl Groups {
             });
             let applied = read.await.map_err(|panic| storage(panic.to_string()))?;
             let applied = applied.map_err(|error| storage(chain(&error)))?;
-            if applied.last != Some(founding()) {
+            if applied.last != Some(initial_log_id()) {
                 return Ok(false);
             }
-            log.purge(founding()).await.map_err(|error| storage(error.to_string()))?;
+            log.purge(initial_log_id()).await.map_err(|error| storage(error.to_string()))?;
             Ok(true)
         })
     }
@@ -137,20 +137,20 @@ pub fn first_state(
     voters: BTreeSet<impl Into<NodeId>>,
     batch: &mut Batch,
 ) -> io::Result<()> {
-    founded(node_ids(voters), AppliedState::read(of.into(), state)?.features).write(group.into(), batch);
+    initial_applied_state(node_ids(voters), AppliedState::read(of.into(), state)?.features).write(group.into(), batch);
     Ok(())
 }
 
 /// Returns the id of a group's initial entry.
-fn founding() -> LogId {
+fn initial_log_id() -> LogId {
     LogId::new_term_index(0, 0)
 }
 
-fn founded(voters: BTreeSet<NodeId>, features: Vec<v1::Feature>) -> AppliedState {
+fn initial_applied_state(voters: BTreeSet<NodeId>, features: Vec<v1::Feature>) -> AppliedState {
     let members = Membership::new_with_defaults(vec![voters], []);
     AppliedState {
-        last: Some(founding()),
-        membership: StoredMembership::new(Some(founding()), members),
+        last: Some(initial_log_id()),
+        membership: StoredMembership::new(Some(initial_log_id()), members),
         features,
     }
 }

@@ -124,7 +124,7 @@ impl AppliedState {
 }
 
 /// The state machine of one group.
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     source: Source,
     shared: Arc<ReplicaContext>,
     applied: AppliedState,
@@ -154,15 +154,15 @@ struct PendingBatch {
     features: Vec<v1::Feature>,
 }
 
-impl Machine {
-    pub(crate) async fn open(source: Source, shared: Arc<ReplicaContext>) -> io::Result<Machine> {
+impl StateMachine {
+    pub(crate) async fn open(source: Source, shared: Arc<ReplicaContext>) -> io::Result<StateMachine> {
         let applied = AppliedState::read(source.group, &source.state.view())?.checked(&shared.release)?;
         // openraft treats the state found here as a snapshot, up to which it may purge the log. After a crash of the
         // process alone, the data may so far only be in the operating system's cache.
         make_durable(&source.state).await?;
         shared.set_applied(applied.last);
         shared.features.lock().clone_from(&applied.features);
-        Ok(Machine { source, shared, applied, expects_all: true })
+        Ok(StateMachine { source, shared, applied, expects_all: true })
     }
 
     /// Returns the last entry that the state includes.
@@ -266,9 +266,9 @@ fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
         .unwrap_or("no message")
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Content;
-    type SnapshotBuilder = Fence;
+    type SnapshotBuilder = PurgeFence;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied.last, self.applied.membership.clone()))
@@ -330,8 +330,8 @@ impl RaftStateMachine<Types> for Machine {
         self.commit(pending)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Fence {
-        Fence { applied: self.applied.clone(), source: self.source.clone() }
+    async fn get_snapshot_builder(&mut self) -> PurgeFence {
+        PurgeFence { applied: self.applied.clone(), source: self.source.clone() }
     }
 
     /// Replaces the state with the snapshot and checks that its position matches `meta`. The state is durable on
@@ -361,7 +361,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     /// Describes the snapshot that a follower would get; the file is written only when a follower needs it. This method
-    /// never allows the log to be purged further; only [`Fence`] does.
+    /// never allows the log to be purged further; only [`PurgeFence`] does.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.applied.last.is_some().then(|| Snapshot {
             meta: snapshot::offered(&self.shared, &self.source, self.applied.meta()),
@@ -372,12 +372,12 @@ impl RaftStateMachine<Types> for Machine {
 
 /// The purge fence. openraft purges its log up to the position reported here. State that is not on disk yet can only be
 /// recovered from the log, so the state is written to disk first.
-pub(crate) struct Fence {
+pub(crate) struct PurgeFence {
     applied: AppliedState,
     source: Source,
 }
 
-impl RaftSnapshotBuilder<Types> for Fence {
+impl RaftSnapshotBuilder<Types> for PurgeFence {
     type SnapshotData = Content;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {

@@ -38,10 +38,10 @@ use crate::wire;
 pub(crate) const APPENDS_IN_FLIGHT: usize = 32;
 /// A stream is abandoned if its oldest request gets no response for this long. openraft's own option carries the
 /// heartbeat interval, which would abort streams under load.
-const STREAM_IDLE: Duration = Duration::from_millis(1_500);
+const STREAM_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// How long an append stream waits for the link to a disconnected node, and therefore also the retry interval.
-const ABSENT: Duration = Duration::from_secs(1);
+const LINK_WAIT: Duration = Duration::from_secs(1);
 
 /// Maximum delay before a follower that serves no reads learns that its last entries are committed.
 const COMMIT_DELAY: Duration = Duration::from_millis(20);
@@ -105,7 +105,7 @@ impl Peer {
         }
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         request: VoteRequest<Types>,
         pre_vote: bool,
@@ -124,7 +124,7 @@ impl NetVote<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_vote(request, false, option.soft_ttl()).await
+        self.request_vote(request, false, option.soft_ttl()).await
     }
 
     /// Overrides the trait's default, which counts unreachable nodes as granted votes.
@@ -133,7 +133,7 @@ impl NetVote<Types> for Peer {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_vote(request, true, option.soft_ttl()).await
+        self.request_vote(request, true, option.soft_ttl()).await
     }
 }
 
@@ -208,7 +208,7 @@ impl NetStreamAppend<Types> for Peer {
         Box::pin(async move {
             // openraft backs off only while it reads from a stream. If opening a stream failed immediately, openraft
             // would retry in a busy loop.
-            let connection = self.links.wait_for(self.target, ABSENT).await;
+            let connection = self.links.wait_for(self.target, LINK_WAIT).await;
             let connection = connection.ok_or_else(|| unreachable("no link"))?;
             let pace = CommitPace::new(self.log_end.clone());
             let number = self.links.next_stream();
@@ -237,14 +237,14 @@ where
         async move {
             let reply = reply.ok_or_else(|| unreachable("link closed"))?;
             match tokio::time::timeout(limit, reply).await {
-                Ok(body) => append_answer(body, prev),
+                Ok(body) => append_response(body, prev),
                 Err(_) => Err(unreachable("heartbeat timed out").into()),
             }
         }
     })
 }
 
-fn append_answer(body: Option<Body>, prev: Option<LogId>) -> AppendItem {
+fn append_response(body: Option<Body>, prev: Option<LogId>) -> AppendItem {
     match body {
         Some(Body::AppendReply(reply)) => Ok(wire::append_reply_from(reply, prev).map_err(unreachable)?),
         Some(Body::Refused(why)) => Err(unreachable(why).into()),
@@ -286,7 +286,7 @@ impl<S> AppendStream<S> {
             input: Some(input),
             pace,
             in_flight: VecDeque::with_capacity(APPENDS_IN_FLIGHT),
-            idle: Box::pin(tokio::time::sleep(STREAM_IDLE)),
+            idle: Box::pin(tokio::time::sleep(STREAM_IDLE_TIMEOUT)),
             failed: false,
         }
     }
@@ -327,7 +327,7 @@ where
                         return this.fail("link closed");
                     };
                     if this.in_flight.is_empty() {
-                        this.idle.as_mut().reset(Instant::now() + STREAM_IDLE);
+                        this.idle.as_mut().reset(Instant::now() + STREAM_IDLE_TIMEOUT);
                     }
                     this.in_flight.push_back(PendingAppend { answer, prev });
                 }
@@ -342,14 +342,14 @@ where
         };
         // openraft never purges an entry that a stream may still read. Once the stream is closed, openraft sends this
         // follower a snapshot.
-        if this.shared.lets_go_of(oldest.prev) {
+        if this.shared.needs_snapshot(oldest.prev) {
             return this.fail("the follower lags beyond the log size limit");
         }
         if let Poll::Ready(body) = Pin::new(&mut oldest.answer).poll(cx) {
-            let answer = append_answer(body, oldest.prev);
+            let answer = append_response(body, oldest.prev);
             this.in_flight.pop_front();
             // A response shows that the peer is alive, so the timeout restarts.
-            this.idle.as_mut().reset(Instant::now() + STREAM_IDLE);
+            this.idle.as_mut().reset(Instant::now() + STREAM_IDLE_TIMEOUT);
             this.failed = !matches!(answer, Ok(Ok(_)));
             return Poll::Ready(Some(answer));
         }

@@ -14,15 +14,15 @@ use crate::ProposeError;
 use crate::types::Types;
 
 /// The responder that openraft keeps with an entry. It is called with `None` if it is dropped.
-pub(crate) struct Answer<T>(Option<Box<dyn FnOnce(Option<T>) + Send>>);
+pub(crate) struct ProposalResponder<T>(Option<Box<dyn FnOnce(Option<T>) + Send>>);
 
-impl<T> Answer<T> {
-    pub(crate) fn new(call: impl FnOnce(Option<T>) + Send + 'static) -> Answer<T> {
-        Answer(Some(Box::new(call)))
+impl<T> ProposalResponder<T> {
+    pub(crate) fn new(call: impl FnOnce(Option<T>) + Send + 'static) -> ProposalResponder<T> {
+        ProposalResponder(Some(Box::new(call)))
     }
 }
 
-impl<T: Send + 'static> Responder<Types, T> for Answer<T> {
+impl<T: Send + 'static> Responder<Types, T> for ProposalResponder<T> {
     fn on_complete(mut self, result: T) {
         if let Some(call) = self.0.take() {
             call(Some(result));
@@ -30,7 +30,7 @@ impl<T: Send + 'static> Responder<Types, T> for Answer<T> {
     }
 }
 
-impl<T> Drop for Answer<T> {
+impl<T> Drop for ProposalResponder<T> {
     fn drop(&mut self) {
         if let Some(call) = self.0.take() {
             call(None);
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn a_dropped_responder_reports_an_unknown_outcome() {
         let (tx, rx) = std::sync::mpsc::channel();
-        drop(Answer::new(move |result| tx.send(outcome(result)).expect("the test listens")));
+        drop(ProposalResponder::new(move |result| tx.send(outcome(result)).expect("the test listens")));
         assert_eq!(rx.recv(), Ok(Err(ProposeError::Unknown)));
     }
 }

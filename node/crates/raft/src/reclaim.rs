@@ -27,7 +27,7 @@ const PARTS: usize = 16;
 const PARTS_IN_MEMORY_MAX: usize = PARTS / 4;
 
 /// The index of the initial entry.
-const FOUNDING: u64 = 0;
+const INITIAL_INDEX: u64 = 0;
 
 /// The ends of the parts of a log, recorded as entries are applied.
 #[derive(Debug, Default)]
@@ -170,7 +170,7 @@ impl Group {
         // The triggers fail only if the replica has stopped, and then the log stays as it is.
         if has_founding_entry {
             let _ = match durable {
-                Some(_) => raft.trigger().purge_log(FOUNDING).await,
+                Some(_) => raft.trigger().purge_log(INITIAL_INDEX).await,
                 None => raft.trigger().snapshot().await,
             };
             return;

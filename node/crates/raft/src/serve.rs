@@ -116,12 +116,12 @@ impl Server {
     }
 
     /// Closes the streams of a closed link.
-    pub(crate) fn link_ended(&self, connection: u64) {
+    pub(crate) fn link_closed(&self, connection: u64) {
         self.streams.lock().retain(|(link, _), _| *link != connection);
     }
 
     fn append(&self, connection: &Arc<Connection>, correlation: u64, append: v1::AppendRequest) {
-        self.shared.see_leader(Duration::ZERO);
+        self.shared.record_leader_contact(Duration::ZERO);
         let unary = append.unary;
         let stream = append.stream;
         let request = match wire::append_from(append) {

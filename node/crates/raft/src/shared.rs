@@ -133,7 +133,7 @@ impl ReplicaContext {
     }
 
     /// Returns true if a follower whose last entry is `last` cannot get the rest from the log.
-    pub(crate) fn lets_go_of(&self, last: Option<LogId>) -> bool {
+    pub(crate) fn needs_snapshot(&self, last: Option<LogId>) -> bool {
         last.map_or(0, |last| last.index) < self.surplus.load(Ordering::Relaxed)
     }
 
@@ -147,7 +147,7 @@ impl ReplicaContext {
     }
 
     /// Records a leader contact that happened `ago` before now.
-    pub(crate) fn see_leader(&self, ago: Duration) {
+    pub(crate) fn record_leader_contact(&self, ago: Duration) {
         let mut leader_seen = self.leader_seen.lock();
         *leader_seen = (*leader_seen).max(Instant::now().checked_sub(ago));
     }
@@ -157,12 +157,12 @@ impl ReplicaContext {
     }
 
     /// Starts the grace period in which a woken replica neither votes nor campaigns.
-    pub(crate) fn be_silent_for(&self, grace: Duration) {
+    pub(crate) fn start_grace_period(&self, grace: Duration) {
         *self.woken_until.lock() = Instant::now() + grace;
     }
 
     /// Ends the grace period because the leader was lost. Returns false if the replica has not just woken.
-    pub(crate) fn end_silence(&self) -> bool {
+    pub(crate) fn end_grace_period(&self) -> bool {
         let now = Instant::now();
         std::mem::replace(&mut *self.woken_until.lock(), now) > now
     }

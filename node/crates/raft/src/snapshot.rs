@@ -29,9 +29,9 @@ use crate::{task, wire};
 /// Small enough that heartbeats can share the link.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Timeout for one chunk, after which the transfer counts as interrupted.
-const CHUNK_LIMIT: Duration = Duration::from_secs(10);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum timeout for the installation after the last chunk.
-const INSTALL_LIMIT_MIN: Duration = Duration::from_secs(300);
+const INSTALL_TIMEOUT_MIN: Duration = Duration::from_secs(300);
 /// Number of learners above which snapshot transfers queue for a permit. Without a queue, all transfers retry at the
 /// same moment after a backoff, and only a few succeed each time. Only the metadata group has that many learners, and
 /// its log retains the few entries that are written meanwhile.
@@ -127,7 +127,7 @@ impl Source {
     }
 
     /// Returns true if the group still has the ranges that it had when the snapshot was made.
-    fn is_like(&self, copy: &Copy) -> bool {
+    fn has_same_ranges(&self, copy: &Copy) -> bool {
         self.replica.ranges() == copy.ranges
     }
 
@@ -203,7 +203,7 @@ pub(crate) async fn send(
 
     // The first, empty chunk queries how much of this snapshot the receiver already has.
     let mut offset =
-        ask(shared, connection, chunk(&copy, vote, 0, Bytes::new()), CHUNK_LIMIT).await?.received;
+        ask(shared, connection, chunk(&copy, vote, 0, Bytes::new()), CHUNK_TIMEOUT).await?.received;
     loop {
         if offset > copy.len {
             return Err(TransferError::Broken(format!("the receiver reports {offset} of {} bytes", copy.len)));
@@ -213,7 +213,7 @@ pub(crate) async fn send(
         let next = offset + data.len() as u64;
         let mut chunk = chunk(&copy, vote, offset, data);
         chunk.done = next == copy.len;
-        let limit = if chunk.done { install_limit(copy.len) } else { CHUNK_LIMIT };
+        let limit = if chunk.done { install_timeout(copy.len) } else { CHUNK_TIMEOUT };
         let is_last = chunk.done;
         let reply = ask(shared, connection, chunk, limit).await?;
         if is_last {
@@ -249,8 +249,8 @@ impl From<String> for TransferError {
 }
 
 /// Returns the timeout for installing this many bytes, assuming a slow disk that writes 1 MiB/s.
-fn install_limit(bytes: u64) -> Duration {
-    INSTALL_LIMIT_MIN + Duration::from_secs(bytes >> 20)
+fn install_timeout(bytes: u64) -> Duration {
+    INSTALL_TIMEOUT_MIN + Duration::from_secs(bytes >> 20)
 }
 
 /// Returns the minimum log position of the next transfer: the position of the snapshot cached from an interrupted
@@ -264,7 +264,7 @@ pub(crate) fn offered(shared: &ReplicaContext, source: &Source, applied: Meta) -
     match last_copy.as_ref() {
         // A snapshot that is much older than the applied state may end before the first retained log entry, and another
         // snapshot would then be needed.
-        Some(copy) if reach(&copy.meta) + shared.copy_age_max >= reach(&applied) && source.is_like(copy) => {
+        Some(copy) if reach(&copy.meta) + shared.copy_age_max >= reach(&applied) && source.has_same_ranges(copy) => {
             copy.meta.clone()
         }
         _ => applied,
@@ -278,7 +278,7 @@ fn reach(meta: &Meta) -> u64 {
 /// Returns the cached snapshot if it includes `wanted`, or else a new one.
 async fn outbound(shared: &Arc<ReplicaContext>, source: Source, wanted: &Meta) -> Result<Arc<Copy>, String> {
     let mut last_copy = shared.outbound.lock().await;
-    let is_enough = |copy: &&Arc<Copy>| reach(&copy.meta) >= reach(wanted) && source.is_like(copy);
+    let is_enough = |copy: &&Arc<Copy>| reach(&copy.meta) >= reach(wanted) && source.has_same_ranges(copy);
     if let Some(copy) = last_copy.as_ref().filter(is_enough) {
         return Ok(copy.clone());
     }
@@ -442,7 +442,7 @@ async fn has_in_log(raft: &Raft, vote: Vote, last: LogId) -> Result<bool, String
     }
     let mut progress = raft.watch_log_progress();
     let flush_point = Some(FlushPoint::new(vote, Some(last)));
-    match tokio::time::timeout(CHUNK_LIMIT, progress.wait_until_ge(&flush_point)).await {
+    match tokio::time::timeout(CHUNK_TIMEOUT, progress.wait_until_ge(&flush_point)).await {
         Ok(written) => written.map(|_| true).map_err(text),
         // Entries that existed when this node started are not being flushed, so the snapshot can be installed. A disk
         // that stalls for this long is indistinguishable from that case.

@@ -19,10 +19,10 @@ use crate::group::{Group, Inner};
 /// Maximum number of groups of a node that elect their first leader at the same time.
 pub(crate) const STARTING_MAX: usize = 64;
 /// Interval between the preferred leader's campaigns, which repeat because the other replicas may still be starting.
-const CAMPAIGN: Duration = Duration::from_millis(100);
+const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of attempts to put a group to sleep after its election, and the interval between checks whether it may sleep.
 const ATTEMPTS: u32 = 3;
-const SETTLING: Duration = Duration::from_millis(20);
+const SLEEP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Group {
     /// Enables elections for a replica once every lease that it may have granted has expired and it is its turn.
@@ -87,7 +87,7 @@ impl Group {
             }
             // Only the preferred leader retries here. The others rely on their election timers, to avoid repeated split
             // votes.
-            is_due = timeout(CAMPAIGN, leadership.changed()).await.is_err() && is_first;
+            is_due = timeout(CAMPAIGN_INTERVAL, leadership.changed()).await.is_err() && is_first;
         }
     }
 
@@ -111,7 +111,7 @@ impl Group {
                 {
                     return;
                 }
-                sleep(SETTLING).await;
+                sleep(SLEEP_POLL_INTERVAL).await;
             }
             // The followers learn only with the next message that they may apply the newest entry.
             let _ = raft.trigger().heartbeat().await;

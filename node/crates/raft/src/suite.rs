@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::log::Log;
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::shared::ReplicaContext;
 use crate::snapshot::Source;
 use crate::types::Types;
@@ -34,8 +34,8 @@ impl Replica for NullReplica {
 
 struct Builder;
 
-impl StoreBuilder<Types, Log, Machine, (TempDir, Store)> for Builder {
-    async fn build(&self) -> Result<((TempDir, Store), Log, Machine), StorageError<Types>> {
+impl StoreBuilder<Types, Log, StateMachine, (TempDir, Store)> for Builder {
+    async fn build(&self) -> Result<((TempDir, Store), Log, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("data"), banyan_storage::Config::default()).unwrap();
         std::fs::create_dir_all(store.snapshot_dir()).unwrap();
@@ -57,7 +57,7 @@ impl StoreBuilder<Types, Log, Machine, (TempDir, Store)> for Builder {
             replica: Arc::new(NullReplica),
             _store_guard: store_guard,
         };
-        let mut machine = Machine::open(source, Arc::new(shared)).await.unwrap();
+        let mut machine = StateMachine::open(source, Arc::new(shared)).await.unwrap();
         machine.expects_all = false;
         Ok(((dir, store), log, machine))
     }

@@ -31,7 +31,7 @@ use crate::types::{Entry, LeaderId, LogId, Membership, Payload, Types, Vote};
 use crate::wire;
 
 /// Timeout for the vote of one survivor, which includes a write to its disk.
-const VOTE_WITHIN: Duration = Duration::from_secs(5);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of a replica, for deciding about the recovery of its group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -210,7 +210,7 @@ impl Group {
             .ok_or_else(|| refused("it is not connected".to_owned()))?;
         let body = Body::Vote(wire::vote_request_to(request, pre_vote));
         let reply = link.request(self.id(), body).ok_or_else(|| refused("its link closed".to_owned()))?;
-        match timeout(VOTE_WITHIN, reply).await {
+        match timeout(VOTE_TIMEOUT, reply).await {
             Ok(Some(Body::VoteReply(reply))) => {
                 wire::vote_reply_from(reply).map_err(|error| refused(error.to_string()))
             }

@@ -11,7 +11,7 @@ use openraft::impls::{BoxedErrorSource, InlineBatch, leader_id_std};
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, RaftTypeConfig};
 
-use crate::proposal::Answer;
+use crate::proposal::ProposalResponder;
 
 #[cfg(not(debug_assertions))]
 pub(crate) use openraft::impls::TokioRuntime as Runtime;
@@ -34,7 +34,7 @@ impl RaftTypeConfig for Types {
     type Entry = Entry;
     type AsyncRuntime = Runtime;
     type Responder<T>
-        = Answer<T>
+        = ProposalResponder<T>
     where
         T: Send + 'static;
     type Batch<T>

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A write or sync that takes longer than this may never return.
-const SILENT_AFTER: Duration = Duration::from_secs(5);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
 
 /// The health of the disk, judged without writing to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +47,8 @@ impl DiskReserve {
 }
 
 /// Classifies the disk's health. `busy` is how long the current writes and syncs have been running.
-pub(crate) fn judge(free_bytes: Option<u64>, free_bytes_min: u64, busy: [Duration; 2]) -> DiskHealth {
-    if busy.iter().any(|busy| *busy > SILENT_AFTER) {
+pub(crate) fn classify(free_bytes: Option<u64>, free_bytes_min: u64, busy: [Duration; 2]) -> DiskHealth {
+    if busy.iter().any(|busy| *busy > UNRESPONSIVE_AFTER) {
         return DiskHealth::Silent;
     }
     match free_bytes {
@@ -65,11 +65,11 @@ mod tests {
     fn a_disk_is_healthy_low_on_space_or_unresponsive() {
         let now = Duration::ZERO;
         let long = Duration::from_secs(6);
-        assert_eq!(judge(Some(100), 100, [now, now]), DiskHealth::Well);
-        assert_eq!(judge(None, 100, [now, now]), DiskHealth::Well);
-        assert_eq!(judge(Some(99), 100, [now, now]), DiskHealth::Short { free_bytes: 99 });
-        assert_eq!(judge(Some(99), 0, [now, now]), DiskHealth::Well);
-        assert_eq!(judge(Some(99), 100, [now, long]), DiskHealth::Silent);
+        assert_eq!(classify(Some(100), 100, [now, now]), DiskHealth::Well);
+        assert_eq!(classify(None, 100, [now, now]), DiskHealth::Well);
+        assert_eq!(classify(Some(99), 100, [now, now]), DiskHealth::Short { free_bytes: 99 });
+        assert_eq!(classify(Some(99), 0, [now, now]), DiskHealth::Well);
+        assert_eq!(classify(Some(99), 100, [now, long]), DiskHealth::Silent);
         let dir = tempfile::tempdir().unwrap();
         assert!(free_bytes(dir.path()).is_some_and(|free| free > 0));
         let room = |free_bytes_min| DiskReserve { dir: dir.path().to_owned(), free_bytes_min };

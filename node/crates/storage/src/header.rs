@@ -78,11 +78,11 @@ fn make(dir: &Path) -> std::io::Result<()> {
     make(parent)?;
     match fs::create_dir(dir) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => sync_folder(parent),
+        _ => sync_directory(parent),
     }
 }
 
-pub(crate) fn sync_folder(dir: &Path) -> std::io::Result<()> {
+pub(crate) fn sync_directory(dir: &Path) -> std::io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
@@ -120,7 +120,7 @@ impl Header {
             file.write_all(self.encode().as_bytes())?;
             file.sync_all()?;
             fs::rename(&draft, &path)?;
-            sync_folder(dir)
+            sync_directory(dir)
         };
         write().map_err(|source| io("write", &path, source))
     }

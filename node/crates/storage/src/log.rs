@@ -20,7 +20,7 @@ use writer::{Op, WriteCallback};
 
 #[cfg(debug_assertions)]
 pub(crate) use writer::Writer;
-pub(crate) use writer::{Queue, run};
+pub(crate) use writer::{LogQueue, run};
 
 /// The log of one group; cheap to clone. The calls for one group take effect in the order in which they are made.
 #[derive(Clone)]

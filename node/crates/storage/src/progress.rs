@@ -131,7 +131,7 @@ impl EngineProgress {
     }
 
     /// Returns true if the log has not recorded the last round yet.
-    pub(crate) fn owes_log(&self) -> bool {
+    pub(crate) fn has_unrecorded_round(&self) -> bool {
         self.rounds.load(Ordering::Acquire) > self.rounds_recorded.load(Ordering::Relaxed)
     }
 }

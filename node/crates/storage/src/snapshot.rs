@@ -281,7 +281,7 @@ pub(crate) fn import(
     check(file, &ranges)?;
     let _closed = overlay.close_for_import();
     // A copy in progress has read the old state, so it must start again.
-    overlay.outrun_captures();
+    overlay.invalidate_captures();
     // Changes in the overlay would otherwise be written over the imported state.
     shared.make_durable()?;
 

@@ -17,10 +17,10 @@ pub(crate) use overlay::{Capture, Overlay};
 pub use view::ReadView;
 #[cfg(debug_assertions)]
 pub(crate) use writer::round;
-pub(crate) use writer::{Budget, run};
+pub(crate) use writer::{OverlayBudget, run};
 
 /// Keys that one batch of [`GroupState::clear`] removes.
-const CLEARED_AT_ONCE: usize = 1_000;
+const CLEAR_BATCH_KEYS: usize = 1_000;
 
 /// Keys from the first (inclusive) to the second (exclusive), ordered by their bytes.
 pub type KeyRange = (Vec<u8>, Vec<u8>);
@@ -111,7 +111,7 @@ impl GroupState {
                 let mut batch = Batch::default();
                 self.view().scan(from, to, false, &mut |key, _| {
                     batch.delete(key.to_vec());
-                    if batch.len() < CLEARED_AT_ONCE {
+                    if batch.len() < CLEAR_BATCH_KEYS {
                         ControlFlow::Continue(())
                     } else {
                         ControlFlow::Break(())

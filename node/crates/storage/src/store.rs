@@ -26,10 +26,10 @@ use crate::disk;
 use crate::engine::{self, Change, EngineError, LogEngine, RaftLog, SledState, StateEngine};
 use crate::failure::FailureLatch;
 use crate::header::{self, Header, corrupt, io};
-use crate::log::{self, GroupIndex, Queue};
+use crate::log::{self, GroupIndex, LogQueue};
 use crate::progress::EngineProgress;
 use crate::snapshot::{self, Permits};
-use crate::state::{self, Budget, Overlay};
+use crate::state::{self, OverlayBudget, Overlay};
 use crate::{
     Config, DiskHealth, DiskReserve, Fatal, GroupId, GroupLog, GroupState, Histograms, OpenError, Stats,
 };
@@ -42,11 +42,11 @@ const IDENTITY: &str = "identity";
 const IDENTITY_KEY: &[u8] = b"\xff/identity";
 
 /// Timeout for the threads to write the remaining data, so that an unresponsive disk cannot keep the process alive.
-const CLOSE_WITHIN: Duration = Duration::from_secs(15);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for the threads to exit after storage has failed.
-const LEAVE_WITHIN: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// Polling interval while waiting for a thread to exit.
-const LOOK: Duration = Duration::from_millis(2);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A node's data directory, opened exclusively by this process; cheap to clone. The directory is unlocked when the last
 /// handle is dropped, including [`GroupLog`] and [`GroupState`]; close the store first.
@@ -62,9 +62,9 @@ pub(crate) struct StoreContext {
     pub(crate) failure: FailureLatch,
     pub(crate) progress: EngineProgress,
     pub(crate) log_engine: Arc<dyn LogEngine>,
-    pub(crate) log_queue: Queue,
+    pub(crate) log_queue: LogQueue,
     pub(crate) state_engine: Arc<dyn StateEngine>,
-    pub(crate) budget: Budget,
+    pub(crate) budget: OverlayBudget,
     pub(crate) permits: Permits,
     pub(crate) snapshot_dir: PathBuf,
     dir: PathBuf,
@@ -127,7 +127,7 @@ impl Store {
         let threads = &store.threads;
         threads.start("log-writer", |shared| {
             let StoreContext { log_queue, log_engine, progress, budget, config, .. } = shared;
-            log::run(log_queue, &**log_engine, progress, config.log_cache_bytes_max, &|| budget.owe_round());
+            log::run(log_queue, &**log_engine, progress, config.log_cache_bytes_max, &|| budget.schedule_round());
         })?;
         threads.start("state-writer", |shared| {
             state::run(&shared.budget, &*shared.state_engine, &shared.progress, &|| shared.overlays());
@@ -185,8 +185,8 @@ impl Store {
 
         let failure = FailureLatch::new();
         Ok(Arc::new(StoreContext {
-            log_queue: Queue::new(config.log_queue_bytes_max, failure.clone()),
-            budget: Budget::new(config.overlay_bytes_max, config.write_behind, failure.clone()),
+            log_queue: LogQueue::new(config.log_queue_bytes_max, failure.clone()),
+            budget: OverlayBudget::new(config.overlay_bytes_max, config.write_behind, failure.clone()),
             permits: Permits::new(config.exports_max),
             config,
             failure,
@@ -302,7 +302,7 @@ impl Store {
             failure.record("maintain the state in the background", error);
         }
         let busy = [log_queue.counters().busy.elapsed(), budget.counters.busy.elapsed()];
-        disk::judge(disk::free_bytes(dir), config.free_bytes_min, busy)
+        disk::classify(disk::free_bytes(dir), config.free_bytes_min, busy)
     }
 
     /// Returns the disk space that snapshots must leave free.
@@ -360,7 +360,7 @@ fn create(dir: &Path) -> Result<Header, OpenError> {
         }
         fs::create_dir(&path).map_err(|source| io("create", &path, source))?;
     }
-    header::sync_folder(dir).map_err(|source| io("sync", dir, source))?;
+    header::sync_directory(dir).map_err(|source| io("sync", dir, source))?;
     Ok(header)
 }
 
@@ -467,12 +467,12 @@ impl Threads {
             }
             // A callback may drop the last handle on the very thread that would be waited for.
             while !thread.is_finished() && thread.thread().id() != std::thread::current().id() {
-                let within = if failure.is_set() { LEAVE_WITHIN } else { CLOSE_WITHIN };
+                let within = if failure.is_set() { CLOSE_TIMEOUT_AFTER_FAILURE } else { CLOSE_TIMEOUT };
                 if begin.elapsed() > within {
                     failure.record("close the data directory", "the disk is unresponsive".into());
                     break;
                 }
-                std::thread::sleep(LOOK);
+                std::thread::sleep(EXIT_POLL_INTERVAL);
             }
         }
         if failure.is_set() {
@@ -480,7 +480,7 @@ impl Threads {
             // The process is about to exit anyway.
             mem::forget(log_engine.clone());
             mem::forget(state_engine.clone());
-        } else if progress.owes_log() {
+        } else if progress.has_unrecorded_round() {
             let (writes, batch) = progress.of_batch();
             match log_engine.write(writes) {
                 Ok(()) => progress.batch_synced(&batch),

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Maximum size of a response; a test that needs more is wrong.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// The reason why a request got no response. Unless the connection could not be opened, the request may have been
 /// executed.
@@ -176,7 +176,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     async fn read_more(&mut self) -> Result<usize, Error> {
-        if self.buffer.len() > ANSWER_BYTES_MAX {
+        if self.buffer.len() > RESPONSE_BYTES_MAX {
             return Err(Error::Malformed("response is too large"));
         }
         self.stream.read_buf(&mut self.buffer).await.map_err(Error::Broken)

@@ -15,7 +15,7 @@ const EXPORTER: &str = "OTEL_TRACES_EXPORTER";
 const SAMPLER: &str = "OTEL_TRACES_SAMPLER";
 const SHARE: &str = "OTEL_TRACES_SAMPLER_ARG";
 /// Timeout for flushing the last spans to the collector.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The exporter is process-wide, like the logger.
 static EXPORT: OnceLock<Export> = OnceLock::new();
@@ -134,7 +134,7 @@ impl ExportGuard {
     /// Flushes the remaining spans, waiting at most two seconds for the collector.
     pub async fn end(self) {
         let ended = tokio::task::spawn_blocking(|| {
-            EXPORT.get().map(|export| export.processor.shutdown_with_timeout(PATIENCE))
+            EXPORT.get().map(|export| export.processor.shutdown_with_timeout(FLUSH_TIMEOUT))
         });
         // Only traces can be lost here, and the collector reports the reason.
         let _ = ended.await;

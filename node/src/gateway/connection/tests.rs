@@ -30,7 +30,7 @@ fn root() -> RootKey {
 
 fn wrapped(kmc: u8) -> Bytes {
     let kek = AesKek::new(&AES_256, root().key.expose()).expect("32 octets");
-    let mut out = [0; WRAPPED_OCTETS];
+    let mut out = [0; WRAPPED_KEY_BYTES];
     Bytes::copy_from_slice(kek.wrap(&[kmc; KEY_OCTETS], &mut out).expect("32 octets"))
 }
 
@@ -55,12 +55,12 @@ fn later() -> Timestamp {
 
 /// A mock handshake with scripted rejections, which records the identities that it is given.
 #[derive(Debug, Default)]
-struct Pretender {
+struct MockHandshake {
     refuse: Mutex<VecDeque<bool>>,
     shown: Mutex<Vec<String>>,
 }
 
-impl Handshake for Arc<Pretender> {
+impl Handshake for Arc<MockHandshake> {
     fn shake(&self, socket: TcpStream, identity: PskIdentity, _key: Key) -> HandshakeFuture<'_> {
         let refused = self.refuse.lock().pop_front().unwrap_or(false);
         self.shown.lock().push(identity.to_string());
@@ -105,7 +105,7 @@ async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
     (address, count)
 }
 
-fn connected(pretender: &Arc<Pretender>) -> ServiceConnector<Arc<Pretender>> {
+fn connected(pretender: &Arc<MockHandshake>) -> ServiceConnector<Arc<MockHandshake>> {
     ServiceConnector::new(Arc::clone(pretender), root(), SCL, "nscl.example.com")
 }
 
@@ -115,7 +115,7 @@ const KMC_256: &str = "kmc/0000000000000100/1@nscl.example.com";
 
 #[tokio::test]
 async fn a_service_connection_is_set_up_once_and_its_key_secures_all_channels() {
-    let pretender = Arc::new(Pretender::default());
+    let pretender = Arc::new(MockHandshake::default());
     let connected = connected(&pretender);
     let (edge, answered) = edge(vec![params(255, 9, SCL, later())]).await;
     let (one, other) = tokio::join!(connected.connect(&edge), connected.connect(&edge));
@@ -127,7 +127,7 @@ async fn a_service_connection_is_set_up_once_and_its_key_secures_all_channels() 
 
 #[tokio::test]
 async fn a_rejected_or_expired_connection_key_falls_back_to_the_root_key() {
-    let pretender = Arc::new(Pretender::default());
+    let pretender = Arc::new(MockHandshake::default());
     let connected = connected(&pretender);
     let ended = Timestamp(clock::now().0 - 1);
     let (edge, _) =
@@ -144,7 +144,7 @@ async fn a_rejected_or_expired_connection_key_falls_back_to_the_root_key() {
 
 #[tokio::test]
 async fn a_rejected_root_key_fails_and_leaves_no_connection_key() {
-    let pretender = Arc::new(Pretender::default());
+    let pretender = Arc::new(MockHandshake::default());
     pretender.refuse.lock().push_back(true);
     let connected = connected(&pretender);
     let (edge, answered) = edge(vec![]).await;

@@ -3,25 +3,25 @@
 //! The controller is simulated here, with only the RPCs that the update needs.
 
 use super::{
-    Cast, DemoError, TimeLimits, body, id,
-    step::{JSON, Player, Request, TEXT, XML},
+    Parties, DemoError, Timeouts, body, id,
+    step::{JSON, StepRunner, Request, TEXT, XML},
 };
 use banyan_http::{Client, ClientConfig, SendError};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use std::{net::SocketAddr, time::Duration};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const ROOT: &str = "Device.";
 const OLD: &str = "1.0";
 const NEW: &str = "2.0";
 
 /// Runs the TR-069 part. `edge` is the address at which the edge accepts managed devices.
 pub(super) async fn play(
-    player: &mut Player,
-    cast: &Cast,
+    player: &mut StepRunner,
+    cast: &Parties,
     edge: SocketAddr,
-    patience: TimeLimits,
+    patience: Timeouts,
 ) -> Result<(), DemoError> {
     let scl = format!("{}/scls/controller-{}", cast.base, cast.suffix);
     let mgmt_objs = format!("{scl}/mgmtObjs");
@@ -109,7 +109,7 @@ impl Controller {
     /// Runs a session with these events and an optional report, and prints the names of the messages.
     async fn talk(
         &mut self,
-        player: &mut Player,
+        player: &mut StepRunner,
         events: &[&str],
         report: Option<String>,
     ) -> Result<(), DemoError> {
@@ -141,7 +141,7 @@ impl Controller {
         if let Some(cookie) = &self.cookie {
             request.headers_mut().insert(header::COOKIE, cookie.clone());
         }
-        let answer = self.client.send(request, ANSWER_TIMEOUT).await?;
+        let answer = self.client.send(request, RESPONSE_TIMEOUT).await?;
         if let Some(cookie) = answer.headers().get(header::SET_COOKIE) {
             self.cookie = Some(cookie.clone());
         }
@@ -211,7 +211,7 @@ impl Controller {
     }
 
     /// Downloads the requested firmware, whose content is its version, and returns the TransferComplete message.
-    async fn install(&mut self, player: &Player, from: &str) -> Result<String, DemoError> {
+    async fn install(&mut self, player: &StepRunner, from: &str) -> Result<String, DemoError> {
         let (key, url) = self.ordered.take().unwrap_or_default();
         let mut request = http::Request::new(Bytes::new());
         *request.uri_mut() = url.parse().unwrap_or_default();
@@ -219,7 +219,7 @@ impl Controller {
             request.headers_mut().insert(header::FROM, from);
         }
         let file =
-            self.client.send(request, ANSWER_TIMEOUT).await.map_err(|source| player.no_answer(source))?;
+            self.client.send(request, RESPONSE_TIMEOUT).await.map_err(|source| player.no_answer(source))?;
         self.firmware = String::from_utf8_lossy(file.body()).into_owned();
         let fault = "<FaultStruct><FaultCode>0</FaultCode><FaultString/></FaultStruct>";
         Ok(envelope("TransferComplete", &format!("<CommandKey>{key}</CommandKey>{fault}")))

@@ -2,8 +2,8 @@
 //! application talks only to the gateway (dIa); all others talk to the SCL in the network (mIa).
 
 use super::{
-    Cast, DemoError, TimeLimits, body, id,
-    step::{Player, Request, TEXT, XML},
+    Parties, DemoError, Timeouts, body, id,
+    step::{StepRunner, Request, TEXT, XML},
 };
 
 /// A gateway that takes part in the demo.
@@ -28,10 +28,10 @@ const MEASURED: &str = "48.2 kWh";
 const SENT: &str = "meter cover open";
 
 pub(super) async fn play(
-    player: &mut Player,
-    cast: &Cast,
+    player: &mut StepRunner,
+    cast: &Parties,
     gateway: &Participant,
-    patience: TimeLimits,
+    patience: Timeouts,
 ) -> Result<(), DemoError> {
     let network = player.origin().to_owned();
     let meter = format!("{}/applications/meter-{}", gateway.base, cast.suffix);

@@ -43,7 +43,7 @@ impl Listener {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let (sender, received) = mpsc::channel(WAITING_MAX);
-        let server = Server::default().serve(listener, Desk { sender }, future::pending());
+        let server = Server::default().serve(listener, NotifyHandler { sender }, future::pending());
         Ok(Listener { address, received, server: task::spawn(server) })
     }
 
@@ -64,11 +64,11 @@ impl Drop for Listener {
     }
 }
 
-struct Desk {
+struct NotifyHandler {
     sender: mpsc::Sender<Notification>,
 }
 
-impl Service for Desk {
+impl Service for NotifyHandler {
     async fn call(&self, request: Request<Incoming>, _peer: &Peer) -> Response {
         let mut response = Response::default();
         *response.status_mut() = self.take(request).await;
@@ -76,7 +76,7 @@ impl Service for Desk {
     }
 }
 
-impl Desk {
+impl NotifyHandler {
     async fn take(&self, request: Request<Incoming>) -> StatusCode {
         if request.uri().path() != PATH {
             return StatusCode::NOT_FOUND;

@@ -2,7 +2,7 @@
 
 use super::{
     listener::Notification,
-    step::{Answer, Request},
+    step::{ReceivedResponse, Request},
 };
 use banyan_program::output::LenientWriter;
 use http::{HeaderMap, StatusCode, header};
@@ -107,7 +107,7 @@ impl Printer {
         self.body(&request.body)
     }
 
-    pub(super) fn answer(&mut self, answer: &Answer, right: bool) -> io::Result<()> {
+    pub(super) fn answer(&mut self, answer: &ReceivedResponse, right: bool) -> io::Result<()> {
         let style = if right { Style::Right } else { Style::Wrong };
         let reason = StatusCode::from_u16(answer.status).ok().and_then(|status| status.canonical_reason());
         self.line(style, 3, format!("< {} {}", answer.status, reason.unwrap_or_default()).trim_end())?;

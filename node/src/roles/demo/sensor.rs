@@ -3,8 +3,8 @@
 //! The sensor is simulated here, with the Device and Temperature objects.
 
 use super::{
-    Cast, DemoError, TimeLimits, id,
-    step::{JSON, Player, Request},
+    Parties, DemoError, Timeouts, id,
+    step::{JSON, StepRunner, Request},
 };
 use banyan_coap::protocol::{Code, Kind, Message, TEXT, option};
 use bytes::Bytes;
@@ -24,10 +24,10 @@ const SECOND: &str = "22.5";
 
 /// Runs the LwM2M part. `edge` is the address at which the edge accepts plain CoAP.
 pub(super) async fn play(
-    player: &mut Player,
-    cast: &Cast,
+    player: &mut StepRunner,
+    cast: &Parties,
     edge: SocketAddr,
-    patience: TimeLimits,
+    patience: Timeouts,
 ) -> Result<(), DemoError> {
     let scl = format!("{}/scls/sensor-{}", cast.base, cast.suffix);
     let container = format!("{scl}/containers/temperature");
@@ -121,7 +121,7 @@ impl Sensor {
     /// Responds to the edge's requests and prints them, until the awaited message arrives.
     async fn serve_until(
         &self,
-        player: &mut Player,
+        player: &mut StepRunner,
         awaited: &str,
         is_awaited: impl Fn(&Message) -> bool,
     ) -> Result<Message, DemoError> {

@@ -12,7 +12,7 @@ pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
 
 /// Timeout for a response, which is longer than the edge's own timeout.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before a request is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,20 +56,20 @@ impl Request {
 
 /// A response as received.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(super) struct ReceivedResponse {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
 }
 
-impl Answer {
+impl ReceivedResponse {
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
 /// Sends the requests of all parties to one SCL and prints them.
-pub(super) struct Player {
+pub(super) struct StepRunner {
     client: Client,
     /// `http://host:port`.
     origin: String,
@@ -82,8 +82,8 @@ pub(super) struct Player {
     is_new: bool,
 }
 
-impl Player {
-    pub(super) fn new(base_url: &str, printer: Printer) -> Result<Player, DemoError> {
+impl StepRunner {
+    pub(super) fn new(base_url: &str, printer: Printer) -> Result<StepRunner, DemoError> {
         let wrong = || DemoError::Address { given: base_url.to_owned() };
         let uri: Uri = base_url.trim_end_matches('/').parse().map_err(|_| wrong())?;
         let (Some("http"), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
@@ -94,7 +94,7 @@ impl Player {
         }
         let (origin, base) = (format!("http://{authority}"), uri.path().to_owned());
         let client = Client::new(ClientConfig::default());
-        Ok(Player { client, origin, base, printer, step: String::new(), is_new: false })
+        Ok(StepRunner { client, origin, base, printer, step: String::new(), is_new: false })
     }
 
     /// The path of sclBase.
@@ -133,7 +133,7 @@ impl Player {
     }
 
     /// Sends a request and checks that the response has one of these statuses.
-    pub(super) async fn expect(&mut self, statuses: &[u16], request: Request) -> Result<Answer, DemoError> {
+    pub(super) async fn expect(&mut self, statuses: &[u16], request: Request) -> Result<ReceivedResponse, DemoError> {
         self.await_reader().await?;
         self.printer.request(&request)?;
         let answer = self.send(&request).await?;
@@ -148,7 +148,7 @@ impl Player {
         status: u16,
         request: Request,
         within: Duration,
-    ) -> Result<Answer, DemoError> {
+    ) -> Result<ReceivedResponse, DemoError> {
         self.await_reader().await?;
         self.printer.request(&request)?;
         let began = Instant::now();
@@ -173,7 +173,7 @@ impl Player {
     }
 
     /// Checks that the body of a response equals `text`.
-    pub(super) fn compare(&mut self, answer: &Answer, text: &str) -> Result<(), DemoError> {
+    pub(super) fn compare(&mut self, answer: &ReceivedResponse, text: &str) -> Result<(), DemoError> {
         if answer.body == text.as_bytes() {
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl Player {
     }
 
     /// Checks that the body of a response contains `text`.
-    pub(super) fn contains(&self, answer: &Answer, text: &str) -> Result<(), DemoError> {
+    pub(super) fn contains(&self, answer: &ReceivedResponse, text: &str) -> Result<(), DemoError> {
         if answer.text().contains(text) {
             return Ok(());
         }
@@ -229,7 +229,7 @@ impl Player {
         }
     }
 
-    async fn send(&self, request: &Request) -> Result<Answer, DemoError> {
+    async fn send(&self, request: &Request) -> Result<ReceivedResponse, DemoError> {
         let uri = format!("{}{}", self.origin, request.path);
         let mut builder = http::Request::builder()
             .method(request.method.clone())
@@ -245,12 +245,12 @@ impl Player {
             .body(Bytes::from(request.body.clone()))
             .map_err(|_| DemoError::Address { given: uri.clone() })?;
         let answer: Response<Bytes> =
-            self.client.send(request, ANSWER_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
+            self.client.send(request, RESPONSE_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
         let (head, body) = answer.into_parts();
-        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+        Ok(ReceivedResponse { status: head.status.as_u16(), headers: head.headers, body })
     }
 
-    fn unexpected(&self, statuses: &[u16], answer: &Answer) -> DemoError {
+    fn unexpected(&self, statuses: &[u16], answer: &ReceivedResponse) -> DemoError {
         let statuses: Vec<String> = statuses.iter().map(u16::to_string).collect();
         DemoError::Unexpected {
             step: self.step.clone(),
@@ -260,6 +260,6 @@ impl Player {
     }
 }
 
-fn describe(answer: &Answer) -> String {
+fn describe(answer: &ReceivedResponse) -> String {
     format!("{} {}", answer.status, answer.text()).trim_end().to_owned()
 }

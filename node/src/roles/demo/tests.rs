@@ -2,7 +2,7 @@
 //! rejects entities that the accessRight does not list, and notifies the contact, unless a test injects a fault.
 
 use super::{
-    DemoError, DevicePorts, TimeLimits, listener, perform,
+    DemoError, DevicePorts, Timeouts, listener, perform,
     print::{Printer, indent},
 };
 use banyan_codec::{Expect, Format, Limits, NotifyContent, decode_content, encode_representation, notify};
@@ -45,13 +45,13 @@ struct State {
     deleted: Vec<String>,
 }
 
-struct Pretender {
+struct MockScl {
     fault: Fault,
     client: Client,
     state: Mutex<State>,
 }
 
-impl Service for Pretender {
+impl Service for MockScl {
     async fn call(&self, request: Request<Incoming>, _peer: &Peer) -> Response {
         let (head, body) = request.into_parts();
         let body = body.collect().await.expect("a whole request").to_bytes();
@@ -67,7 +67,7 @@ impl Service for Pretender {
     }
 }
 
-impl Pretender {
+impl MockScl {
     async fn answer(
         &self,
         method: &Method,
@@ -173,9 +173,9 @@ fn notify_of(content: &[u8]) -> Bytes {
 
 /// The printed text, shared by all clones.
 #[derive(Clone, Default)]
-struct Paper(Arc<Mutex<Vec<u8>>>);
+struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-impl io::Write for Paper {
+impl io::Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -196,11 +196,11 @@ async fn play(fault: Fault, colour: bool) -> Play {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let client = Client::new(ClientConfig::default());
-    let pretender = Arc::new(Pretender { fault, client, state: Mutex::default() });
+    let pretender = Arc::new(MockScl { fault, client, state: Mutex::default() });
     let server: JoinHandle<()> =
         tokio::spawn(Server::default().serve(listener, Arc::clone(&pretender), future::pending()));
-    let paper = Paper::default();
-    let patience = TimeLimits { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
+    let paper = CapturedOutput::default();
+    let patience = Timeouts { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
     let printer = Printer::new(Box::new(paper.clone()), colour);
     let result =
         perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, patience).await;
@@ -263,14 +263,14 @@ async fn an_unreachable_scl_or_an_invalid_url_fails() {
         None,
         DevicePorts::default(),
         printer(),
-        TimeLimits::default(),
+        Timeouts::default(),
     )
     .await;
     assert!(matches!(result, Err(DemoError::NoAnswer { .. })), "{result:?}");
     for wrong in
         ["", "127.0.0.1:8080/m2m", "ftp://host/m2m", "https://host/m2m", "http://host/", "http://host/m2m?x"]
     {
-        let result = perform(wrong, None, DevicePorts::default(), printer(), TimeLimits::default()).await;
+        let result = perform(wrong, None, DevicePorts::default(), printer(), Timeouts::default()).await;
         assert!(matches!(result, Err(DemoError::Address { .. })), "{wrong}: {result:?}");
     }
 }

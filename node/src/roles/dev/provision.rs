@@ -1,7 +1,7 @@
 //! Keys for `banyan dev`: a key-encryption key for the nodes and a root key for the gateway, generated at random and
 //! kept with the data.
 
-use super::{DevError, GATEWAY, GATEWAY_NODE, KMR_INDEX, PERSON, POLL, READY_WITHIN};
+use super::{DevError, GATEWAY, GATEWAY_NODE, KMR_INDEX, PERSON, POLL, STARTUP_TIMEOUT};
 use crate::gateway::root_key;
 use banyan_member::security::{Keys, KeysError};
 use banyan_proto::v1::{self, keys_answer, keys_question};
@@ -80,7 +80,7 @@ pub(super) async fn service_connection(keys: &[Keys]) -> Result<String, DevError
 
 /// Sends a query to the leader of the key group, waiting for a leader to be elected if necessary.
 async fn ask(keys: &[Keys], kind: keys_question::Kind) -> Result<Option<keys_answer::Kind>, DevError> {
-    let until = Instant::now() + READY_WITHIN;
+    let until = Instant::now() + STARTUP_TIMEOUT;
     loop {
         let mut last = KeysError::NotLeader { leader: None };
         for one in keys {

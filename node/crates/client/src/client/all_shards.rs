@@ -1,7 +1,7 @@
 //! Queries that fan out to all shards: SCLs and the routes to them.
 
 use super::{Client, unexpected};
-use crate::{RequestError, target::QuestionTarget, timeouts};
+use crate::{RequestError, target::RequestTarget, timeouts};
 use banyan_model::{
     Operation, Path, Timestamp,
     announce::scl_path,
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 /// Maximum number of nodes or shards that one request queries concurrently.
-const OF_ALL_AT_ONCE: usize = 256;
+const FAN_OUT_CONCURRENCY_MAX: usize = 256;
 
 impl Client {
     /// Queries all shards. Retries if a shard was split in the meantime, because the result would be incomplete.
@@ -48,7 +48,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Vec<answer::What>, RequestError> {
         let ask = |shards: Vec<Extent>| {
-            self.ask_shards(question, shards.into_iter().map(Into::into).collect(), OF_ALL_AT_ONCE, deadline)
+            self.ask_shards(question, shards.into_iter().map(Into::into).collect(), FAN_OUT_CONCURRENCY_MAX, deadline)
         };
         Ok(self.of_all(ask).await?.into_iter().map(|(_, answer)| answer).collect())
     }
@@ -96,7 +96,7 @@ impl Client {
         uri: &str,
         deadline: Instant,
     ) -> Result<Option<v1::Routed>, RequestError> {
-        let target = QuestionTarget::Slot(scl.slot());
+        let target = RequestTarget::Slot(scl.slot());
         match self.internal(target, Kind::Route(uri.to_owned()), deadline).await? {
             answer::What::Routed(routed) => {
                 Ok(Some(routed).filter(|routed| routed.by_link && routed.matched > 0))
@@ -120,7 +120,7 @@ impl Client {
     /// Returns the indexed SCLs with a `link` at, above or below this URI; some may have deregistered since. Returns
     /// `None` if the index may be incomplete.
     async fn links(&self, uri: &str, deadline: Instant) -> Result<Option<Vec<NamedReference>>, RequestError> {
-        let target = QuestionTarget::Slot(links::place(uri).slot());
+        let target = RequestTarget::Slot(links::place(uri).slot());
         match self.internal(target, Kind::Links(uri.to_owned()), deadline).await {
             Ok(answer::What::Links(v1::Links { members, is_complete: true })) => {
                 let members = convert::members(v1::Members { members })?;
@@ -185,8 +185,8 @@ impl Client {
         };
         let places: BTreeSet<Slot> = entries.iter().map(|entry| scl_path(&entry.id).slot()).collect();
         let answers = stream::iter(places)
-            .map(|place| self.internal(QuestionTarget::Slot(place), question.clone(), deadline));
-        joined(answers.buffer_unordered(OF_ALL_AT_ONCE).try_collect().await?)
+            .map(|place| self.internal(RequestTarget::Slot(place), question.clone(), deadline));
+        joined(answers.buffer_unordered(FAN_OUT_CONCURRENCY_MAX).try_collect().await?)
     }
 
     /// Returns the first `limit` registered SCLs of each shard, sorted by id.

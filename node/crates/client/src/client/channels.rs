@@ -1,7 +1,7 @@
 //! Notification and communication channels.
 
 use super::{Client, RequestIdSource, response};
-use crate::{RequestError, target::QuestionTarget};
+use crate::{RequestError, target::RequestTarget};
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, value::Struct};
 use banyan_proto::{
     convert,
@@ -24,7 +24,7 @@ impl Client {
         hold: Duration,
         deadline: Instant,
     ) -> Result<(ResponsePrimitive, Option<u64>), RequestError> {
-        let target = QuestionTarget::Slot(request.target.slot());
+        let target = RequestTarget::Slot(request.target.slot());
         let request = convert::request_to_bytes(request);
         let bytes = request.len();
         let hold_ms = u32::try_from(hold.as_millis()).unwrap_or(u32::MAX);
@@ -42,7 +42,7 @@ impl Client {
     /// # Errors
     /// [`RequestError`].
     pub async fn taken(&self, channel: &Path, sequence: u64, deadline: Instant) -> Result<(), RequestError> {
-        let target = QuestionTarget::Slot(channel.slot());
+        let target = RequestTarget::Slot(channel.slot());
         let confirmation = v1::Taken { channel: Some(channel.into()), sequence };
         let answer = self.internal(target, v1::internal::Kind::Taken(confirmation), deadline).await?;
         response(answer).map(drop)
@@ -70,7 +70,7 @@ impl Client {
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
         // The request waits for a poll, so only a broken stream triggers a retry at the next leader.
         let patience = deadline.saturating_duration_since(Instant::now());
-        let target = QuestionTarget::Slot(channel.slot());
-        response(self.ask_patiently(target, what, bytes, RequestIdSource::Own, deadline, patience).await?)
+        let target = RequestTarget::Slot(channel.slot());
+        response(self.ask_with_timeout(target, what, bytes, RequestIdSource::Own, deadline, patience).await?)
     }
 }

@@ -1,7 +1,7 @@
 //! Managed devices: the part of their sessions that is stored in the resource tree.
 
 use super::{Client, response, unexpected};
-use crate::{RequestError, target::QuestionTarget};
+use crate::{RequestError, target::RequestTarget};
 use banyan_model::{Path, Representation, ResponsePrimitive, query::DeviceState};
 use banyan_proto::{
     convert,
@@ -15,7 +15,7 @@ impl Client {
     /// # Errors
     /// [`RequestError`].
     pub async fn device(&self, mgmt_objs: &Path, deadline: Instant) -> Result<DeviceState, RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         match self.internal(target, v1::internal::Kind::Device(mgmt_objs.into()), deadline).await? {
             answer::What::Device(state) => DeviceState::try_from(*state).map_err(RequestError::Answer),
             other => Err(unexpected(&other)),
@@ -33,7 +33,7 @@ impl Client {
         is_traced: bool,
         deadline: Instant,
     ) -> Result<ResponsePrimitive, RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         let question = v1::OpenSession { device: Some(mgmt_objs.into()), is_traced };
         response(self.internal(target, v1::internal::Kind::OpenSession(question), deadline).await?)
     }
@@ -51,7 +51,7 @@ impl Client {
         messages: String,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         let report = v1::ParametersChanged { device: Some(mgmt_objs.into()), number, fault, messages };
         let answer = self.internal(target, v1::internal::Kind::ParametersChanged(report), deadline).await?;
         response(answer).map(drop)
@@ -66,7 +66,7 @@ impl Client {
         mgmt_objs: &Path,
         deadline: Instant,
     ) -> Result<Vec<(Path, Representation)>, RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         match self.internal(target, v1::internal::Kind::Policies(mgmt_objs.into()), deadline).await? {
             answer::What::Policies(policies) => convert::policies(policies).map_err(RequestError::Answer),
             other => Err(unexpected(&other)),

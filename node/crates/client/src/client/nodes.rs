@@ -3,7 +3,7 @@
 //! nodes of an older release.
 
 use super::{BUSY_RETRY_AFTER, Client};
-use crate::{RequestError, link::Question, map::Map, request::PATIENCE, target::QuestionTarget};
+use crate::{RequestError, link::OutboundRequest, map::Map, request::ATTEMPT_TIMEOUT, target::RequestTarget};
 use banyan_model::placement::{Extent, NodeId};
 use banyan_proto::{
     release::Feature,
@@ -16,7 +16,7 @@ use tokio::{sync::SemaphorePermit, time::Instant};
 /// Maximum number of shards per message, which bounds the response size.
 const SHARDS_PER_MESSAGE: usize = 512;
 /// Maximum number of shards that one request queries individually and concurrently.
-const SINGLE_SHARDS_AT_ONCE: usize = 256;
+const SINGLE_SHARD_CONCURRENCY_MAX: usize = 256;
 /// Number of rounds: first the presumed leaders are queried, then the leaders that they redirect to.
 const ROUNDS: usize = 2;
 
@@ -73,7 +73,7 @@ impl Client {
             }
         }
         let singles = stream::iter(places).map(|place| self.ask_shard(question, place, deadline));
-        let singles: Vec<_> = singles.buffer_unordered(SINGLE_SHARDS_AT_ONCE).try_collect().await?;
+        let singles: Vec<_> = singles.buffer_unordered(SINGLE_SHARD_CONCURRENCY_MAX).try_collect().await?;
         answers.extend(singles);
         Ok(answers)
     }
@@ -83,7 +83,7 @@ impl Client {
         let shared = &self.inner.shared;
         let mut by_node = BTreeMap::<NodeId, Vec<ShardPlace>>::new();
         for place in std::mem::take(places) {
-            let replicas = QuestionTarget::Shard(place.shard).shard(map).map(|shard| &shard.replicas);
+            let replicas = RequestTarget::Shard(place.shard).shard(map).map(|shard| &shard.replicas);
             let mut nodes =
                 shared.leader(place.shard.id).into_iter().chain(replicas.into_iter().flatten().copied());
             match nodes.find(|node| shared.is_up(*node)) {
@@ -115,9 +115,9 @@ impl Client {
         let what =
             submission::What::Internal(v1::Internal { kind: Some(Kind::NodeQuestion(Box::new(question))) });
         let trace = banyan_trace::current();
-        let question = Question { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
+        let question = OutboundRequest { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
         let answer = async { shared.link(node)?.send(question)?.await };
-        let answers = match tokio::time::timeout_at(deadline.min(Instant::now() + PATIENCE), answer).await {
+        let answers = match tokio::time::timeout_at(deadline.min(Instant::now() + ATTEMPT_TIMEOUT), answer).await {
             Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
             other => {
                 tracing::debug!(%node, answer = ?other, "batched shard query failed");
@@ -150,7 +150,7 @@ impl Client {
         if let Kind::Discover(discover) = &mut question {
             discover.from = place.from;
         }
-        Ok((place.shard, self.internal(QuestionTarget::Shard(place.shard), question, deadline).await?))
+        Ok((place.shard, self.internal(RequestTarget::Shard(place.shard), question, deadline).await?))
     }
 
     async fn permit(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, RequestError> {

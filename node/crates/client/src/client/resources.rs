@@ -1,7 +1,7 @@
 //! Internal queries and operations on resources, which have no equivalent request in the standard.
 
 use super::{Client, RequestIdSource, response, unexpected};
-use crate::{RequestError, target::QuestionTarget, timeouts::RETRY_AFTER};
+use crate::{RequestError, target::RequestTarget, timeouts::RETRY_AFTER};
 use banyan_model::{
     Body, Entity, Operation, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode,
@@ -33,7 +33,7 @@ impl Client {
         let after = after.map(str::to_owned);
         let list = v1::ListMembers { collection: collection.to_owned(), after, limit, r#type: None };
         match self
-            .internal(QuestionTarget::Shard(shard), v1::internal::Kind::ListMembers(list), deadline)
+            .internal(RequestTarget::Shard(shard), v1::internal::Kind::ListMembers(list), deadline)
             .await?
         {
             answer::What::Members(members) => Ok(convert::members(members)?),
@@ -57,7 +57,7 @@ impl Client {
     ) -> Result<(Vec<String>, Option<Cursor>), RequestError> {
         let question = convert::discover_to_wire(entity, search, from, limit);
         match self
-            .internal(QuestionTarget::Shard(shard), v1::internal::Kind::Discover(question), deadline)
+            .internal(RequestTarget::Shard(shard), v1::internal::Kind::Discover(question), deadline)
             .await?
         {
             answer::What::Discovered(matches) => Ok(convert::discovered(matches)),
@@ -74,7 +74,7 @@ impl Client {
         path: &Path,
         deadline: Instant,
     ) -> Result<Option<Representation>, RequestError> {
-        let target = QuestionTarget::Slot(path.slot());
+        let target = RequestTarget::Slot(path.slot());
         let answer = self.internal(target, v1::internal::Kind::AccessRight(path.into()), deadline).await?;
         let response = response(answer)?;
         match (response.status, response.body) {
@@ -101,7 +101,7 @@ impl Client {
             known.map(Shard::extent)
         });
         let why = RequestError::Unavailable { why: "unknown shard", retry_after: RETRY_AFTER };
-        let target = QuestionTarget::Shard(extent.ok_or(why)?);
+        let target = RequestTarget::Shard(extent.ok_or(why)?);
         let question = v1::CheckSubscriptions { right: Some(right.into()), after };
         match self.internal(target, v1::internal::Kind::CheckSubscriptions(question), deadline).await? {
             answer::What::CheckProgress(progress) => Ok(progress.next),
@@ -118,7 +118,7 @@ impl Client {
         request: &RequestPrimitive,
         deadline: Instant,
     ) -> Result<v1::Explanation, RequestError> {
-        let target = QuestionTarget::Slot(request.target.slot());
+        let target = RequestTarget::Slot(request.target.slot());
         let kind = v1::internal::Kind::Explain(convert::request_to_bytes(request));
         match self.internal(target, kind, deadline).await? {
             answer::What::Explained(explanation) => Ok(explanation),
@@ -140,7 +140,7 @@ impl Client {
         let command = v1::Command { operation: Some(operation.into()), ..v1::Command::default() };
         let kind = v1::internal::Kind::Command(command);
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
-        let target = QuestionTarget::Slot(at.slot());
+        let target = RequestTarget::Slot(at.slot());
         response(self.ask(target, what, 0, RequestIdSource::Own, deadline).await?)
     }
 }

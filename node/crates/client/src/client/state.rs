@@ -6,10 +6,10 @@ use crate::{
     admission::{AdmissionLimiter, Capacity},
     endpoint,
     known_scls::KnownScls,
-    link::Link,
+    link::NodeLink,
     map::{Map, Member},
-    session::Sessions,
-    target::QuestionTarget,
+    session::ClientSessions,
+    target::RequestTarget,
     timeouts,
 };
 use banyan_model::placement::{NodeId, ShardId};
@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 
 /// Fan-out queries may use at most `in_flight_max` divided by this number, so that a cluster can have more shards than
 /// that limit.
-const OF_ALL_SHARE: usize = 4;
+const FAN_OUT_DIVISOR: usize = 4;
 /// Maximum number of watches that open concurrently. When an edge stops, all its clients reconnect to the other edges
 /// at the same time, and a node that handles them all together responds to none in time.
 const OBSERVERS_OPENING_MAX: usize = 16;
@@ -36,18 +36,18 @@ const CONNECTION_WINDOW_MAX: u32 = (1 << 31) - 1;
 pub(crate) struct ClientState {
     pub(super) config: Config,
     pub(super) map: watch::Sender<Option<Arc<Map>>>,
-    pub(super) links: RwLock<HashMap<NodeId, Arc<Link>>>,
+    pub(super) links: RwLock<HashMap<NodeId, Arc<NodeLink>>>,
     leaders: Mutex<HashMap<ShardId, NodeId>>,
     /// The address and channel of each node, shared by all watch streams.
     observer_channels: Mutex<HashMap<NodeId, (String, Channel)>>,
     pub(crate) observers_opening: Semaphore,
     /// For each shard, when a replica was last queried for the leader because the known leader was unresponsive.
     leader_checks: Mutex<HashMap<ShardId, Instant>>,
-    pub(super) sessions: Sessions,
+    pub(super) sessions: ClientSessions,
     /// Admission limiter keyed by subtree, so that a busy subtree leaves capacity for the others.
-    pub(super) limiter: Arc<AdmissionLimiter<QuestionTarget>>,
+    pub(super) limiter: Arc<AdmissionLimiter<RequestTarget>>,
     /// Per-shard admission limiters, which are lowered while the shard leader is overloaded.
-    shard_limiters: Mutex<HashMap<ShardId, Arc<AdmissionLimiter<QuestionTarget>>>>,
+    shard_limiters: Mutex<HashMap<ShardId, Arc<AdmissionLimiter<RequestTarget>>>>,
     pub(super) refused: Arc<AdmissionRefusals>,
     pub(super) known_scls: KnownScls,
     /// See [`Client::failure`].
@@ -65,7 +65,7 @@ impl ClientState {
             observer_channels: Mutex::default(),
             observers_opening: Semaphore::new(OBSERVERS_OPENING_MAX),
             leader_checks: Mutex::default(),
-            sessions: Sessions::default(),
+            sessions: ClientSessions::default(),
             limiter: AdmissionLimiter::new(Capacity {
                 places: config.in_flight_max,
                 places_each: usize::MAX,
@@ -75,12 +75,12 @@ impl ClientState {
             refused: Arc::default(),
             known_scls: KnownScls::default(),
             failure: watch::Sender::default(),
-            all_shards: Semaphore::new((config.in_flight_max / OF_ALL_SHARE).max(1)),
+            all_shards: Semaphore::new((config.in_flight_max / FAN_OUT_DIVISOR).max(1)),
             config,
         }
     }
 
-    pub(super) fn shard_limiter(&self, shard: ShardId) -> Arc<AdmissionLimiter<QuestionTarget>> {
+    pub(super) fn shard_limiter(&self, shard: ShardId) -> Arc<AdmissionLimiter<RequestTarget>> {
         let new = || AdmissionLimiter::new(Capacity::places(self.config.in_flight_max));
         self.shard_limiters.lock().entry(shard).or_insert_with(new).clone()
     }
@@ -89,7 +89,7 @@ impl ClientState {
         self.map.borrow().clone()
     }
 
-    pub(crate) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self, node: NodeId) -> Option<Arc<NodeLink>> {
         self.links.read().get(&node).cloned()
     }
 
@@ -164,7 +164,7 @@ impl ClientState {
             links.entry(*node).or_insert_with(|| {
                 // Twice the limit, because abandoned requests stay in the queue until the stream makes progress.
                 let queue_max = 2 * self.config.in_flight_max;
-                Arc::new(Link::new(member.address.clone(), self.config.tls.clone(), queue_max))
+                Arc::new(NodeLink::new(member.address.clone(), self.config.tls.clone(), queue_max))
             });
         }
         drop(links);
@@ -175,7 +175,7 @@ impl ClientState {
     /// Returns the shard that owns `target`. Waits for the first map if necessary.
     pub(crate) async fn shard(
         &self,
-        target: QuestionTarget,
+        target: RequestTarget,
         deadline: Instant,
     ) -> Result<ShardId, RequestError> {
         let unavailable = |why| RequestError::Unavailable { why, retry_after: timeouts::RETRY_AFTER };

@@ -1,7 +1,7 @@
 //! The part of a watch that follows one shard across leader changes.
 
-use super::{Arrival, Observation, PAUSE_MAX, progress::Progress};
-use crate::{Client, RequestError, request::PATIENCE, target::QuestionTarget};
+use super::{Arrival, Observation, BACKOFF_MAX, progress::Progress};
+use crate::{Client, RequestError, request::ATTEMPT_TIMEOUT, target::RequestTarget};
 use banyan_model::{
     Path, Timestamp,
     placement::{NodeId, ShardId},
@@ -17,15 +17,15 @@ use tokio::{
 };
 use tonic::{Code, Status, Streaming};
 
-const PAUSE_MIN: Duration = Duration::from_millis(30);
+const BACKOFF_MIN: Duration = Duration::from_millis(30);
 /// Retry-After value when a node has reached its watch limit.
 const BUSY_RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// A watch on the containers of one shard.
-pub(super) struct Part {
+pub(super) struct WatchPart {
     client: Client,
     observation: Arc<Observation>,
-    target: QuestionTarget,
+    target: RequestTarget,
     progress: Progress,
     arrivals: Option<Streaming<v1::Arrivals>>,
     backoff: Backoff,
@@ -56,22 +56,22 @@ enum NoStream {
     Failed(RequestError),
 }
 
-impl Part {
+impl WatchPart {
     /// Creates a part. With `was_open`, the part resumes from earlier parts and does not report [`PartEvent::Open`].
     pub(super) fn new(
         client: Client,
         observation: Arc<Observation>,
-        target: QuestionTarget,
+        target: RequestTarget,
         progress: Progress,
         was_open: bool,
-    ) -> Part {
-        Part {
+    ) -> WatchPart {
+        WatchPart {
             client,
             observation,
             target,
             progress,
             arrivals: None,
-            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             turn: 0,
             was_open,
             events: VecDeque::new(),
@@ -156,7 +156,7 @@ impl Part {
             let first = arrivals.message().await?;
             Ok::<_, Status>((arrivals, first))
         };
-        match timeout(PATIENCE, opening).await {
+        match timeout(ATTEMPT_TIMEOUT, opening).await {
             Ok(Ok((arrivals, Some(first)))) => {
                 self.arrivals = Some(arrivals);
                 let is_leader = first.not_leader.is_none();

@@ -42,9 +42,9 @@ const HANDSHAKES_MAX: usize = 2_048;
 /// Maximum number of datagrams queued for one handshake.
 const WAITING_MAX: usize = 8;
 /// Handshake timeout. Some radio links need ten seconds for a round trip.
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(60);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Idle timeout of a session.
-const SILENCE_MAX: Duration = Duration::from_secs(2 * 24 * 3_600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2 * 24 * 3_600);
 /// The number of sessions against which a record from an unknown port is tried, and how many of their records may have
 /// been lost.
 const CANDIDATES_MAX: usize = 16;
@@ -175,7 +175,7 @@ impl DtlsListener {
             return;
         };
         if let Some(hello) = first.client_hello() {
-            return self.greet(&hello, datagram.clone(), path);
+            return self.handle_client_hello(&hello, datagram.clone(), path);
         }
         let session = {
             let mut peers = self.peers.lock();
@@ -240,7 +240,7 @@ impl DtlsListener {
         self.rates.as_ref().is_none_or(|rates| rates.take(Source::of(source).network()).is_ok())
     }
 
-    fn greet(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, path: DatagramPath) {
+    fn handle_client_hello(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, path: DatagramPath) {
         let source = path.peer;
         if !self.cookies.is_right(source, hello.random(), hello.cookie) {
             // Never rate-limited, because some devices do not retransmit their first message.
@@ -260,10 +260,10 @@ impl DtlsListener {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         sender.try_send(datagram).expect("a new channel is not full");
         peers.handshakes.insert(source, (hello.random().to_vec(), sender));
-        tokio::spawn(Arc::clone(self).shake_hands(path, hello.prelude(), receiver));
+        tokio::spawn(Arc::clone(self).run_handshake(path, hello.prelude(), receiver));
     }
 
-    async fn shake_hands(
+    async fn run_handshake(
         self: Arc<Self>,
         path: DatagramPath,
         prelude: Prelude,
@@ -272,7 +272,7 @@ impl DtlsListener {
         let address = path.peer;
         let handshake = async { Handshake::new(&self, path, prelude)?.finish(&mut datagrams).await };
         let result =
-            timeout(HANDSHAKE_WITHIN, handshake).await.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
+            timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
         drop(datagrams);
         let mut peers = self.peers.lock();
         if peers.handshakes.get(&address).is_some_and(|(_, sender)| sender.is_closed()) {
@@ -338,7 +338,7 @@ impl Peers {
         while let Some((address, session)) = self.sessions.peek_lru()
             && (self.sessions.len() > sessions_max
                 || session.is_closed()
-                || session.last_heard().elapsed() > SILENCE_MAX)
+                || session.last_heard().elapsed() > IDLE_TIMEOUT)
         {
             let address = *address;
             self.remove(address).into_iter().for_each(|session| session.close());

@@ -3,7 +3,7 @@
 
 use super::{
     Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::Session, link_error::LinkError,
-    proof::Proofs, tcp_connection::Connection,
+    proof::VerifiedAddresses, tcp_connection::Connection,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -59,7 +59,7 @@ pub(super) struct Endpoint {
     /// The next message ids. Peers share these counters, so that no per-peer state is needed.
     ids: Box<[AtomicU16]>,
     pub(super) hasher: RandomState,
-    pub(super) proofs: Proofs,
+    pub(super) proofs: VerifiedAddresses,
 }
 
 type Waiters<K> = Mutex<HashMap<K, oneshot::Sender<Message>>>;
@@ -94,7 +94,7 @@ impl Endpoint {
             responses: Mutex::default(),
             ids: (0..id_counters).map(|_| AtomicU16::new(rand::random())).collect(),
             hasher: RandomState::new(),
-            proofs: Proofs::new(),
+            proofs: VerifiedAddresses::new(),
         })
     }
 }
@@ -268,7 +268,7 @@ impl Link {
     }
 
     /// Passes an acknowledgement, a Reset or a response to its waiter. Returns false if there is no waiter.
-    pub(super) fn take_answer(&self, message: &Message) -> bool {
+    pub(super) fn match_response(&self, message: &Message) -> bool {
         let Endpoint { acknowledgements, responses, .. } = &*self.endpoint;
         let is_response = message.code.is_response()
             && hand_over(responses, &(self.session(), message.token.clone()), message);

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Limited};
 /// The Hop-Limit of a request that has not been forwarded (RFC 8768).
 pub(super) const HOPS_MAX: usize = 16;
 /// Maximum size of a response, which is buffered in memory.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// Maximum payload of an error. An error has no ETag, so the blocks of different errors could not be distinguished.
 const ERROR_BYTES_MAX: usize = 512;
 /// The query parameter with the requestingEntity (TS 102 921 D.2.5).
@@ -225,11 +225,11 @@ pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 pub async fn from_http(request: &Message, response: Response) -> Answer {
     let (head, mut body) = response.into_parts();
     let on_sent = body.take_confirmation();
-    let payload = match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
+    let payload = match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
         Ok(payload) => payload.to_bytes(),
         Err(_) => {
             let why = format!(
-                "the response was interrupted or exceeds {ANSWER_BYTES_MAX} bytes; request less data"
+                "the response was interrupted or exceeds {RESPONSE_BYTES_MAX} bytes; request less data"
             );
             return Message::diagnostic(Code::INTERNAL_SERVER_ERROR, why).into();
         }

@@ -75,7 +75,7 @@ async fn send(
     address: SocketAddr,
     answer_bytes_max: usize,
 ) -> Result<Response<Bytes>, OutgoingError> {
-    if !udp::is_one_peer(address) {
+    if !udp::is_unicast(address) {
         return Err(OutgoingError::Address(address));
     }
     let message = match to_coap(request) {
@@ -96,11 +96,11 @@ async fn send(
         TransferLimits { block_bytes: BLOCK_BYTES, answer_bytes_max, timeout: Duration::from_secs(3_600) };
     tokio::select! {
         response = link.exchange(message, limits) => Ok(to_response(response?)),
-        error = take_answers(&socket, &link) => Err(error.into()),
+        error = receive_responses(&socket, &link) => Err(error.into()),
     }
 }
 
-async fn take_answers(socket: &UdpSocket, link: &Link) -> io::Error {
+async fn receive_responses(socket: &UdpSocket, link: &Link) -> io::Error {
     let mut buffer = vec![0; udp::DATAGRAM_BYTES_MAX];
     loop {
         let length = match socket.recv(&mut buffer).await {
@@ -114,7 +114,7 @@ async fn take_answers(socket: &UdpSocket, link: &Link) -> io::Error {
                 return io::Error::other(error);
             }
         }
-        link.take_answer(&message);
+        link.match_response(&message);
     }
 }
 

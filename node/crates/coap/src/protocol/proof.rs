@@ -45,11 +45,11 @@ fn period() -> u64 {
 }
 
 /// The recently verified addresses.
-pub(super) struct Proofs(Mutex<LruCache<SocketAddr, Instant>>);
+pub(super) struct VerifiedAddresses(Mutex<LruCache<SocketAddr, Instant>>);
 
-impl Proofs {
-    pub(super) fn new() -> Proofs {
-        Proofs(Mutex::new(LruCache::sparse(ADDRESSES_MAX)))
+impl VerifiedAddresses {
+    pub(super) fn new() -> VerifiedAddresses {
+        VerifiedAddresses(Mutex::new(LruCache::sparse(ADDRESSES_MAX)))
     }
 
     pub(super) fn add(&self, address: SocketAddr) {

@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 32 << 20;
 const ENTRY_BYTES: usize = 128;
 
 /// The replies, keyed by message hash.
-pub(super) struct Replies(Mutex<State>);
+pub(super) struct ReplyCache(Mutex<State>);
 
 struct State {
     /// An empty reply means that none has been sent yet.
@@ -25,9 +25,9 @@ struct State {
     bytes: usize,
 }
 
-impl Replies {
-    pub(super) fn new() -> Replies {
-        Replies(Mutex::new(State { entries: LruCache::unbounded(), bytes: 0 }))
+impl ReplyCache {
+    pub(super) fn new() -> ReplyCache {
+        ReplyCache(Mutex::new(State { entries: LruCache::unbounded(), bytes: 0 }))
     }
 
     /// Returns the cached reply for a duplicate, which is empty if none was sent. Records a new message and returns

@@ -10,7 +10,7 @@ use super::{
     link::{Endpoint, Route},
     mapping, option,
     proof::Challenges,
-    replies::Replies,
+    replies::ReplyCache,
 };
 use aws_lc_rs::digest;
 use banyan_net::{Budget, Rates, Source};
@@ -33,7 +33,7 @@ const SEPARATE_AFTER: Duration = Duration::from_secs(1);
 /// The size of the pings that an unverified source may have received before its response.
 const PING_BYTES: usize = 32;
 /// A message that is retransmitted within the same period has the same [`Request::number`] at every edge.
-const REPETITION_SECONDS: u64 = 600;
+const DEDUPLICATION_SECONDS: u64 = 600;
 const ID_COUNTERS: usize = 4_096;
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
@@ -94,7 +94,7 @@ pub struct Server {
     pub(super) endpoint: Arc<Endpoint>,
     service: Arc<dyn Service>,
     limits: Limits,
-    replies: Replies,
+    replies: ReplyCache,
     blocks: Blocks,
     echoes: Challenges,
     permits: Arc<Semaphore>,
@@ -114,7 +114,7 @@ impl Server {
             endpoint: Endpoint::new(ID_COUNTERS),
             service,
             limits,
-            replies: Replies::new(),
+            replies: ReplyCache::new(),
             blocks: Blocks::new(budget, limits.body_bytes_max),
             echoes: Challenges::new(),
             permits: Arc::new(Semaphore::new(limits.in_flight_max)),
@@ -148,7 +148,7 @@ impl Server {
         };
         let is_confirmable = message.kind == Kind::Confirmable;
         if matches!(message.kind, Kind::Acknowledgement | Kind::Reset) {
-            link.take_answer(&message);
+            link.match_response(&message);
             return;
         }
         if !self.admits(&link) {
@@ -171,7 +171,7 @@ impl Server {
             }
             return;
         }
-        if link.take_answer(&message) {
+        if link.match_response(&message) {
             return self.acknowledge(&link, &message, hash);
         }
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
@@ -182,7 +182,7 @@ impl Server {
         let server = Arc::clone(self);
         tokio::spawn(async move {
             if is_request {
-                server.answer_datagram(&link, message, &datagram, hash).await;
+                server.handle_datagram(&link, message, &datagram, hash).await;
             } else if server.service.notified(message.clone(), &link).await {
                 server.acknowledge(&link, &message, hash);
             } else {
@@ -195,7 +195,7 @@ impl Server {
 
     /// Handles a TCP message, and waits for capacity if necessary.
     pub(super) async fn receive(self: &Arc<Self>, link: Link, message: Message) {
-        if link.take_answer(&message) {
+        if link.match_response(&message) {
             return;
         }
         let is_admitted = self.admits(&link);
@@ -240,7 +240,7 @@ impl Server {
         self.replies.record(hash, datagram);
     }
 
-    async fn answer_datagram(&self, link: &Link, request: Message, datagram: &[u8], hash: u64) {
+    async fn handle_datagram(&self, link: &Link, request: Message, datagram: &[u8], hash: u64) {
         if request.value(option::ECHO).is_some_and(|echo| self.echoes.is_right(link.address(), &[], echo)) {
             link.add_proof();
         }
@@ -249,7 +249,7 @@ impl Server {
         let number = may_reach_others.then(|| number_of(link, datagram));
         let mut answer = pin!(async {
             let Answer { message, on_sent } = self.answer(link, &request, number).await?;
-            Some(self.within_proof(link, &request, message, on_sent).await)
+            Some(self.limit_amplification(link, &request, message, on_sent).await)
         });
         let mut is_separate = false;
         let answer = match timeout(SEPARATE_AFTER, &mut answer).await {
@@ -304,7 +304,7 @@ impl Server {
     }
 
     /// Returns the response if the peer may receive that many bytes, and otherwise a challenge or a truncated response.
-    async fn within_proof(
+    async fn limit_amplification(
         &self,
         link: &Link,
         request: &Message,
@@ -351,7 +351,7 @@ impl Server {
 }
 
 fn number_of(link: &Link, datagram: &[u8]) -> u64 {
-    let period = clock::since_1970().as_secs() / REPETITION_SECONDS;
+    let period = clock::since_1970().as_secs() / DEDUPLICATION_SECONDS;
     let address = link.address();
     let source = format!("{period} {} {} ", address.ip().to_canonical(), address.port());
     let hash = digest::digest(&digest::SHA256, &[source.as_bytes(), datagram].concat());

@@ -23,9 +23,9 @@ const MAX_MESSAGE_SIZE: u16 = 2;
 const MESSAGE_BYTES_MAX: u32 = 16 << 10;
 /// Maximum number of messages queued for a peer that does not read. Above it, the connection is closed.
 const WAITING_MAX: usize = 256;
-const FIRST_MESSAGE_WITHIN: Duration = Duration::from_secs(10);
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Idle timeout. A device that only observes sends a ping within this time.
-const SILENCE_MAX: Duration = Duration::from_secs(1_800);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Time allowed for sending the last messages of a closing connection.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -74,7 +74,7 @@ impl Server {
         let mut half_open = Some(half_open);
         let mut buffer = BytesMut::new();
         loop {
-            let limit = if half_open.is_some() { FIRST_MESSAGE_WITHIN } else { SILENCE_MAX };
+            let limit = if half_open.is_some() { FIRST_MESSAGE_TIMEOUT } else { IDLE_TIMEOUT };
             let message = match timeout(limit, next_message(&mut reader, &mut buffer)).await? {
                 Ok(Some(message)) => message,
                 Ok(None) => return Ok(()),

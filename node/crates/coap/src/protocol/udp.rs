@@ -43,7 +43,7 @@ pub(super) async fn receive_all(socket: &DatagramSocket, mut take: impl FnMut(By
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         match socket.receive(&mut buffer).await {
-            Ok((length, path)) if is_one_peer(path.peer) => {
+            Ok((length, path)) if is_unicast(path.peer) => {
                 take(Bytes::copy_from_slice(&buffer[..length]), path)
             }
             Ok(_) => {}
@@ -53,7 +53,7 @@ pub(super) async fn receive_all(socket: &DatagramSocket, mut take: impl FnMut(By
 }
 
 /// Returns false for multicast, broadcast and unspecified addresses, and for port 0.
-pub(super) fn is_one_peer(address: SocketAddr) -> bool {
+pub(super) fn is_unicast(address: SocketAddr) -> bool {
     let ip = address.ip().to_canonical();
     let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
     address.port() != 0 && !ip.is_multicast() && !ip.is_unspecified() && !is_broadcast

@@ -20,7 +20,7 @@ use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Keys {
     pub(super) settings: Coap,
@@ -68,7 +68,7 @@ impl Keys {
             .map(|map| map.scl.clone())
             .ok_or("not connected to the cluster yet")?;
         let record =
-            self.client.resolve_key(identity, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await;
+            self.client.resolve_key(identity, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await;
         let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };
         let secret = record.secret.as_slice();
         let key = match record.key {
@@ -93,13 +93,13 @@ impl PskLookup for Keys {
                 Some(owner) => Some(owner),
                 None => self.find_in_cluster(identity, peer).await?,
             };
-            self.metrics.strangers.remove(&stranger(identity), peer);
+            self.metrics.strangers.remove(&rejected_device_id(identity), peer);
             Ok(owner)
         })
     }
 
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str) {
-        let id = stranger(identity);
+        let id = rejected_device_id(identity);
         warn!(identity = ?id.serial_number, source = %peer, why, "DTLS handshake rejected");
         self.metrics.handshakes_refused.inc();
         self.metrics.strangers.add(&id, &id.serial_number, peer, &format!("DTLS: {why}"));
@@ -111,7 +111,7 @@ impl PskLookup for Keys {
         // The first use of a new key revokes the key that it replaces.
         tokio::spawn(async move {
             if let Err(error) =
-                client.confirm_key(&key, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await
+                client.confirm_key(&key, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await
             {
                 warn!(source = %peer, %error, "failed to record the use of a key; the next handshake retries");
             }
@@ -123,7 +123,7 @@ impl PskLookup for Keys {
     }
 }
 
-fn stranger(identity: &[u8]) -> DeviceId {
+fn rejected_device_id(identity: &[u8]) -> DeviceId {
     DeviceId {
         serial_number: String::from_utf8_lossy(identity).chars().take(128).collect(),
         ..DeviceId::default()

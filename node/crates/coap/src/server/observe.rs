@@ -121,7 +121,7 @@ impl Observers {
             }
             None => Body::None,
         };
-        let mut answer = self.tree.answer_unmetered(request.clone(), link, proved.as_ref()).await;
+        let mut answer = self.tree.handle_unmetered(request.clone(), link, proved.as_ref()).await;
         let response = &mut answer.message;
         if request.number(option::OBSERVE) != Some(0) {
             let cancelled = self.observations.lock().pop(&(entity.clone(), contact.name()));

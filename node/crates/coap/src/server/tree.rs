@@ -120,14 +120,14 @@ impl Tree {
 
     pub(super) async fn answer(&self, request: Request, link: &Link, proved: Option<&Entity>) -> Answer {
         match mapping::to_http(&request.message) {
-            Ok(translation) => self.answer_translation(request, translation, link, proved).await,
+            Ok(translation) => self.handle_translation(request, translation, link, proved).await,
             Err(refusal) => refusal.into(),
         }
     }
 
     /// Handles a GET that does not count against the rate limits, because it reads for a notification or was already
     /// counted.
-    pub(super) async fn answer_unmetered(
+    pub(super) async fn handle_unmetered(
         &self,
         message: Message,
         link: &Link,
@@ -136,13 +136,13 @@ impl Tree {
         match mapping::to_http(&message) {
             Ok(mut translation) => {
                 translation.extensions_mut().insert(Unmetered);
-                self.answer_translation(Request { message, number: None }, translation, link, proved).await
+                self.handle_translation(Request { message, number: None }, translation, link, proved).await
             }
             Err(refusal) => refusal.into(),
         }
     }
 
-    async fn answer_translation(
+    async fn handle_translation(
         &self,
         request: Request,
         mut translation: http::Request<Bytes>,

@@ -32,7 +32,7 @@ pub(crate) fn document(text: &str, limits: &Limits, expect: Expect) -> Result<Do
     let Node::Object(members) = reader::read(text, limits)? else { return Err(one_member()) };
     let [(name, node)] = <[_; 1]>::try_from(members).map_err(|_| one_member())?;
     let Some(root) = schema::root(&name) else {
-        return Err(refuse(&name, "unknown resource type, attribute or message"));
+        return Err(reject(&name, "unknown resource type, attribute or message"));
     };
     expect.admit(&name, root)?;
     match root {
@@ -69,7 +69,7 @@ fn structure(
     };
     let fields = fields(name, members, Fields::Struct(def.fields))?
         .finish_struct(def.name, ordinal)
-        .map_err(|(field, why)| refuse(field, format_args!("{why} in {name}")))?;
+        .map_err(|(field, why)| reject(field, format_args!("{why} in {name}")))?;
     Ok(Struct { name: narrowest(declared, def, &fields), fields })
 }
 
@@ -90,7 +90,7 @@ fn fields(owner: &str, members: Members<'_>, fields: Fields) -> Result<Collector
         if let Some(index) = index {
             let field = collector.field(index);
             for node in repeated_nodes(&name, node, field)? {
-                collector.admit(index).map_err(|why| refuse(&name, format_args!("{why} in {owner}")))?;
+                collector.admit(index).map_err(|why| reject(&name, format_args!("{why} in {owner}")))?;
                 let value = value(&name, node, field, collector.ordinal(index))?;
                 collector.push(index, value);
             }
@@ -99,14 +99,14 @@ fn fields(owner: &str, members: Members<'_>, fields: Fields) -> Result<Collector
         let wildcard = collector
             .find(|f| f.kind == FieldKind::Wildcard && (f.name == "##any" || name.starts_with(['{', '$'])));
         let Some(index) = wildcard else {
-            return Err(refuse(&name, schema::unknown("member of", &name, owner)));
+            return Err(reject(&name, schema::unknown("member of", &name, owner)));
         };
         let other_only = collector.field(index).name == "##other";
         for child in children(&name, node)? {
             if other_only && matches!(&*child.namespace, "" | schema::M2M) {
-                return Err(refuse(&child.name, format_args!("unknown member of {owner}")));
+                return Err(reject(&child.name, format_args!("unknown member of {owner}")));
             }
-            collector.admit_foreign(index).map_err(|why| refuse(owner, why))?;
+            collector.admit_foreign(index).map_err(|why| reject(owner, why))?;
             collector.push_foreign(index, child);
         }
     }
@@ -118,7 +118,7 @@ fn repeated_nodes<'a>(name: &str, node: Node<'a>, field: &FieldDef) -> Result<Ve
     match node {
         Node::Array(items) if field.max != Some(1) => Ok(items),
         // A wrapper must be an object, so its own parser rejects the array.
-        Node::Array(_) if !is_object(field.shape) => Err(refuse(name, "expected a single value, found an array")),
+        Node::Array(_) if !is_object(field.shape) => Err(reject(name, "expected a single value, found an array")),
         one => Ok(vec![one]),
     }
 }
@@ -151,7 +151,7 @@ fn value(name: &str, node: Node<'_>, field: &'static FieldDef, ordinal: usize) -
         Shape::Content => content(name, node).map(Value::Content),
         Shape::Struct(def) => {
             // A test of `schema` checks that the tables define every struct they name.
-            let def = tables::struct_def(def).ok_or_else(|| refuse(name, "has no schema definition"))?;
+            let def = tables::struct_def(def).ok_or_else(|| reject(name, "has no schema definition"))?;
             structure(name, node, def, ordinal).map(Value::Struct)
         }
         Shape::Resource(resource_type) => {
@@ -162,12 +162,12 @@ fn value(name: &str, node: Node<'_>, field: &'static FieldDef, ordinal: usize) -
             Node::Object(members) if members.is_empty() => Ok(Value::Empty),
             Node::Null | Node::Bool(true) => Ok(Value::Empty),
             Node::Text(text) if text.is_empty() => Ok(Value::Empty),
-            _ => Err(refuse(name, "must be empty: {}")),
+            _ => Err(reject(name, "must be empty: {}")),
         },
         Shape::Any => element(name, node).map(Value::Any),
         Shape::Base64 if field.xsd_type == "xmime:base64Binary" => {
             let (content_type, text) = typed_text(name, node)?;
-            let bytes = lexical::base64(&text).map_err(|why| refuse(name, why))?;
+            let bytes = lexical::base64(&text).map_err(|why| reject(name, why))?;
             Ok(Value::Binary { content_type, bytes: bytes.into() })
         }
         _ => simple(name, node, field),
@@ -186,18 +186,18 @@ fn simple(name: &str, node: Node<'_>, field: &FieldDef) -> Result<Value, Refusal
             format!("{number:.0}").into()
         }
         Node::Float(_) if field.shape == Shape::Long => {
-            return Err(refuse(name, "not a valid 64-bit integer"));
+            return Err(reject(name, "not a valid 64-bit integer"));
         }
-        Node::Integer(_) | Node::Float(_) => return Err(refuse(name, "expected a string, found a number")),
-        Node::Bool(_) => return Err(refuse(name, "must not be a boolean")),
-        Node::Null => return Err(refuse(name, "must not be null; omit it instead")),
-        Node::Array(_) | Node::Object(_) => return Err(refuse(name, "expected a scalar value, found an array or object")),
+        Node::Integer(_) | Node::Float(_) => return Err(reject(name, "expected a string, found a number")),
+        Node::Bool(_) => return Err(reject(name, "must not be a boolean")),
+        Node::Null => return Err(reject(name, "must not be null; omit it instead")),
+        Node::Array(_) | Node::Object(_) => return Err(reject(name, "expected a scalar value, found an array or object")),
     };
-    lexical::read(field, &text).map_err(|why| refuse(name, why))
+    lexical::read(field, &text).map_err(|why| reject(name, why))
 }
 
 fn list(name: &str, node: Node<'_>, field: &'static FieldDef) -> Result<Value, Refusal> {
-    let Some(item) = schema::list_child(field) else { return Err(refuse(name, "not a list")) };
+    let Some(item) = schema::list_child(field) else { return Err(reject(name, "not a list")) };
     let mut items = Vec::new();
     for node in wrapped_nodes(name, node, item.name)? {
         if let Value::Text(text) = simple(item.name, node, item)? {
@@ -218,7 +218,7 @@ fn wrapped_nodes<'a>(name: &str, node: Node<'a>, item: &str) -> Result<Vec<Node<
         (Some((last, _)), _) => {
             let unknown =
                 members.first().map_or(&last, |(first, _)| if first == item { &last } else { first });
-            Err(refuse(unknown, format_args!("unknown member of {name}")))
+            Err(reject(unknown, format_args!("unknown member of {name}")))
         }
     }
 }
@@ -230,10 +230,10 @@ fn reference(name: &str, node: Node<'_>) -> Result<NamedReference, Refusal> {
         match &*member {
             "id" => id = Some(xml_text(&member, string(&member, node)?)?),
             TEXT => uri = Some(xml_text(&member, string(&member, node)?)?),
-            _ => return Err(refuse(&member, format_args!("unknown member of {name}"))),
+            _ => return Err(reject(&member, format_args!("unknown member of {name}"))),
         }
     }
-    let Some(id) = id else { return Err(refuse("id", format_args!("is missing in {name}"))) };
+    let Some(id) = id else { return Err(reject("id", format_args!("is missing in {name}"))) };
     Ok(NamedReference { id: id.into_owned(), uri: uri.unwrap_or_default().into_owned() })
 }
 
@@ -250,7 +250,7 @@ fn content(name: &str, node: Node<'_>) -> Result<Content, Refusal> {
     for (member, node) in members {
         let base64 = |node| -> Result<Bytes, Refusal> {
             let bytes = lexical::base64(&string(&member, node)?);
-            bytes.map(Bytes::from).map_err(|why| refuse(&member, why))
+            bytes.map(Bytes::from).map_err(|why| reject(&member, why))
         };
         match (&*member, v2.is_some()) {
             ("contentType", _) => {
@@ -263,18 +263,18 @@ fn content(name: &str, node: Node<'_>) -> Result<Content, Refusal> {
                 v2 = Some((ContentForm::Text, string(&member, node)?.into_owned().into()))
             }
             ("binaryContent" | "textContent", true) => {
-                return Err(refuse(&member, "content must have exactly one binaryContent or textContent"));
+                return Err(reject(&member, "content must have exactly one binaryContent or textContent"));
             }
-            _ => return Err(refuse(&member, "unknown member of content")),
+            _ => return Err(reject(&member, "unknown member of content")),
         }
     }
     let (form, bytes) = match (v2, v1) {
         (Some((_, bytes)), Some(v1)) if bytes != v1 => {
-            return Err(refuse(TEXT, "does not match binaryContent or textContent"));
+            return Err(reject(TEXT, "does not match binaryContent or textContent"));
         }
         (Some(v2), _) => v2,
         (None, Some(v1)) => (ContentForm::Binary, v1),
-        (None, None) => return Err(refuse(name, "requires binaryContent or textContent")),
+        (None, None) => return Err(reject(name, "requires binaryContent or textContent")),
     };
     Ok(Content { content_type, bytes, form })
 }
@@ -290,7 +290,7 @@ fn typed_text<'a>(name: &str, node: Node<'a>) -> Result<(Option<String>, Cow<'a,
         match &*member {
             "contentType" => content_type = Some(xml_text(&member, string(&member, node)?)?.into_owned()),
             TEXT => text = Some(string(&member, node)?),
-            _ => return Err(refuse(&member, format_args!("unknown member of {name}"))),
+            _ => return Err(reject(&member, format_args!("unknown member of {name}"))),
         }
     }
     Ok((content_type, text.unwrap_or_default()))
@@ -305,7 +305,7 @@ fn element(name: &str, node: Node<'_>) -> Result<Element, Refusal> {
         Node::Integer(number) => element.text = number.to_string(),
         Node::Float(number) => element.text = number.to_string(),
         Node::Text(text) => element.text = xml_text(name, text)?.into_owned(),
-        Node::Array(_) => return Err(refuse(name, "expected a single value, found an array")),
+        Node::Array(_) => return Err(reject(name, "expected a single value, found an array")),
         Node::Object(members) => {
             for (member, node) in members {
                 if let Some(attribute) = member.strip_prefix('@') {
@@ -313,7 +313,7 @@ fn element(name: &str, node: Node<'_>) -> Result<Element, Refusal> {
                     let attribute = if namespace == schema::XML || is_foreign_name(namespace) {
                         xml_text(local, string(&member, node)?)?.into_owned()
                     } else {
-                        return Err(refuse(&member, "uses a reserved namespace"));
+                        return Err(reject(&member, "uses a reserved namespace"));
                     };
                     element.attributes.push((member[1..].to_owned(), attribute));
                 } else if member == TEXT {
@@ -332,13 +332,13 @@ fn element(name: &str, node: Node<'_>) -> Result<Element, Refusal> {
 fn children(name: &str, node: Node<'_>) -> Result<Vec<Element>, Refusal> {
     if name == CHILDREN {
         let Node::Array(items) = node else {
-            return Err(refuse(name, "must be an array of single-member objects"));
+            return Err(reject(name, "must be an array of single-member objects"));
         };
         let mut all = Vec::new();
         for item in items {
             for (name, node) in object(CHILDREN, item)? {
                 if name == CHILDREN {
-                    return Err(refuse(CHILDREN, "cannot be nested directly in itself"));
+                    return Err(reject(CHILDREN, "cannot be nested directly in itself"));
                 }
                 all.extend(children(&name, node)?);
             }
@@ -347,7 +347,7 @@ fn children(name: &str, node: Node<'_>) -> Result<Vec<Element>, Refusal> {
     }
     let (namespace, local) = clark(name)?;
     if !is_foreign_name(namespace) {
-        return Err(refuse(name, "uses a reserved namespace"));
+        return Err(reject(name, "uses a reserved namespace"));
     }
     let items = match node {
         Node::Array(items) => items,
@@ -368,7 +368,7 @@ fn clark(name: &str) -> Result<(&str, &str), Refusal> {
     };
     match parts {
         Some((namespace, local)) if is_ncname(local) && is_xml_text(namespace) => Ok((namespace, local)),
-        _ => Err(refuse(name, "not a valid XML name; expected name or {namespace}name")),
+        _ => Err(reject(name, "not a valid XML name; expected name or {namespace}name")),
     }
 }
 
@@ -380,22 +380,22 @@ fn is_foreign_name(namespace: &str) -> bool {
 fn object<'a>(name: &str, node: Node<'a>) -> Result<Members<'a>, Refusal> {
     match node {
         Node::Object(members) => Ok(members),
-        _ => Err(refuse(name, "expected an object")),
+        _ => Err(reject(name, "expected an object")),
     }
 }
 
 fn string<'a>(name: &str, node: Node<'a>) -> Result<Cow<'a, str>, Refusal> {
     match node {
         Node::Text(text) => Ok(text),
-        _ => Err(refuse(name, "expected a string")),
+        _ => Err(reject(name, "expected a string")),
     }
 }
 
 /// Checks that XML can represent a string, because stored values are served in both formats.
 fn xml_text<'a>(name: &str, text: Cow<'a, str>) -> Result<Cow<'a, str>, Refusal> {
-    if is_xml_text(&text) { Ok(text) } else { Err(refuse(name, "contains a character that XML does not allow")) }
+    if is_xml_text(&text) { Ok(text) } else { Err(reject(name, "contains a character that XML does not allow")) }
 }
 
-fn refuse(name: &str, why: impl std::fmt::Display) -> Refusal {
+fn reject(name: &str, why: impl std::fmt::Display) -> Refusal {
     Refusal::attribute(name, why)
 }

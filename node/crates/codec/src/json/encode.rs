@@ -3,7 +3,7 @@
 use super::{CHILDREN, TEXT};
 use crate::{
     Edition, lexical,
-    listing::{Gap, ListHolder},
+    listing::{ListGap, ListHolder},
     schema::{self, Fields},
 };
 use banyan_model::{
@@ -32,7 +32,7 @@ pub(crate) fn message(edition: Edition, def: &'static StructDef, message: &Struc
 
 /// Encodes a representation, or one of its lists, for streaming. Returns the document and the offsets at which more
 /// list entries can be inserted.
-pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<Gap>) {
+pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<ListGap>) {
     let mut writer = Writer { gaps: Some(Vec::new()), ..Writer::new(edition) };
     match of {
         ListHolder::Representation(whole) => writer.document(whole.resource_type.name(), |writer| {
@@ -67,7 +67,7 @@ struct Writer {
     edition: Edition,
     out: String,
     /// End offsets of the lists written so far. Only tracked when streaming.
-    gaps: Option<Vec<Gap>>,
+    gaps: Option<Vec<ListGap>>,
 }
 
 impl Writer {
@@ -150,7 +150,7 @@ impl Writer {
                 self.write_wrapped("namedReference", references, Writer::reference);
                 let end = self.out.len() - LIST_END.len();
                 if let Some(gaps) = &mut self.gaps {
-                    gaps.push(Gap { list: field.name, at: end, any: !references.is_empty() });
+                    gaps.push(ListGap { list: field.name, at: end, any: !references.is_empty() });
                 }
             }
             Value::Reference(reference) => self.reference(reference),

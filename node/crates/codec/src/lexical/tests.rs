@@ -229,7 +229,7 @@ fn characters_that_xml_forbids_are_detected_at_any_position() {
 proptest! {
     #[test]
     fn the_first_matching_byte_is_found(text in "[a-c]{0,100}") {
-        prop_assert_eq!(find_octet(&text, |b| b == b'c'), text.find('c'));
+        prop_assert_eq!(find_byte(&text, |b| b == b'c'), text.find('c'));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use serde_json::{Value as Json, json};
 
 /// The two rule sets of a policy, as (oneM2M attribute, oneM2M-only attribute with the parsed rules, ETSI M2M
 /// attribute).
-const HALVES: [(&str, &str, &str); 2] =
+const RULE_SETS: [(&str, &str, &str); 2] =
     [("pv", extra::RULES, "permissions"), ("pvs", extra::SELF_RULES, "selfPermissions")];
 
 impl Dialect<'_> {
@@ -29,7 +29,7 @@ impl Dialect<'_> {
         attributes: &Attributes<'_>,
         policy: &mut Representation,
     ) -> Result<(), Refusal> {
-        for (name, extra, permissions) in HALVES {
+        for (name, extra, permissions) in RULE_SETS {
             let Some(raw) = attributes.get(name) else { continue };
             let value = parsed(name, raw)?;
             let rules = members(name, &value, &["acr"], &[])?.get("acr");
@@ -114,7 +114,7 @@ impl Dialect<'_> {
     /// Resolves the absolute ids in a policy, or in an update to one, that name or match `provider`. Without this call,
     /// every absolute id is treated as another provider's and grants nothing.
     pub fn localize_rules(&self, provider: &str, policy: &mut Representation) {
-        for (_, extra, permissions) in HALVES {
+        for (_, extra, permissions) in RULE_SETS {
             let Some(mut rules) = policy::read(policy, extra) else { continue };
             if !rules.iter().flat_map(|rule| &rule.originators).any(|one| id::provider_of(one).is_some()) {
                 continue;

@@ -1,6 +1,6 @@
 //! Collects and checks the readings of a batch while its content is parsed.
 
-use super::{Reading, Value, Zone, place::Place, reading::BINARY, time::MeasurementTime};
+use super::{Reading, Value, Zone, place::ErrorLocation, reading::BINARY, time::MeasurementTime};
 use banyan_model::{Refusal, StatusCode, Timestamp, readings::MeasuredSpan};
 use std::{borrow::Cow, collections::HashSet, sync::Arc};
 
@@ -42,15 +42,15 @@ pub(super) struct Builder {
 }
 
 /// Reason to stop parsing.
-pub(super) enum Stop {
+pub(super) enum StopReason {
     /// The content is not a batch of readings.
     NoReadings,
     Refused(Refusal),
 }
 
-impl From<Refusal> for Stop {
-    fn from(refusal: Refusal) -> Stop {
-        Stop::Refused(refusal)
+impl From<Refusal> for StopReason {
+    fn from(refusal: Refusal) -> StopReason {
+        StopReason::Refused(refusal)
     }
 }
 
@@ -99,10 +99,10 @@ impl Builder {
     }
 
     /// Interns a name or unit, which may be given in two parts. Returns `None` if it is empty.
-    pub(super) fn name(&mut self, place: &Place<'_>, parts: [&str; 2]) -> Result<Option<Arc<str>>, Refusal> {
+    pub(super) fn name(&mut self, place: &ErrorLocation<'_>, parts: [&str; 2]) -> Result<Option<Arc<str>>, Refusal> {
         // Check before concatenating, because one long prefix can be shared by thousands of names.
         if parts[0].len() + parts[1].len() > NAME_MAX {
-            return Err(place.refuse(format_args!("name or unit is longer than {NAME_MAX} bytes")));
+            return Err(place.reject(format_args!("name or unit is longer than {NAME_MAX} bytes")));
         }
         let joined: Cow<'_, str> = match parts {
             [text, ""] | ["", text] => text.into(),
@@ -123,21 +123,21 @@ impl Builder {
     /// Adds a reading. `place` is the location of its time, for error messages.
     pub(super) fn add(
         &mut self,
-        place: &Place<'_>,
+        place: &ErrorLocation<'_>,
         time: MeasurementTime,
         name: Option<Arc<str>>,
         value: Value,
         unit: Option<Arc<str>>,
     ) -> Result<(), Refusal> {
         if self.len() == READINGS_MAX {
-            let refusal = place.refuse(format_args!("more than {READINGS_MAX} readings in one batch"));
+            let refusal = place.reject(format_args!("more than {READINGS_MAX} readings in one batch"));
             return Err(Refusal { status: StatusCode::PayloadTooLarge, ..refusal });
         }
         let is_local = matches!(time, MeasurementTime::Local(_));
         if self.len() == 0 {
             self.is_local = is_local;
         } else if self.is_local != is_local {
-            return Err(place.refuse("cannot mix times with and without a time zone"));
+            return Err(place.reject("cannot mix times with and without a time zone"));
         }
         let time = match (time, self.arrival.and_then(|arrival| arrival.zone)) {
             (MeasurementTime::Local(clock), Some(zone)) => MeasurementTime::At(zone.time(clock)),
@@ -157,16 +157,16 @@ impl Builder {
     }
 
     /// Rejects times that would put a new reading at the wrong position in the series.
-    fn check(&self, place: &Place<'_>, time: MeasurementTime) -> Result<(), Refusal> {
+    fn check(&self, place: &ErrorLocation<'_>, time: MeasurementTime) -> Result<(), Refusal> {
         match time {
-            MeasurementTime::At(time) if time > self.time_max => Err(place.refuse(TOO_NEW)),
-            MeasurementTime::AfterArrival(delay) if delay > AHEAD_MAX => Err(place.refuse(TOO_NEW)),
+            MeasurementTime::At(time) if time > self.time_max => Err(place.reject(TOO_NEW)),
+            MeasurementTime::AfterArrival(delay) if delay > AHEAD_MAX => Err(place.reject(TOO_NEW)),
             // A single local time without a zone is replaced by the arrival time. Several different ones would become
             // indistinguishable.
             MeasurementTime::Local(clock)
                 if self.undated.first().is_some_and(|first| first.time.0 != clock) =>
             {
-                Err(place.refuse(NO_ZONE))
+                Err(place.reject(NO_ZONE))
             }
             _ => Ok(()),
         }

@@ -104,7 +104,7 @@ impl<'a> Visitor<'a> for Members {
 /// not valid JSON.
 fn with_null_for_nan(text: &str) -> String {
     let mut repaired = String::with_capacity(text.len());
-    for (at, part) in strings_apart(text).enumerate() {
+    for (at, part) in split_at_strings(text).enumerate() {
         if at % 2 == 1 {
             repaired.push_str(part);
             continue;
@@ -126,7 +126,7 @@ fn with_null_for_nan(text: &str) -> String {
 }
 
 /// Splits JSON into alternating segments outside and inside strings. String segments include their quotes.
-fn strings_apart(text: &str) -> impl Iterator<Item = &str> {
+fn split_at_strings(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     let mut is_string = false;
     std::iter::from_fn(move || {

@@ -5,13 +5,13 @@ mod senml;
 
 use super::{
     Number, Value,
-    builder::{Builder, Stop},
+    builder::{Builder, StopReason},
     json::{self, Json, Member},
-    place::Place,
+    place::ErrorLocation,
     time::{self, MeasurementTime, ON_ARRIVAL},
 };
 use banyan_model::Refusal;
-use senml::Base;
+use senml::BaseFields;
 use serde_json::value::RawValue;
 
 /// Maximum nesting depth of objects whose members are readings.
@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 16;
 
 /// How objects are interpreted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum JsonDialect {
     Any,
     /// Objects are RFC 8428 records.
     SenMl,
@@ -27,10 +27,10 @@ pub(super) enum Dialect {
 
 /// Reads JSON documents into a batch.
 pub(super) struct Members<'b> {
-    dialect: Dialect,
+    dialect: JsonDialect,
     pub(super) builder: &'b mut Builder,
     /// Base fields of the SenML records so far.
-    pub(super) base: Base,
+    pub(super) base: BaseFields,
 }
 
 /// The time of a message, shared by all its values.
@@ -38,16 +38,16 @@ struct MessageTime<'a> {
     time: MeasurementTime,
     /// The member that holds the time, and is therefore not a reading.
     member: Option<&'a RawValue>,
-    place: Place<'a>,
+    place: ErrorLocation<'a>,
 }
 
 impl<'b> Members<'b> {
-    pub(super) fn new(dialect: Dialect, builder: &'b mut Builder) -> Members<'b> {
-        Members { dialect, builder, base: Base::default() }
+    pub(super) fn new(dialect: JsonDialect, builder: &'b mut Builder) -> Members<'b> {
+        Members { dialect, builder, base: BaseFields::default() }
     }
 
     /// Adds the readings of a message, or of a list of messages.
-    pub(super) fn document(&mut self, value: &RawValue, place: &Place<'_>) -> Result<(), Stop> {
+    pub(super) fn document(&mut self, value: &RawValue, place: &ErrorLocation<'_>) -> Result<(), StopReason> {
         match open(value, place)? {
             Json::List(messages) => self.list(&messages, place),
             Json::Object(members) => {
@@ -56,7 +56,7 @@ impl<'b> Members<'b> {
                     && let Json::List(messages) = open(list, place)?
                     && is_message(messages.first(), place)?
                 {
-                    return self.list(&messages, &Place::Member(place, name));
+                    return self.list(&messages, &ErrorLocation::Member(place, name));
                 }
                 self.message(Json::Object(members), place)
             }
@@ -64,33 +64,33 @@ impl<'b> Members<'b> {
         }
     }
 
-    fn list(&mut self, messages: &[&RawValue], place: &Place<'_>) -> Result<(), Stop> {
+    fn list(&mut self, messages: &[&RawValue], place: &ErrorLocation<'_>) -> Result<(), StopReason> {
         for (at, message) in messages.iter().enumerate() {
-            let place = Place::Item(place, at);
+            let place = ErrorLocation::Item(place, at);
             match open(message, &place)? {
                 // A nested array has unnamed columns.
-                Json::List(_) => return Err(Stop::NoReadings),
+                Json::List(_) => return Err(StopReason::NoReadings),
                 message => self.message(message, &place)?,
             }
         }
         Ok(())
     }
 
-    fn message(&mut self, value: Json<'_>, place: &Place<'_>) -> Result<(), Stop> {
+    fn message(&mut self, value: Json<'_>, place: &ErrorLocation<'_>) -> Result<(), StopReason> {
         let members = match value {
             Json::Object(members) => members,
-            _ if self.dialect == Dialect::SenMl => return Err(place.refuse("not a SenML record").into()),
+            _ if self.dialect == JsonDialect::SenMl => return Err(place.reject("not a SenML record").into()),
             value => {
                 let time = MessageTime { time: ON_ARRIVAL, member: None, place: *place };
                 return self.scalar(value, place, &time, [""; 2]);
             }
         };
-        if self.dialect == Dialect::SenMl || senml::is_record(&members) {
-            return self.record(&members, self.dialect == Dialect::SenMl, place);
+        if self.dialect == JsonDialect::SenMl || senml::is_record(&members) {
+            return self.record(&members, self.dialect == JsonDialect::SenMl, place);
         }
         let time = match members.iter().find(|member| is_time(member)) {
             Some((name, value)) => {
-                let place = Place::Member(place, name);
+                let place = ErrorLocation::Member(place, name);
                 MessageTime { time: time_of(value, &place)?, member: Some(value), place }
             }
             None => {
@@ -102,7 +102,7 @@ impl<'b> Members<'b> {
         let is_values = |(name, value): &&Member<'_>| name == "values" && json::is_object(value);
         match members.iter().find(is_values).filter(|_| members.len() == 2 && members.iter().any(is_time)) {
             Some((name, values)) => {
-                let place = Place::Member(place, name);
+                let place = ErrorLocation::Member(place, name);
                 let Json::Object(values) = open(values, &place)? else { return Ok(()) };
                 self.members(&values, &time, "", &place, DEPTH_MAX)
             }
@@ -115,7 +115,7 @@ impl<'b> Members<'b> {
     fn time_below<'a>(
         &self,
         members: &[Member<'a>],
-        place: &Place<'_>,
+        place: &ErrorLocation<'_>,
         depth: usize,
     ) -> Option<(MeasurementTime, &'a RawValue)> {
         let depth = depth.checked_sub(1)?;
@@ -136,13 +136,13 @@ impl<'b> Members<'b> {
         members: &[Member<'_>],
         time: &MessageTime<'_>,
         above: &str,
-        place: &Place<'_>,
+        place: &ErrorLocation<'_>,
         depth: usize,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         let is_time =
             |value: &RawValue| time.member.is_some_and(|time| std::ptr::eq(time.get(), value.get()));
         for (name, value) in members.iter().filter(|(_, value)| !is_time(value)) {
-            self.member([above, name], value, time, &Place::Member(place, name), depth)?;
+            self.member([above, name], value, time, &ErrorLocation::Member(place, name), depth)?;
         }
         Ok(())
     }
@@ -152,19 +152,19 @@ impl<'b> Members<'b> {
         name: [&str; 2],
         value: &RawValue,
         time: &MessageTime<'_>,
-        place: &Place<'_>,
+        place: &ErrorLocation<'_>,
         depth: usize,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         let value = open(value, place)?;
         if !matches!(value, Json::Object(_) | Json::List(_)) {
             return self.scalar(value, place, time, name);
         }
-        let depth = depth.checked_sub(1).ok_or(Stop::NoReadings)?;
+        let depth = depth.checked_sub(1).ok_or(StopReason::NoReadings)?;
         let above = self.builder.name(place, name)?.map(|name| format!("{name}.")).unwrap_or_default();
         match value {
             Json::Object(members) => self.members(&members, time, &above, place, depth),
             Json::List(values) => values.iter().enumerate().try_for_each(|(at, value)| {
-                self.member([&above, &at.to_string()], value, time, &Place::Item(place, at), depth)
+                self.member([&above, &at.to_string()], value, time, &ErrorLocation::Item(place, at), depth)
             }),
             _ => Ok(()),
         }
@@ -173,10 +173,10 @@ impl<'b> Members<'b> {
     fn scalar(
         &mut self,
         value: Json<'_>,
-        place: &Place<'_>,
+        place: &ErrorLocation<'_>,
         time: &MessageTime<'_>,
         name: [&str; 2],
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         let Some(value) = scalar(value, place)? else { return Ok(()) };
         let name = self.builder.name(place, name)?;
         Ok(self.builder.add(&time.place, time.time, name, value, None)?)
@@ -184,7 +184,7 @@ impl<'b> Members<'b> {
 }
 
 /// Returns the value of a reading, or `None` for null and an empty string.
-pub(super) fn scalar(value: Json<'_>, place: &Place<'_>) -> Result<Option<Value>, Refusal> {
+pub(super) fn scalar(value: Json<'_>, place: &ErrorLocation<'_>) -> Result<Option<Value>, Refusal> {
     Ok(match value {
         Json::Bool(value) => Some(Value::Bool(value)),
         Json::Number(digits) => Some(Value::Number(number(digits, place)?)),
@@ -193,26 +193,26 @@ pub(super) fn scalar(value: Json<'_>, place: &Place<'_>) -> Result<Option<Value>
     })
 }
 
-pub(super) fn number(digits: &str, place: &Place<'_>) -> Result<Number, Refusal> {
-    Number::from_json(digits).ok_or_else(|| place.refuse(format_args!("{digits} is too large")))
+pub(super) fn number(digits: &str, place: &ErrorLocation<'_>) -> Result<Number, Refusal> {
+    Number::from_json(digits).ok_or_else(|| place.reject(format_args!("{digits} is too large")))
 }
 
-pub(super) fn open<'a>(value: &'a RawValue, place: &Place<'_>) -> Result<Json<'a>, Refusal> {
-    json::open(value).map_err(|broken| place.refuse(broken))
+pub(super) fn open<'a>(value: &'a RawValue, place: &ErrorLocation<'_>) -> Result<Json<'a>, Refusal> {
+    json::open(value).map_err(|broken| place.reject(broken))
 }
 
 /// Parses the time in a member's value.
-pub(super) fn time_of(value: &RawValue, place: &Place<'_>) -> Result<MeasurementTime, Refusal> {
+pub(super) fn time_of(value: &RawValue, place: &ErrorLocation<'_>) -> Result<MeasurementTime, Refusal> {
     match open(value, place)? {
         Json::Null => Ok(ON_ARRIVAL),
         Json::Number(digits) => Ok(time::since_1970(number(digits, place)?.to_f64())),
-        Json::Text(text) => time::read(&text).map_err(|reason| place.refuse(reason)),
-        _ => Err(place.refuse("invalid time; expected a string or a number")),
+        Json::Text(text) => time::read(&text).map_err(|reason| place.reject(reason)),
+        _ => Err(place.reject("invalid time; expected a string or a number")),
     }
 }
 
 /// Returns true if a value is an object with a time.
-fn is_message(value: Option<&&RawValue>, place: &Place<'_>) -> Result<bool, Refusal> {
+fn is_message(value: Option<&&RawValue>, place: &ErrorLocation<'_>) -> Result<bool, Refusal> {
     let Some(value) = value else { return Ok(false) };
     let Json::Object(members) = open(value, place)? else { return Ok(false) };
     Ok(members.iter().any(is_time))

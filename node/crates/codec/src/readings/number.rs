@@ -19,7 +19,7 @@ pub(super) enum NumberText {
 
 /// Meaning of a comma in a number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Comma {
+pub(super) enum CommaMeaning {
     /// `21,5` is 21.5, but `1,000` is ambiguous and not treated as a number.
     Unclear,
     /// `1,000` is 1.
@@ -89,7 +89,7 @@ impl fmt::Display for Number {
 impl NumberText {
     /// Parses a number leniently, including `+5`, `.5`, `5.` and `21,5`. Text with leading zeros is treated as a serial
     /// number, not a number.
-    pub(super) fn read(text: &str, comma: Comma) -> NumberText {
+    pub(super) fn read(text: &str, comma: CommaMeaning) -> NumberText {
         let (sign, digits) = match text.as_bytes() {
             [b'-', ..] => ("-", &text[1..]),
             [b'+', ..] => ("", &text[1..]),
@@ -115,7 +115,7 @@ impl NumberText {
             && !(whole.is_empty() && fraction.is_empty())
             && (whole.len() < 2 || !whole.starts_with('0'))
             && is_exponent(exponent)
-            && !(comma == Comma::Unclear && is_grouped());
+            && !(comma == CommaMeaning::Unclear && is_grouped());
         if !is_number {
             return NumberText::Other;
         }
@@ -171,17 +171,17 @@ mod tests {
         ] {
             let expected =
                 expected.map_or(NumberText::Other, |digits| NumberText::Number(Number(digits.into())));
-            assert_eq!(NumberText::read(text, Comma::Unclear), expected, "{text}");
+            assert_eq!(NumberText::read(text, CommaMeaning::Unclear), expected, "{text}");
         }
-        assert_eq!(NumberText::read("1,000", Comma::Decimal), NumberText::Number(Number("1.000".into())));
+        assert_eq!(NumberText::read("1,000", CommaMeaning::Decimal), NumberText::Number(Number("1.000".into())));
     }
 
     #[test]
     fn missing_values_are_distinguished_from_overflow() {
         for text in ["nan", "NaN", "-nan", "inf", "-Infinity"] {
-            assert_eq!(NumberText::read(text, Comma::Unclear), NumberText::NoValue, "{text}");
+            assert_eq!(NumberText::read(text, CommaMeaning::Unclear), NumberText::NoValue, "{text}");
         }
-        assert_eq!(NumberText::read("1e999", Comma::Unclear), NumberText::TooLarge);
+        assert_eq!(NumberText::read("1e999", CommaMeaning::Unclear), NumberText::TooLarge);
     }
 
     #[test]

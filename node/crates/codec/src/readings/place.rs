@@ -5,32 +5,32 @@ use std::fmt;
 
 /// A location in a batch, formatted only when an error occurs.
 #[derive(Clone, Copy)]
-pub(super) enum Place<'a> {
+pub(super) enum ErrorLocation<'a> {
     Top,
     Line(u64),
-    Item(&'a Place<'a>, usize),
-    Member(&'a Place<'a>, &'a str),
+    Item(&'a ErrorLocation<'a>, usize),
+    Member(&'a ErrorLocation<'a>, &'a str),
 }
 
-impl Place<'_> {
+impl ErrorLocation<'_> {
     /// Creates an error for the value at this location.
-    pub(super) fn refuse(&self, reason: impl fmt::Display) -> Refusal {
+    pub(super) fn reject(&self, reason: impl fmt::Display) -> Refusal {
         match self {
-            Place::Top => Refusal::attribute("readings", reason),
+            ErrorLocation::Top => Refusal::attribute("readings", reason),
             place => Refusal::attribute(&place.to_string(), reason),
         }
     }
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for ErrorLocation<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Top => Ok(()),
-            Place::Line(line) => write!(f, "line {line}"),
-            Place::Item(list, at) => write!(f, "{list}[{at}]"),
-            Place::Member(Place::Top, name) => f.write_str(name),
-            Place::Member(line @ Place::Line(_), name) => write!(f, "{line}: {name}"),
-            Place::Member(object, name) => write!(f, "{object}.{name}"),
+            ErrorLocation::Top => Ok(()),
+            ErrorLocation::Line(line) => write!(f, "line {line}"),
+            ErrorLocation::Item(list, at) => write!(f, "{list}[{at}]"),
+            ErrorLocation::Member(ErrorLocation::Top, name) => f.write_str(name),
+            ErrorLocation::Member(line @ ErrorLocation::Line(_), name) => write!(f, "{line}: {name}"),
+            ErrorLocation::Member(object, name) => write!(f, "{object}.{name}"),
         }
     }
 }

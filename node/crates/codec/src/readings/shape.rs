@@ -2,11 +2,11 @@
 
 use super::{
     Value,
-    builder::{Builder, Stop},
+    builder::{Builder, StopReason},
     json,
-    members::{Dialect, Members},
-    number::{Comma, NumberText},
-    place::Place,
+    members::{JsonDialect, Members},
+    number::{CommaMeaning, NumberText},
+    place::ErrorLocation,
     table,
     time::ON_ARRIVAL,
 };
@@ -19,7 +19,7 @@ const JSON: &str = "application/json";
 const JSON_LINES: &str = "application/x-ndjson";
 const CSV: &str = "text/csv";
 const TEXT: &str = "text/plain";
-const OCTETS: &str = "application/octet-stream";
+const OCTET_STREAM: &str = "application/octet-stream";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
@@ -44,30 +44,30 @@ pub(super) fn read(
     let as_sent = media_type.filter(|_| shape != Shape::Unknown);
     let type_for = |form: &str| as_sent.unwrap_or(form).to_owned();
     if shape == Shape::Other {
-        return Ok(type_for(OCTETS));
+        return Ok(type_for(OCTET_STREAM));
     }
     let octets = octets.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(octets);
     let text = match std::str::from_utf8(octets) {
         Ok(text) => text,
-        Err(_) if shape == Shape::Csv && table::is_nearly_one(octets) => {
-            return Err(Place::Top.refuse("not valid UTF-8; save the file as \"CSV UTF-8\""));
+        Err(_) if shape == Shape::Csv && table::is_non_utf8_csv(octets) => {
+            return Err(ErrorLocation::Top.reject("not valid UTF-8; save the file as \"CSV UTF-8\""));
         }
-        Err(_) => return Ok(type_for(OCTETS)),
+        Err(_) => return Ok(type_for(OCTET_STREAM)),
     };
     let form = match shape {
-        Shape::Json => json(text, Dialect::Any, builder).map(|()| JSON),
-        Shape::SenMl => json(text, Dialect::SenMl, builder).map(|()| JSON),
+        Shape::Json => json(text, JsonDialect::Any, builder).map(|()| JSON),
+        Shape::SenMl => json(text, JsonDialect::SenMl, builder).map(|()| JSON),
         Shape::JsonLines => json_lines(text, builder).map(|()| JSON_LINES),
         Shape::Csv => table::read(text, builder).map(|()| CSV),
         _ => any(text, shape, builder),
     };
     match form {
         Ok(form) => Ok(type_for(form)),
-        Err(Stop::NoReadings) => {
+        Err(StopReason::NoReadings) => {
             builder.clear();
             Ok(type_for(if text.trim_start().starts_with(['{', '[']) { JSON } else { TEXT }))
         }
-        Err(Stop::Refused(refusal)) => Err(refusal),
+        Err(StopReason::Refused(refusal)) => Err(refusal),
     }
 }
 
@@ -94,7 +94,7 @@ impl Shape {
 }
 
 /// Parses text whose format is not declared.
-fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, Stop> {
+fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, StopReason> {
     let trimmed = text.trim();
     if trimmed.starts_with(['{', '[']) {
         let mut lines = trimmed.lines();
@@ -104,7 +104,7 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
         }
         // Plain text may also start with a bracket.
         if shape == Shape::Unknown || json::is_whole(text) {
-            return json(text, Dialect::Any, builder).map(|()| JSON);
+            return json(text, JsonDialect::Any, builder).map(|()| JSON);
         }
     }
     if table::has_times(text) {
@@ -114,33 +114,33 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
 }
 
 /// Parses a bare value.
-fn value(text: &str, builder: &mut Builder) -> Result<(), Stop> {
-    let value = match NumberText::read(text, Comma::Unclear) {
+fn value(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
+    let value = match NumberText::read(text, CommaMeaning::Unclear) {
         NumberText::Number(number) => Value::Number(number),
-        NumberText::TooLarge => return Err(Place::Top.refuse(format_args!("{text} is too large")).into()),
-        NumberText::NoValue => return Err(Stop::NoReadings),
+        NumberText::TooLarge => return Err(ErrorLocation::Top.reject(format_args!("{text} is too large")).into()),
+        NumberText::NoValue => return Err(StopReason::NoReadings),
         NumberText::Other if text == "true" => Value::Bool(true),
         NumberText::Other if text == "false" => Value::Bool(false),
         NumberText::Other if text.is_empty() || text.len() > TEXT_MAX || text.contains(char::is_control) => {
-            return Err(Stop::NoReadings);
+            return Err(StopReason::NoReadings);
         }
         NumberText::Other => Value::Text(text.into()),
     };
-    Ok(builder.add(&Place::Top, ON_ARRIVAL, None, value, None)?)
+    Ok(builder.add(&ErrorLocation::Top, ON_ARRIVAL, None, value, None)?)
 }
 
-fn json(text: &str, dialect: Dialect, builder: &mut Builder) -> Result<(), Stop> {
-    document(text, &mut Members::new(dialect, builder), &Place::Top)
+fn json(text: &str, dialect: JsonDialect, builder: &mut Builder) -> Result<(), StopReason> {
+    document(text, &mut Members::new(dialect, builder), &ErrorLocation::Top)
 }
 
 /// Parses one JSON document per line.
-fn json_lines(text: &str, builder: &mut Builder) -> Result<(), Stop> {
-    let mut members = Members::new(Dialect::Any, builder);
+fn json_lines(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
+    let mut members = Members::new(JsonDialect::Any, builder);
     let mut lines = (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty());
-    lines.try_for_each(|(line, text)| document(text, &mut members, &Place::Line(line)))
+    lines.try_for_each(|(line, text)| document(text, &mut members, &ErrorLocation::Line(line)))
 }
 
-fn document(text: &str, members: &mut Members<'_>, place: &Place<'_>) -> Result<(), Stop> {
+fn document(text: &str, members: &mut Members<'_>, place: &ErrorLocation<'_>) -> Result<(), StopReason> {
     json::with_value(text, |value| members.document(value, place))
-        .map_err(|broken| place.refuse(format_args!("invalid JSON: {broken}")))?
+        .map_err(|broken| place.reject(format_args!("invalid JSON: {broken}")))?
 }

@@ -3,9 +3,9 @@
 
 use super::{
     Value,
-    builder::{Builder, Stop},
-    number::{Comma, NumberText},
-    place::Place,
+    builder::{Builder, StopReason},
+    number::{CommaMeaning, NumberText},
+    place::ErrorLocation,
     time::{self, MeasurementTime, ON_ARRIVAL},
 };
 use banyan_model::Refusal;
@@ -71,9 +71,9 @@ impl Header {
         self.cells.iter().position(|cell| time::is_name(cell.strip_suffix(IN_UTC).unwrap_or(cell)))
     }
 
-    fn comma(&self) -> Comma {
+    fn comma(&self) -> CommaMeaning {
         // Semicolons are used as separators in locales with a decimal comma.
-        if self.separator == b';' { Comma::Decimal } else { Comma::Unclear }
+        if self.separator == b';' { CommaMeaning::Decimal } else { CommaMeaning::Unclear }
     }
 
     fn columns(&self, builder: &mut Builder) -> Result<Vec<Column>, Refusal> {
@@ -87,7 +87,7 @@ impl Header {
                 "name" if is_list => Column::Name,
                 "value" if is_list => Column::Value,
                 "unit" if is_list => Column::Unit,
-                name => builder.name(&Place::Top, [name, ""])?.map_or(Column::Empty, Column::Quantity),
+                name => builder.name(&ErrorLocation::Top, [name, ""])?.map_or(Column::Empty, Column::Quantity),
             })
         };
         self.cells.iter().enumerate().map(&mut column).collect()
@@ -104,28 +104,28 @@ pub(super) fn has_times(text: &str) -> bool {
 
 /// Returns true if the input is CSV except for characters such as `ä` and `°`, which older software saves in legacy
 /// encodings.
-pub(super) fn is_nearly_one(octets: &[u8]) -> bool {
+pub(super) fn is_non_utf8_csv(octets: &[u8]) -> bool {
     Header::find(&String::from_utf8_lossy(octets)).is_some()
 }
 
 /// Adds the readings in a CSV document.
-pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), Stop> {
-    let header = Header::find(text).ok_or(Stop::NoReadings)?;
+pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
+    let header = Header::find(text).ok_or(StopReason::NoReadings)?;
     let columns = header.columns(builder)?;
     let (before, table) = text.split_at(header.begins_at);
     let lines_before = before.matches('\n').count() as u64;
     let mut rows =
         ReaderBuilder::new().delimiter(header.separator).flexible(true).from_reader(table.as_bytes());
     let mut row = StringRecord::new();
-    while rows.read_record(&mut row).map_err(|broken| Place::Top.refuse(broken))? {
-        let line = Place::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
+    while rows.read_record(&mut row).map_err(|broken| ErrorLocation::Top.reject(broken))? {
+        let line = ErrorLocation::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
         // Spreadsheets also export rows that were cleared.
         if row.iter().all(|cell| cell.trim().is_empty()) {
             continue;
         }
         if row.len() < columns.len() {
             let reason = format!("{} fields, but the header has {}", row.len(), columns.len());
-            return Err(line.refuse(reason).into());
+            return Err(line.reject(reason).into());
         }
         add_row(&row, &header, &columns, &line, builder)?;
     }
@@ -144,7 +144,7 @@ fn add_row(
     row: &StringRecord,
     header: &Header,
     columns: &[Column],
-    line: &Place<'_>,
+    line: &ErrorLocation<'_>,
     builder: &mut Builder,
 ) -> Result<(), Refusal> {
     let mut time = ON_ARRIVAL;
@@ -152,10 +152,10 @@ fn add_row(
     let mut unit = None;
     let mut values = Vec::new();
     for (at, cell) in row.iter().enumerate() {
-        let place = Place::Member(line, header.cells.get(at).map_or("", String::as_str));
+        let place = ErrorLocation::Member(line, header.cells.get(at).map_or("", String::as_str));
         match columns.get(at) {
             Some(Column::Time(is_utc)) => {
-                time = time_of(cell, *is_utc).map_err(|reason| place.refuse(reason))?
+                time = time_of(cell, *is_utc).map_err(|reason| place.reject(reason))?
             }
             Some(Column::Name) => name = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
             Some(Column::Unit) => unit = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
@@ -163,15 +163,15 @@ fn add_row(
             Some(Column::Quantity(name)) => values.push((Some(Arc::clone(name)), cell)),
             Some(Column::Empty) | None if cell.trim().is_empty() => {}
             Some(Column::Empty) | None => {
-                return Err(line.refuse(format_args!("field {} has no name in the header", at + 1)));
+                return Err(line.reject(format_args!("field {} has no name in the header", at + 1)));
             }
         }
     }
     for (quantity, cell) in values {
-        let place = Place::Member(line, quantity.as_deref().unwrap_or("value"));
-        if let Some(value) = value(cell, header.comma()).map_err(|reason| place.refuse(reason))? {
+        let place = ErrorLocation::Member(line, quantity.as_deref().unwrap_or("value"));
+        if let Some(value) = value(cell, header.comma()).map_err(|reason| place.reject(reason))? {
             builder.add(
-                &Place::Member(line, "time"),
+                &ErrorLocation::Member(line, "time"),
                 time,
                 quantity.or_else(|| name.clone()),
                 value,
@@ -193,7 +193,7 @@ fn time_of(cell: &str, is_utc: bool) -> Result<MeasurementTime, String> {
 }
 
 /// Reads the value in a cell; `None` for an empty one.
-fn value(cell: &str, comma: Comma) -> Result<Option<Value>, String> {
+fn value(cell: &str, comma: CommaMeaning) -> Result<Option<Value>, String> {
     let text = unmarked(cell, |text| is_plain_text(text, comma));
     if text.len() < cell.len() {
         return Ok(Some(Value::Text(text.into())).filter(|_| !text.is_empty()));
@@ -212,7 +212,7 @@ enum Plain {
 }
 
 /// Parses a cell that has no escape prefix.
-fn plain(cell: &str, comma: Comma) -> Plain {
+fn plain(cell: &str, comma: CommaMeaning) -> Plain {
     let text = cell.trim();
     match NumberText::read(text, comma) {
         NumberText::Number(number) => Plain::Value(Value::Number(number)),
@@ -229,7 +229,7 @@ fn plain(cell: &str, comma: Comma) -> Plain {
 const MARK: char = '\'';
 
 /// Returns true if a text value is parsed back unchanged without escaping.
-pub(super) fn is_plain_text(text: &str, comma: Comma) -> bool {
+pub(super) fn is_plain_text(text: &str, comma: CommaMeaning) -> bool {
     !text.starts_with(FORMULA)
         && matches!(plain(text, comma), Plain::Value(Value::Text(read)) if *read == *text)
 }

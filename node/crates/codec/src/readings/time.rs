@@ -3,7 +3,7 @@
 //! Device clocks are often unreliable: they count from 1970 until they are synchronized, and local times may lack a
 //! zone.
 
-use super::number::{Comma, NumberText};
+use super::number::{CommaMeaning, NumberText};
 use banyan_model::Timestamp;
 
 /// Lowercase names of members or columns that hold the time.
@@ -57,18 +57,18 @@ pub(super) fn is_name(name: &str) -> bool {
 /// Reads a time: `2026-12-23T12:00:00Z`, `23.12.2026 12:00`, seconds or milliseconds since 1970.
 pub(super) fn read(text: &str) -> Result<MeasurementTime, String> {
     let text = text.trim();
-    if let NumberText::Number(number) = NumberText::read(text, Comma::Decimal) {
+    if let NumberText::Number(number) = NumberText::read(text, CommaMeaning::Decimal) {
         return Ok(since_1970(number.to_f64()));
     }
     if is_clock(text) {
         return Ok(ON_ARRIVAL);
     }
     let (date, rest) = text.split_at(text.find(['T', 't', ' ']).unwrap_or(text.len()));
-    let date = normal_date(date)?.ok_or_else(|| no_time(text))?;
+    let date = normal_date(date)?.ok_or_else(|| invalid_time(text))?;
     let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-', 'U', 'G']).unwrap_or(rest.len()));
     let clock = normal_clock(clock.trim_start_matches(['T', 't']).trim());
-    let zone = normal_zone(zone.trim()).ok_or_else(|| no_time(text))?;
-    let at = Timestamp::parse(&format!("{date}T{clock}{zone}")).ok_or_else(|| no_time(text))?;
+    let zone = normal_zone(zone.trim()).ok_or_else(|| invalid_time(text))?;
+    let at = Timestamp::parse(&format!("{date}T{clock}{zone}")).ok_or_else(|| invalid_time(text))?;
     Ok(match zone.is_empty() {
         _ if is_unset(at) => ON_ARRIVAL,
         true => MeasurementTime::Local(at.0),
@@ -99,7 +99,7 @@ fn is_unset(at: Timestamp) -> bool {
     (0..365 * 24 * HOUR).contains(&at.0)
 }
 
-fn no_time(text: &str) -> String {
+fn invalid_time(text: &str) -> String {
     let text: String = text.chars().take(40).collect();
     format!("invalid time {text:?}; expected a time such as 2026-12-23T12:00:00Z or 1766448000")
 }

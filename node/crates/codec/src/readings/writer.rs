@@ -2,7 +2,7 @@
 
 use super::{
     Number, Reading, Summary, Value,
-    number::Comma,
+    number::CommaMeaning,
     reading::BINARY,
     table::{IN_UTC, is_plain_name, is_plain_text, marked},
 };
@@ -143,12 +143,12 @@ impl Writer {
             Format::Csv => {
                 table_rows(&mut out, WriterBuilder::new().terminator(Terminator::Any(b'\n')), rows, |row| {
                     let (time, cells) = cells(row);
-                    (time.to_string(), cells.map(|cell| cell.in_table(Comma::Unclear)))
+                    (time.to_string(), cells.map(|cell| cell.in_table(CommaMeaning::Unclear)))
                 })
             }
             Format::Excel { has_decimal_comma } => {
                 let separator = if has_decimal_comma { b';' } else { b',' };
-                let comma = if has_decimal_comma { Comma::Decimal } else { Comma::Unclear };
+                let comma = if has_decimal_comma { CommaMeaning::Decimal } else { CommaMeaning::Unclear };
                 table_rows(
                     &mut out,
                     WriterBuilder::new().terminator(Terminator::CRLF).delimiter(separator),
@@ -253,15 +253,15 @@ fn write_senml_name(out: &mut Vec<u8>, name: &str) {
 
 /// Returns a name or unit as a CSV cell, prefixed with an apostrophe if a spreadsheet would treat it as a formula.
 pub fn csv_name(name: &str) -> String {
-    Cell::Name(name).in_table(Comma::Unclear)
+    Cell::Name(name).in_table(CommaMeaning::Unclear)
 }
 
 /// Returns a text value as a CSV cell, prefixed with an apostrophe if it would be treated as a formula or number.
 pub fn csv_text(text: &str) -> String {
-    text_cell(text, Comma::Unclear)
+    text_cell(text, CommaMeaning::Unclear)
 }
 
-fn text_cell(text: &str, comma: Comma) -> String {
+fn text_cell(text: &str, comma: CommaMeaning) -> String {
     marked(text, |text| is_plain_text(text, comma))
 }
 
@@ -292,7 +292,7 @@ impl<'a> Cell<'a> {
         out.extend_from_slice(digits.as_bytes());
     }
 
-    fn in_table(&self, comma: Comma) -> String {
+    fn in_table(&self, comma: CommaMeaning) -> String {
         match self {
             Cell::Missing => String::new(),
             Cell::Name(name) => marked(name, is_plain_name),
@@ -310,8 +310,8 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     serde_json::to_writer(out, text).expect("writing a string to a Vec cannot fail");
 }
 
-fn with_comma(digits: &str, comma: Comma) -> String {
-    if comma == Comma::Decimal { digits.replace('.', ",") } else { digits.to_owned() }
+fn with_comma(digits: &str, comma: CommaMeaning) -> String {
+    if comma == CommaMeaning::Decimal { digits.replace('.', ",") } else { digits.to_owned() }
 }
 
 /// Converts a summary to readings, for a format that can only represent readings.

@@ -1,6 +1,6 @@
 //! Turns tokens into values, with one function for each shape.
 
-use super::reader::{Attr, Reader, Space, Tag, Token};
+use super::reader::{Attr, Reader, XmlNamespace, Tag, Token};
 use crate::{
     Expect, Limits,
     collect::{Collector, Reason},
@@ -31,7 +31,7 @@ pub(crate) fn document(text: &str, limits: &Limits, expect: Expect) -> Result<Do
     loop {
         match decoder.reader.next()? {
             Token::Eof => return Ok(root),
-            Token::Start(tag) => return Err(refuse(tag.name(), "only one root element is allowed")),
+            Token::Start(tag) => return Err(reject(tag.name(), "only one root element is allowed")),
             Token::Text(_) | Token::End => {}
         }
     }
@@ -45,9 +45,9 @@ impl<'a> Decoder<'a> {
     fn root(&mut self, tag: &Tag<'a>, expect: Expect) -> Result<DocumentContent, Refusal> {
         let name = tag.name();
         let root = match tag.space {
-            Space::None | Space::M2m => schema::root(name),
+            XmlNamespace::None | XmlNamespace::M2m => schema::root(name),
             _ => {
-                return Err(refuse(
+                return Err(reject(
                     &shown(&tag.space, name),
                     format_args!("not in the namespace {}", schema::M2M),
                 ));
@@ -56,7 +56,7 @@ impl<'a> Decoder<'a> {
         let root = match root {
             Some(Root::Resource(base)) => Root::Resource(self.specialised(tag, base)?),
             Some(other) => other,
-            None => return Err(refuse(name, "unknown resource type, attribute or message")),
+            None => return Err(reject(name, "unknown resource type, attribute or message")),
         };
         expect.admit(name, root)?;
         match root {
@@ -73,7 +73,7 @@ impl<'a> Decoder<'a> {
         match self.xsi_type(tag)? {
             // The element's own type adds no information.
             Some(named) if !base.name().eq_ignore_ascii_case(&named) => schema::specialised(base, &named)
-                .ok_or_else(|| refuse(base.name(), format_args!("unknown xsi:type {named}"))),
+                .ok_or_else(|| reject(base.name(), format_args!("unknown xsi:type {named}"))),
             _ => Ok(base),
         }
     }
@@ -100,14 +100,14 @@ impl<'a> Decoder<'a> {
                 (derived, true)
             }
             (Some(_), Some(named)) => {
-                return Err(refuse(tag.name(), format_args!("unknown xsi:type {named}")));
+                return Err(reject(tag.name(), format_args!("unknown xsi:type {named}")));
             }
         };
         let owner = tag.name();
         let fields = self.fields(tag, Fields::Struct(def.fields), owner)?;
         let fields = fields
             .finish_struct(def.name, ordinal)
-            .map_err(|(field, why)| refuse(field, format_args!("{why} in {owner}")))?;
+            .map_err(|(field, why)| reject(field, format_args!("{why} in {owner}")))?;
         Ok(Struct { name: if told { def.name } else { narrowest(declared, def, &fields) }, fields })
     }
 
@@ -115,17 +115,17 @@ impl<'a> Decoder<'a> {
     fn fields(&mut self, tag: &Tag<'a>, fields: Fields, owner: &str) -> Result<Collector, Refusal> {
         let mut collector = Collector::new(fields);
         self.reader.attributes(tag, |attribute| {
-            if attribute.space == Space::Xsi {
+            if attribute.space == XmlNamespace::Xsi {
                 return ignore_xsi(&attribute);
             }
             let position =
                 collector.find(|f| f.kind == FieldKind::XmlAttribute && is_attribute(f, &attribute));
             let Some(index) = position else {
-                return Err(refuse(attribute.name, format_args!("unknown attribute of {owner}")));
+                return Err(reject(attribute.name, format_args!("unknown attribute of {owner}")));
             };
-            collector.admit(index).map_err(|why| refuse(attribute.name, why))?;
+            collector.admit(index).map_err(|why| reject(attribute.name, why))?;
             let value = lexical::read(collector.field(index), &attribute.value);
-            collector.push(index, value.map_err(|why| refuse(attribute.name, why))?);
+            collector.push(index, value.map_err(|why| reject(attribute.name, why))?);
             Ok(())
         })?;
 
@@ -136,20 +136,20 @@ impl<'a> Decoder<'a> {
                 Token::Start(child) => self.child(&child, &mut collector, owner)?,
                 Token::Text(piece) if text_field.is_some() => text.push(piece),
                 Token::Text(piece) if is_blank(&piece) => {}
-                Token::Text(_) => return Err(refuse(owner, "must contain only elements, not text")),
+                Token::Text(_) => return Err(reject(owner, "must contain only elements, not text")),
                 Token::End | Token::Eof => break,
             }
         }
         if let Some(index) = text_field {
             let value =
-                lexical::read(collector.field(index), text.as_str()).map_err(|why| refuse(owner, why))?;
+                lexical::read(collector.field(index), text.as_str()).map_err(|why| reject(owner, why))?;
             collector.push(index, value);
         }
         Ok(collector)
     }
 
     fn child(&mut self, tag: &Tag<'a>, collector: &mut Collector, owner: &str) -> Result<(), Refusal> {
-        let ours = matches!(tag.space, Space::None | Space::M2m);
+        let ours = matches!(tag.space, XmlNamespace::None | XmlNamespace::M2m);
         let find_element = |name: &str, collector: &mut Collector| {
             collector.find(|f| f.kind == FieldKind::Element && f.name == name)
         };
@@ -159,7 +159,7 @@ impl<'a> Decoder<'a> {
             index => index,
         };
         if let Some(index) = index {
-            collector.admit(index).map_err(|why| refuse(tag.name(), format_args!("{why} in {owner}")))?;
+            collector.admit(index).map_err(|why| reject(tag.name(), format_args!("{why} in {owner}")))?;
             let value = self.value(tag, collector.field(index), collector.ordinal(index))?;
             collector.push(index, value);
             return Ok(());
@@ -167,9 +167,9 @@ impl<'a> Decoder<'a> {
         let wildcard = collector.find(|f| f.kind == FieldKind::Wildcard && (f.name == "##any" || !ours));
         let Some(index) = wildcard else {
             let why = schema::unknown("element in", tag.name(), owner);
-            return Err(refuse(&shown(&tag.space, tag.name()), why));
+            return Err(reject(&shown(&tag.space, tag.name()), why));
         };
-        collector.admit_foreign(index).map_err(|why| refuse(owner, why))?;
+        collector.admit_foreign(index).map_err(|why| reject(owner, why))?;
         let element = self.element(tag)?;
         collector.push_foreign(index, element);
         Ok(())
@@ -193,7 +193,7 @@ impl<'a> Decoder<'a> {
                 if is_blank(text.as_str()) {
                     Ok(Value::Empty)
                 } else {
-                    Err(refuse(tag.name(), "must be empty"))
+                    Err(reject(tag.name(), "must be empty"))
                 }
             }
             Shape::Any => {
@@ -207,20 +207,20 @@ impl<'a> Decoder<'a> {
                 let content_type = self.content_type(tag)?;
                 let text = self.text(tag)?;
                 let bytes = lexical::base64(text.as_str().trim_matches(lexical::is_space));
-                let bytes = Bytes::from(bytes.map_err(|why| refuse(tag.name(), why))?);
+                let bytes = Bytes::from(bytes.map_err(|why| reject(tag.name(), why))?);
                 Ok(Value::Binary { content_type, bytes })
             }
             _ => {
                 self.no_attributes(tag)?;
                 let text = self.text(tag)?;
-                lexical::read(field, text.as_str()).map_err(|why| refuse(tag.name(), why))
+                lexical::read(field, text.as_str()).map_err(|why| reject(tag.name(), why))
             }
         }
     }
 
     fn list(&mut self, tag: &Tag<'a>, field: &'static FieldDef) -> Result<Value, Refusal> {
         let Some(item) = schema::list_child(field) else {
-            return Err(refuse(tag.name(), "not a list"));
+            return Err(reject(tag.name(), "not a list"));
         };
         let mut items = Vec::new();
         self.each(tag, item.name, |decoder, child| {
@@ -244,7 +244,7 @@ impl<'a> Decoder<'a> {
     fn reference(&mut self, tag: &Tag<'a>) -> Result<NamedReference, Refusal> {
         let mut id = None;
         self.own_attributes(tag, "id", |value| id = Some(value.trim_matches(lexical::is_space).to_owned()))?;
-        let Some(id) = id else { return Err(refuse("id", format_args!("is missing in {}", tag.name()))) };
+        let Some(id) = id else { return Err(reject("id", format_args!("is missing in {}", tag.name()))) };
         let uri = self.text(tag)?.as_str().trim_matches(lexical::is_space).to_owned();
         Ok(NamedReference { id, uri })
     }
@@ -257,11 +257,11 @@ impl<'a> Decoder<'a> {
         loop {
             match self.reader.next()? {
                 Token::Start(child) => {
-                    if !matches!(child.space, Space::None | Space::M2m) {
-                        return Err(refuse(&shown(&child.space, child.name()), "unknown element in content"));
+                    if !matches!(child.space, XmlNamespace::None | XmlNamespace::M2m) {
+                        return Err(reject(&shown(&child.space, child.name()), "unknown element in content"));
                     }
                     if v2.is_some() {
-                        return Err(refuse(
+                        return Err(reject(
                             child.name(),
                             "content must have exactly one binaryContent or textContent",
                         ));
@@ -271,11 +271,11 @@ impl<'a> Decoder<'a> {
                         "binaryContent" => {
                             let text = self.text(&child)?;
                             let bytes = lexical::base64(text.as_str().trim_matches(lexical::is_space));
-                            let bytes = bytes.map_err(|why| refuse("binaryContent", why))?;
+                            let bytes = bytes.map_err(|why| reject("binaryContent", why))?;
                             (ContentForm::Binary, bytes.into())
                         }
                         "textContent" => (ContentForm::Text, Bytes::from(self.text(&child)?.into_string())),
-                        other => return Err(refuse(other, "unknown element in content")),
+                        other => return Err(reject(other, "unknown element in content")),
                     });
                 }
                 Token::Text(piece) => v1.push(piece),
@@ -283,11 +283,11 @@ impl<'a> Decoder<'a> {
             }
         }
         let (form, bytes) = match v2 {
-            Some(_) if !is_blank(v1.as_str()) => return Err(refuse("content", "cannot contain both text and a child element")),
+            Some(_) if !is_blank(v1.as_str()) => return Err(reject("content", "cannot contain both text and a child element")),
             Some(v2) => v2,
             None => {
                 let bytes = lexical::base64(v1.as_str().trim_matches(lexical::is_space));
-                (ContentForm::Binary, bytes.map_err(|why| refuse("content", why))?.into())
+                (ContentForm::Binary, bytes.map_err(|why| reject("content", why))?.into())
             }
         };
         Ok(Content { content_type, bytes, form })
@@ -299,16 +299,16 @@ impl<'a> Decoder<'a> {
         let name = xml_name(tag.name())?;
         let mut element = Element { namespace: tag.space.uri().to_owned(), name, ..Element::default() };
         self.reader.attributes(tag, |attribute| {
-            if attribute.space == Space::Xsi {
+            if attribute.space == XmlNamespace::Xsi {
                 // The type name uses a prefix, which may be bound differently when the document is re-encoded.
                 return ignore_xsi(&attribute);
             }
             let name = match &attribute.space {
-                Space::None => xml_name(attribute.name)?,
+                XmlNamespace::None => xml_name(attribute.name)?,
                 space => format!("{{{}}}{}", space.uri(), xml_name(attribute.name)?),
             };
             if element.attributes.iter().any(|(other, _)| *other == name) {
-                return Err(refuse(&name, "appears more than once"));
+                return Err(reject(&name, "appears more than once"));
             }
             element.attributes.push((name, attribute.value.into_owned()));
             Ok(())
@@ -339,14 +339,14 @@ impl<'a> Decoder<'a> {
         loop {
             match self.reader.next()? {
                 Token::Start(child) => {
-                    if child.name() != name || !matches!(child.space, Space::None | Space::M2m) {
+                    if child.name() != name || !matches!(child.space, XmlNamespace::None | XmlNamespace::M2m) {
                         let child = shown(&child.space, child.name()).into_owned();
-                        return Err(refuse(&child, format_args!("unknown element in {owner}")));
+                        return Err(reject(&child, format_args!("unknown element in {owner}")));
                     }
                     visit(self, &child)?;
                 }
                 Token::Text(piece) if is_blank(&piece) => {}
-                Token::Text(_) => return Err(refuse(owner, "must contain only elements, not text")),
+                Token::Text(_) => return Err(reject(owner, "must contain only elements, not text")),
                 Token::End | Token::Eof => return Ok(()),
             }
         }
@@ -360,7 +360,7 @@ impl<'a> Decoder<'a> {
                 Token::Text(piece) => text.push(piece),
                 Token::Start(child) => {
                     let child = shown(&child.space, child.name()).into_owned();
-                    return Err(refuse(&child, format_args!("unknown element in {}", tag.name())));
+                    return Err(reject(&child, format_args!("unknown element in {}", tag.name())));
                 }
                 Token::End | Token::Eof => return Ok(text),
             }
@@ -369,8 +369,8 @@ impl<'a> Decoder<'a> {
 
     fn no_attributes(&mut self, tag: &Tag<'a>) -> Result<(), Refusal> {
         self.reader.attributes(tag, |attribute| match attribute.space {
-            Space::Xsi => ignore_xsi(&attribute),
-            _ => Err(refuse(attribute.name, format_args!("unknown attribute of {}", tag.name()))),
+            XmlNamespace::Xsi => ignore_xsi(&attribute),
+            _ => Err(reject(attribute.name, format_args!("unknown attribute of {}", tag.name()))),
         })
     }
 
@@ -389,15 +389,15 @@ impl<'a> Decoder<'a> {
     ) -> Result<(), Refusal> {
         let mut is_present = false;
         self.reader.attributes(tag, |attribute| match &attribute.space {
-            Space::Xsi => ignore_xsi(&attribute),
-            Space::None | Space::M2m | Space::Xmime if attribute.name == name => {
+            XmlNamespace::Xsi => ignore_xsi(&attribute),
+            XmlNamespace::None | XmlNamespace::M2m | XmlNamespace::Xmime if attribute.name == name => {
                 if std::mem::replace(&mut is_present, true) {
-                    return Err(refuse(name, "appears more than once"));
+                    return Err(reject(name, "appears more than once"));
                 }
                 take(attribute.value);
                 Ok(())
             }
-            _ => Err(refuse(attribute.name, format_args!("unknown attribute of {}", tag.name()))),
+            _ => Err(reject(attribute.name, format_args!("unknown attribute of {}", tag.name()))),
         })
     }
 
@@ -405,7 +405,7 @@ impl<'a> Decoder<'a> {
     fn xsi_type(&mut self, tag: &Tag<'a>) -> Result<Option<String>, Refusal> {
         let mut type_name = None;
         self.reader.attributes(tag, |attribute| {
-            if attribute.space == Space::Xsi && attribute.name == "type" {
+            if attribute.space == XmlNamespace::Xsi && attribute.name == "type" {
                 type_name =
                     attribute.value.trim_matches(lexical::is_space).rsplit(':').next().map(str::to_owned);
             }
@@ -437,13 +437,13 @@ impl<'a> Text<'a> {
     }
 }
 
-fn refuse(name: &str, why: impl std::fmt::Display) -> Refusal {
+fn reject(name: &str, why: impl std::fmt::Display) -> Refusal {
     Refusal::attribute(name, why)
 }
 
 fn struct_def(tag: &Tag<'_>, name: &str) -> Result<&'static StructDef, Refusal> {
     // A test of `schema` checks that the tables define every struct they name.
-    tables::struct_def(name).ok_or_else(|| refuse(tag.name(), Reason::from("has no schema definition")))
+    tables::struct_def(name).ok_or_else(|| reject(tag.name(), Reason::from("has no schema definition")))
 }
 
 /// Selects a struct without xsi:type: the declared one, unless it is abstract (has no fields) or a field of the derived
@@ -464,9 +464,9 @@ pub(crate) fn narrowest(
 /// True if an attribute represents a field: it may be qualified as in the schema, not at all, or with the m2m prefix.
 fn is_attribute(field: &FieldDef, attribute: &Attr<'_>) -> bool {
     let space = match attribute.space {
-        Space::None | Space::M2m => true,
-        Space::Xmime => field.namespace == Namespace::Xmime,
-        Space::Xsi | Space::Foreign(_) => false,
+        XmlNamespace::None | XmlNamespace::M2m => true,
+        XmlNamespace::Xmime => field.namespace == Namespace::Xmime,
+        XmlNamespace::Xsi | XmlNamespace::Foreign(_) => false,
     };
     space && field.name == attribute.name
 }
@@ -475,18 +475,18 @@ fn is_attribute(field: &FieldDef, attribute: &Attr<'_>) -> bool {
 fn ignore_xsi(attribute: &Attr<'_>) -> Result<(), Refusal> {
     match attribute.name {
         "type" | "schemaLocation" | "noNamespaceSchemaLocation" => Ok(()),
-        other => Err(refuse(&format!("xsi:{other}"), "is not supported")),
+        other => Err(reject(&format!("xsi:{other}"), "is not supported")),
     }
 }
 
 /// Formats a name for an error message, including its namespace only if that is foreign.
-fn shown<'n>(space: &Space, name: &'n str) -> Cow<'n, str> {
+fn shown<'n>(space: &XmlNamespace, name: &'n str) -> Cow<'n, str> {
     match space {
-        Space::None | Space::M2m => name.into(),
+        XmlNamespace::None | XmlNamespace::M2m => name.into(),
         space => format!("{{{}}}{name}", space.uri()).into(),
     }
 }
 
 fn xml_name(name: &str) -> Result<String, Refusal> {
-    if is_ncname(name) { Ok(name.to_owned()) } else { Err(refuse(name, "not a valid XML name")) }
+    if is_ncname(name) { Ok(name.to_owned()) } else { Err(reject(name, "not a valid XML name")) }
 }

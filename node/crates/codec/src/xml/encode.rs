@@ -3,7 +3,7 @@
 use crate::{
     Edition,
     lexical::{self, is_ncname},
-    listing::{Gap, ListHolder},
+    listing::{ListGap, ListHolder},
     schema::{self, Fields, M2M, XMIME, XML, XSI},
 };
 use banyan_model::{
@@ -39,7 +39,7 @@ pub(crate) fn message(edition: Edition, def: &'static StructDef, message: &Struc
 
 /// Encodes a representation, or one of its lists, for streaming. Returns the document and the offsets at which more
 /// list entries can be inserted.
-pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<Gap>) {
+pub(crate) fn open(edition: Edition, of: ListHolder<'_>) -> (String, Vec<ListGap>) {
     let (mut writer, name) = match of {
         ListHolder::Representation(whole) => {
             let def = whole.resource_type.def();
@@ -78,7 +78,7 @@ struct Writer {
     edition: Edition,
     out: String,
     /// End offsets of the lists written so far. Only tracked when streaming.
-    gaps: Option<Vec<Gap>>,
+    gaps: Option<Vec<ListGap>>,
     root: &'static str,
     /// Position for the root's namespace declarations, which are known only at the end.
     declarations_at: usize,
@@ -155,7 +155,7 @@ impl Writer {
             Value::References(references) if self.gaps.is_some() => {
                 self.out.push('>');
                 references.iter().for_each(|reference| self.named_reference(reference));
-                let gap = Gap { list: field.name, at: self.out.len(), any: !references.is_empty() };
+                let gap = ListGap { list: field.name, at: self.out.len(), any: !references.is_empty() };
                 self.gaps.get_or_insert_default().push(gap);
                 self.close(prefix, name);
             }
@@ -403,7 +403,7 @@ fn xml_name(name: &str) -> std::borrow::Cow<'_, str> {
 /// written as character references, because a parser would normalize them. Characters that XML forbids become U+FFFD.
 fn escape(out: &mut String, text: &str, attribute: bool) {
     let mut rest = text;
-    while let Some(at) = lexical::find_octet(rest, |b| is_special(b, attribute)) {
+    while let Some(at) = lexical::find_byte(rest, |b| is_special(b, attribute)) {
         out.push_str(&rest[..at]);
         // A special byte is ASCII or the lead byte of U+Fxxx, so `at` is a character boundary.
         let mut after = rest[at..].chars();

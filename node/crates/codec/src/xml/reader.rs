@@ -19,7 +19,7 @@ const DECLARATIONS_MAX: usize = 64;
 
 /// A namespace; the known ones have their own variants.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Space {
+pub(super) enum XmlNamespace {
     None,
     M2m,
     Xmime,
@@ -27,24 +27,24 @@ pub(super) enum Space {
     Foreign(Arc<str>),
 }
 
-impl Space {
-    fn of(uri: &str) -> Space {
+impl XmlNamespace {
+    fn of(uri: &str) -> XmlNamespace {
         match uri {
-            "" => Space::None,
-            M2M => Space::M2m,
-            XMIME => Space::Xmime,
-            XSI => Space::Xsi,
-            other => Space::Foreign(other.into()),
+            "" => XmlNamespace::None,
+            M2M => XmlNamespace::M2m,
+            XMIME => XmlNamespace::Xmime,
+            XSI => XmlNamespace::Xsi,
+            other => XmlNamespace::Foreign(other.into()),
         }
     }
 
     pub(super) fn uri(&self) -> &str {
         match self {
-            Space::None => "",
-            Space::M2m => M2M,
-            Space::Xmime => XMIME,
-            Space::Xsi => XSI,
-            Space::Foreign(uri) => uri,
+            XmlNamespace::None => "",
+            XmlNamespace::M2m => M2M,
+            XmlNamespace::Xmime => XMIME,
+            XmlNamespace::Xsi => XSI,
+            XmlNamespace::Foreign(uri) => uri,
         }
     }
 }
@@ -52,7 +52,7 @@ impl Space {
 /// A start tag. [`Reader::attributes`] reads its attributes.
 pub(super) struct Tag<'a> {
     start: BytesStart<'a>,
-    pub(super) space: Space,
+    pub(super) space: XmlNamespace,
     /// True if the tag has attributes other than namespace declarations.
     has_others: bool,
 }
@@ -66,7 +66,7 @@ impl Tag<'_> {
 
 /// An attribute other than a namespace declaration.
 pub(super) struct Attr<'t> {
-    pub(super) space: Space,
+    pub(super) space: XmlNamespace,
     pub(super) name: &'t str,
     pub(super) value: Cow<'t, str>,
 }
@@ -84,7 +84,7 @@ pub(super) struct Reader<'a> {
     started: bool,
     elements: usize,
     /// Prefixes ("" for the default) and their namespaces, the innermost last.
-    scope: Vec<(Box<str>, Space)>,
+    scope: Vec<(Box<str>, XmlNamespace)>,
     /// Length of `scope` before each open element.
     open: Vec<usize>,
 }
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
             let (local, prefix) = attribute.key.decompose();
             let space = match prefix {
                 // The default namespace does not apply to attributes.
-                None => Space::None,
+                None => XmlNamespace::None,
                 Some(prefix) => self.resolve(prefix.into_inner())?,
             };
             visit(Attr { space, name: local.into_inner(), value: self.attribute_value(&attribute)? })?;
@@ -203,16 +203,16 @@ impl<'a> Reader<'a> {
             if self.scope.len() >= DECLARATIONS_MAX {
                 return Err(self.ill_formed(format_args!("more than {DECLARATIONS_MAX} namespaces in scope")));
             }
-            self.scope.push((prefix.into(), Space::of(&uri)));
+            self.scope.push((prefix.into(), XmlNamespace::of(&uri)));
         }
         Ok(has_others)
     }
 
-    fn resolve(&self, prefix: &str) -> Result<Space, Refusal> {
+    fn resolve(&self, prefix: &str) -> Result<XmlNamespace, Refusal> {
         match self.scope.iter().rev().find(|(declared, _)| **declared == *prefix) {
             Some((_, space)) => Ok(space.clone()),
-            None if prefix.is_empty() => Ok(Space::None),
-            None if prefix == "xml" => Ok(Space::of(XML)),
+            None if prefix.is_empty() => Ok(XmlNamespace::None),
+            None if prefix == "xml" => Ok(XmlNamespace::of(XML)),
             None => Err(self.ill_formed(format_args!("prefix '{prefix}' is not declared"))),
         }
     }

@@ -25,7 +25,7 @@ const TYPES: &[ResourceType] = &[
     ResourceType::Subscription,
 ];
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden")
 }
 
@@ -54,7 +54,7 @@ fn golden_files_are_written_and_read_byte_for_byte() {
     let mut expected_files = BTreeSet::new();
     for (name, body) in bodies() {
         for (format, extension) in [(Format::Xml, "xml"), (Format::Json, "json")] {
-            let file = folder().join(format!("{name}.{extension}"));
+            let file = directory().join(format!("{name}.{extension}"));
             let mut written = encode_body(format, &body).expect("a document").to_vec();
             // Text files end with a newline; documents on the wire do not.
             written.push(b'\n');
@@ -73,13 +73,13 @@ fn golden_files_are_written_and_read_byte_for_byte() {
         }
     }
     let files: BTreeSet<_> =
-        fs::read_dir(folder()).expect("readable").map(|f| f.expect("readable").file_name()).collect();
+        fs::read_dir(directory()).expect("readable").map(|f| f.expect("readable").file_name()).collect();
     assert_eq!(files, expected_files, "the directory must contain exactly the golden files");
 }
 
 #[test]
 fn golden_xml_is_valid_against_the_schemas() {
-    let files = fs::read_dir(folder()).expect("readable").map(|f| f.expect("readable").path());
+    let files = fs::read_dir(directory()).expect("readable").map(|f| f.expect("readable").path());
     let mut documents: Vec<(String, Vec<u8>)> = files
         .filter(|path| path.extension().is_some_and(|e| e == "xml"))
         .map(|path| {

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use std::time::{Duration, Instant};
 
 #[track_caller]
-fn refused(format: Format, bytes: &[u8], word: &str) {
+fn assert_rejected(format: Format, bytes: &[u8], word: &str) {
     let limits = Limits { bytes_max: 64 << 20, ..Limits::default() };
     let started = Instant::now();
     let body = decode(format, bytes, &limits, Expect::Any);
@@ -20,11 +20,11 @@ fn refused(format: Format, bytes: &[u8], word: &str) {
 }
 
 fn xml(text: impl AsRef<[u8]>, word: &str) {
-    refused(Format::Xml, text.as_ref(), word);
+    assert_rejected(Format::Xml, text.as_ref(), word);
 }
 
 fn json(text: impl AsRef<[u8]>, word: &str) {
-    refused(Format::Json, text.as_ref(), word);
+    assert_rejected(Format::Json, text.as_ref(), word);
 }
 
 #[test]

@@ -41,13 +41,13 @@ fn without_layout(text: &str) -> String {
     let (declaration, rest) = text.split_once('\n').expect("the declaration has its line");
     let rest: String = rest.lines().map(str::trim_start).collect();
     let in_full = |part: &str| match part.strip_suffix("Z<") {
-        Some(time) if is_of_scl(time) && time.as_bytes()[time.len() - 3] == b':' => format!("{time}.000Z<"),
+        Some(time) if is_set_by_scl(time) && time.as_bytes()[time.len() - 3] == b':' => format!("{time}.000Z<"),
         _ => part.to_owned(),
     };
     format!("{declaration}\n{}", rest.split_inclusive('<').map(in_full).collect::<String>())
 }
 
 /// True for the text after a start tag's `<` if the element is a time that the SCL sets.
-fn is_of_scl(part: &str) -> bool {
+fn is_set_by_scl(part: &str) -> bool {
     ["creationTime>", "lastModifiedTime>"].iter().any(|name| part.contains(name))
 }

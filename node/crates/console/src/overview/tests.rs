@@ -55,7 +55,7 @@ fn a_large_cluster_yields_a_small_response_that_lists_problems_first() {
     cluster.members[800].not_ready = Some("the disk is nearly full".to_owned());
     cluster.members[990..].iter_mut().for_each(|member| member.answers = false);
     cluster.groups[60_000].state = "moving";
-    cluster.groups[70_000].replicas[1].lag = Some(BEHIND + 1);
+    cluster.groups[70_000].replicas[1].lag = Some(LAG_MAX + 1);
     cluster.groups[80_000].replicas[2].role = None;
     cluster.groups[90_000].state = "leaderless";
     let shown = Overview::new(cluster, Instant::now(), None).show(&Selection::default());

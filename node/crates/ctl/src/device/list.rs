@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 
 /// Number of concurrent requests.
-const AT_ONCE: usize = 32;
+const CONCURRENT_REQUESTS: usize = 32;
 
 #[derive(Args, Debug)]
 pub(crate) struct List {
@@ -45,7 +45,7 @@ pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
     };
     ids.sort();
     let more = ids.len().saturating_sub(list.limit);
-    let rows = stream::iter(ids.into_iter().take(list.limit)).map(|id| row(&tree, id)).buffered(AT_ONCE);
+    let rows = stream::iter(ids.into_iter().take(list.limit)).map(|id| row(&tree, id)).buffered(CONCURRENT_REQUESTS);
     let rows: Vec<Result<Option<Row>, CtlError>> = rows.collect().await;
     let devices: Vec<Row> = rows.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
     output.print(json!({ "devices": devices, "scls_not_looked_at": more }), || {

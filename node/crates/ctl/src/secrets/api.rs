@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 /// The service account directory in every pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Content of a Secret: text values by key.
 pub(crate) type Entries = BTreeMap<String, String>;
@@ -129,7 +129,7 @@ impl Api {
             .header(header::USER_AGENT, "banyan")
             .body(body)
             .map_err(|_| unreachable(SendError::Address { uri: address.clone() }))?;
-        let (head, body) = self.client.send(request, ANSWER_WITHIN).await.map_err(unreachable)?.into_parts();
+        let (head, body) = self.client.send(request, RESPONSE_TIMEOUT).await.map_err(unreachable)?.into_parts();
         // The response may come from a proxy and not be JSON, in which case it is shown verbatim.
         let answer = serde_json::from_slice(&body).unwrap_or(Value::Null);
         let status = head.status;

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::tests::{Answering, web};
+use crate::tests::{MockNode, web};
 use banyan_client::{Tls, connect};
 use banyan_net::tls::{self, KeyFiles};
 use banyan_program::error_chain::with_causes;
@@ -214,7 +214,7 @@ async fn an_edge_connects_to_a_node_with_the_generated_certificates() {
     let tls = ServerTlsConfig::new()
         .identity(Identity::from_pem(&nodes["tls.crt"], &nodes["tls.key"]))
         .client_ca_root(Certificate::from_pem(&nodes["ca.crt"]));
-    let node = Answering::start(Some(tls)).await;
+    let node = MockNode::start(Some(tls)).await;
 
     let folder = tempfile::tempdir().unwrap();
     write(&folder, "edge-", &cluster.entries("banyan-edge-tls"));

@@ -10,12 +10,12 @@ use std::{
 };
 
 /// Responses and failures of all members.
-pub(super) struct ClusterAnswers {
+pub(super) struct ClusterResponses {
     /// Addresses given by the operator.
     given: Vec<String>,
     lines: BTreeMap<String, AddressOutcome>,
     /// Responses by member ID.
-    voices: BTreeMap<u64, MemberAnswers>,
+    voices: BTreeMap<u64, MemberResponses>,
     directory: Option<DirectoryState>,
     /// Addresses at which each node responded to its last request.
     reached: BTreeMap<u64, BTreeSet<String>>,
@@ -30,14 +30,14 @@ struct AddressOutcome {
 }
 
 /// A member's last two responses, from which rates are computed.
-pub(super) struct MemberAnswers {
+pub(super) struct MemberResponses {
     last: (Instant, NodeStatus),
     before: Option<(Instant, NodeStatus)>,
 }
 
-impl ClusterAnswers {
-    pub(super) fn new(given: Vec<String>) -> ClusterAnswers {
-        ClusterAnswers {
+impl ClusterResponses {
+    pub(super) fn new(given: Vec<String>) -> ClusterResponses {
+        ClusterResponses {
             given,
             lines: BTreeMap::new(),
             voices: BTreeMap::new(),
@@ -48,12 +48,12 @@ impl ClusterAnswers {
 
     /// Returns the addresses to poll next: those from the command line, and those of all members that they do not
     /// reach.
-    pub(super) fn to_ask(&self) -> BTreeSet<String> {
+    pub(super) fn addresses_to_poll(&self) -> BTreeSet<String> {
         self.addresses().cloned().collect()
     }
 
     /// Returns the addresses that were never polled; a response may name new members.
-    pub(super) fn new_ones(&self) -> BTreeSet<String> {
+    pub(super) fn unpolled_addresses(&self) -> BTreeSet<String> {
         self.addresses().filter(|address| !self.lines.contains_key(*address)).cloned().collect()
     }
 
@@ -95,7 +95,7 @@ impl ClusterAnswers {
             self.directory = Some(directory);
         }
         let before = self.voices.remove(&node).map(|voice| voice.last);
-        self.voices.insert(node, MemberAnswers { last: (at, status), before });
+        self.voices.insert(node, MemberResponses { last: (at, status), before });
     }
 
     /// Returns the newest list of members and shards.
@@ -108,12 +108,12 @@ impl ClusterAnswers {
     }
 
     /// Returns a member's responses, if the member is responsive.
-    pub(super) fn voice(&self, node: u64) -> Option<&MemberAnswers> {
+    pub(super) fn voice(&self, node: u64) -> Option<&MemberResponses> {
         self.reached.get(&node).filter(|addresses| !addresses.is_empty()).and(self.voices.get(&node))
     }
 
     /// Returns the responses of all responsive members.
-    pub(super) fn voices(&self) -> impl Iterator<Item = &MemberAnswers> {
+    pub(super) fn voices(&self) -> impl Iterator<Item = &MemberResponses> {
         // A node that left the cluster is not polled again, and its last response is not shown.
         let members: BTreeSet<u64> = self.members().iter().map(|member| member.node).collect();
         let is_member = move |node: &&u64| self.directory.is_none() || members.contains(node);
@@ -137,7 +137,7 @@ impl ClusterAnswers {
     }
 }
 
-impl MemberAnswers {
+impl MemberResponses {
     pub(super) fn status(&self) -> &NodeStatus {
         &self.last.1
     }

@@ -35,7 +35,7 @@ impl Screen {
         let before = panic::take_hook();
         // Restore the terminal first, or the panic message would vanish with the alternate screen.
         panic::set_hook(Box::new(move |panic| {
-            give_back(&raw);
+            restore_terminal(&raw);
             before(panic);
         }));
         write!(io::stdout(), "{ToAlternateScreen}")?;
@@ -55,11 +55,11 @@ impl Screen {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        give_back(&self.0);
+        restore_terminal(&self.0);
     }
 }
 
-fn give_back(raw: &RawTerminal<Stdout>) {
+fn restore_terminal(raw: &RawTerminal<Stdout>) {
     let mut stdout = io::stdout();
     // Ignore errors: a terminal that is not writable has been closed.
     let _ = write!(stdout, "{ToMainScreen}{Show}").and_then(|()| stdout.flush());

@@ -6,7 +6,7 @@ mod nodes;
 mod shards;
 
 use super::{
-    answers::{ClusterAnswers, MemberAnswers, of},
+    answers::{ClusterResponses, MemberResponses, of},
     table::{Table, figure, span},
 };
 use crate::status::{Cluster, Group, clock_problems};
@@ -57,26 +57,26 @@ impl View {
 
 /// The data from which the tables are built.
 struct SnapshotSource<'a> {
-    answers: &'a ClusterAnswers,
+    answers: &'a ClusterResponses,
     now: Instant,
     cluster: Cluster,
     /// Responses of the responsive members.
     statuses: Vec<NodeStatus>,
     names: BTreeMap<u64, String>,
     /// The leader of each group: the replica that reports leadership in the highest term.
-    leaders: HashMap<u64, (&'a MemberAnswers, &'a GroupStatus)>,
+    leaders: HashMap<u64, (&'a MemberResponses, &'a GroupStatus)>,
     /// The replica of each group with the newest term.
     newest: HashMap<u64, &'a GroupStatus>,
 }
 
 impl Snapshot {
     /// Builds a snapshot; `now` and `clock` are the same moment.
-    pub(super) fn of(answers: &ClusterAnswers, now: Instant, clock: Timestamp) -> Snapshot {
+    pub(super) fn of(answers: &ClusterResponses, now: Instant, clock: Timestamp) -> Snapshot {
         let statuses: Vec<NodeStatus> = answers.voices().map(|voice| voice.status().clone()).collect();
         let cluster = Cluster::of(answers.directory().cloned(), &statuses);
-        let voices: HashMap<u64, &MemberAnswers> =
+        let voices: HashMap<u64, &MemberResponses> =
             answers.voices().filter_map(|voice| Some((voice.status().node.as_ref()?.node, voice))).collect();
-        let leaders = cluster::leaders(answers.voices().map(MemberAnswers::status)).into_iter();
+        let leaders = cluster::leaders(answers.voices().map(MemberResponses::status)).into_iter();
         let leaders =
             leaders.map(|(group, (replica, node))| (group, (voices[&node.node], replica))).collect();
         let mut newest: HashMap<u64, &GroupStatus> = HashMap::new();
@@ -117,7 +117,7 @@ impl Snapshot {
 
 impl SnapshotSource<'_> {
     /// Returns the replica that reports itself as the group's leader.
-    fn leader(&self, group: u64) -> Option<(&MemberAnswers, &GroupStatus)> {
+    fn leader(&self, group: u64) -> Option<(&MemberResponses, &GroupStatus)> {
         self.leaders.get(&group).copied()
     }
 
@@ -140,7 +140,7 @@ impl SnapshotSource<'_> {
 
     fn totals(&self) -> String {
         if self.cluster.cluster.is_none() {
-            return format!("polling {}", self.answers.to_ask().into_iter().collect::<Vec<_>>().join(", "));
+            return format!("polling {}", self.answers.addresses_to_poll().into_iter().collect::<Vec<_>>().join(", "));
         }
         let Cluster { members, groups, .. } = &self.cluster;
         let leaders = || groups.iter().filter_map(|group| Some((group.group, self.leader(group.group)?)));

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::{
-    answers::ClusterAnswers,
+    answers::ClusterResponses,
     frame,
     snapshot::{Snapshot, View},
     state::{KeyEffect, State},
@@ -119,11 +119,11 @@ fn said(node: u64, seconds: u64) -> NodeStatus {
 
 /// Two polls, two seconds apart; then the members in `silent` do not respond for ten seconds.
 fn seen(silent: &[u64]) -> Snapshot {
-    let mut heard = ClusterAnswers::new(vec!["localhost:7001".to_owned()]);
+    let mut heard = ClusterResponses::new(vec!["localhost:7001".to_owned()]);
     let begun = Instant::now();
     for seconds in [10, 12] {
         heard.answered("localhost:7001".to_owned(), begun + Duration::from_secs(seconds), said(1, seconds));
-        assert_eq!(heard.to_ask().len(), 4, "the first member is polled only at the given address");
+        assert_eq!(heard.addresses_to_poll().len(), 4, "the first member is polled only at the given address");
         for member in directory().members.iter().skip(1) {
             let at = begun + Duration::from_secs(seconds);
             heard.answered(member.address.clone(), at, said(member.node, seconds));
@@ -211,7 +211,7 @@ fn without_a_terminal_all_tables_are_printed() {
 
 #[test]
 fn without_a_cluster_the_polled_addresses_and_their_errors_are_shown() {
-    let mut heard = ClusterAnswers::new(vec!["n1:7000".to_owned(), "n2:7000".to_owned()]);
+    let mut heard = ClusterResponses::new(vec!["n1:7000".to_owned(), "n2:7000".to_owned()]);
     heard.failed("n1:7000".to_owned(), "n1:7000 is not reachable".to_owned());
     let seen = Snapshot::of(&heard, Instant::now(), Timestamp(0));
     assert_eq!(seen.totals, "polling n1:7000, n2:7000");
@@ -220,7 +220,7 @@ fn without_a_cluster_the_polled_addresses_and_their_errors_are_shown() {
 
 #[test]
 fn leaderless_groups_are_the_most_severe_problem() {
-    let mut heard = ClusterAnswers::new(vec!["n1:7000".to_owned()]);
+    let mut heard = ClusterResponses::new(vec!["n1:7000".to_owned()]);
     let mut status = said(2, 10);
     for group in &mut status.groups {
         (group.role, group.leader) = ("Candidate".to_owned(), 0);
@@ -261,7 +261,7 @@ fn a_large_cluster_shows_the_rows_that_need_attention_first() {
         }
     }
     statuses[0].directory = Some(directory);
-    let mut heard = ClusterAnswers::new(Vec::new());
+    let mut heard = ClusterResponses::new(Vec::new());
     for (status, node) in statuses.into_iter().zip(1..) {
         heard.answered(info(node).address, Instant::now(), status);
     }

@@ -84,12 +84,12 @@ impl<'a> LiveReadings<'a> {
                 }
             } else {
                 sleep(self.backoff.failed(rand::random())).await;
-                self.connect_again().await?;
+                self.reconnect().await?;
             }
         }
     }
 
-    async fn connect_again(&mut self) -> Result<(), DataError> {
+    async fn reconnect(&mut self) -> Result<(), DataError> {
         match self.connect().await {
             Ok(()) => self.has_trouble = false,
             // During an upgrade the next edge may be a newer one.

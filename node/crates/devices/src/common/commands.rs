@@ -16,7 +16,7 @@ const SENT_TIME: &str = "sentTime";
 const SOFTWARE: &str = "softwareVersion";
 
 /// Maximum attempts to record the completion of a command that is being modified concurrently.
-const TRIES: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 
 /// Converts open commands to the type that sessions use. Commands of an unknown type are skipped.
 pub(crate) fn of_session(open: &[OpenCommand]) -> Vec<Command> {
@@ -63,7 +63,7 @@ pub(crate) async fn end(
     command_end: &CommandEnd,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS_MAX {
         let Some(index) = open.iter().position(|open| name(&open.path) == command_end.key) else {
             return Ok(());
         };

@@ -6,7 +6,7 @@
 use super::{
     hooks::Hooks,
     now,
-    stored::{Tree, check_status},
+    stored::{TreeClient, check_status},
 };
 use crate::metrics::DeviceMetrics;
 use banyan_client::Client;
@@ -84,14 +84,14 @@ impl Locator {
                 return Err(with_causes(&error));
             }
         };
-        let tree = Tree { client: &self.client, scl: &self.scl, deadline: Instant::now() + limit };
+        let tree = TreeClient { client: &self.client, scl: &self.scl, deadline: Instant::now() + limit };
         tree.write_position(&path, &position, "server").await?;
         counters.found.inc();
         Ok(StatusCodeOfHttp::OK)
     }
 }
 
-impl Tree<'_> {
+impl TreeClient<'_> {
     /// Adds an instance with the position to every container that requested it. `source` names the origin of the
     /// position.
     ///
@@ -115,13 +115,13 @@ impl Tree<'_> {
                 let content = content(position, source);
                 let instances = container.child("contentInstances");
                 let latest = instances.child("latest").child("content");
-                let latest = self.ask(Method::Retrieve, &latest, Body::None).await?;
+                let latest = self.send_request(Method::Retrieve, &latest, Body::None).await?;
                 if matches!(latest.body, Body::Raw { bytes, .. } if bytes == content.bytes) {
                     continue;
                 }
                 let mut instance = Representation::new(ResourceType::ContentInstance);
                 instance.set("content", Value::Content(content));
-                check_status(&self.ask(Method::Create, &instances, Body::Representation(instance)).await?)?;
+                check_status(&self.send_request(Method::Create, &instances, Body::Representation(instance)).await?)?;
             }
         }
         Ok(())
@@ -133,7 +133,7 @@ impl Tree<'_> {
             [applications, application, ..] if applications == "applications" => application.as_str(),
             _ => return Ok(false),
         };
-        let answer = self.ask(Method::Retrieve, container, Body::None).await?;
+        let answer = self.send_request(Method::Retrieve, container, Body::None).await?;
         let is_filled_here = matches!(&answer.body, Body::Representation(container)
             if container.text("locationContainerType") == Some("LOCATION_SERVER_BASED"));
         if !is_filled_here {

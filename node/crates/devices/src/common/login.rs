@@ -25,7 +25,7 @@ use tracing::warn;
 
 /// The credential that a session was opened with. It is checked again for each request of the session.
 #[derive(Clone)]
-pub(crate) enum Proof {
+pub(crate) enum SessionCredential {
     /// The edge is in open mode.
     Open,
     /// A password in the settings.
@@ -50,13 +50,13 @@ pub(crate) struct Certificate {
 pub(crate) struct Authenticated {
     /// The device's scl or attachedDevice.
     pub(crate) device: Path,
-    pub(crate) proof: Proof,
+    pub(crate) proof: SessionCredential,
     /// True if the credential is a new password that the device has not used before.
     pub(crate) is_new_password: bool,
 }
 
 impl Authenticated {
-    fn new(device: Path, proof: Proof) -> Authenticated {
+    fn new(device: Path, proof: SessionCredential) -> Authenticated {
         Authenticated { device, proof, is_new_password: false }
     }
 
@@ -66,7 +66,7 @@ impl Authenticated {
         device: &'a RegisteredDevice,
     ) -> impl Iterator<Item = (&'a String, Authenticated)> {
         device.passwords.iter().enumerate().map(|(position, Password { text, key })| {
-            let proof = Proof::Registered { user: user.to_owned(), key: key.clone() };
+            let proof = SessionCredential::Registered { user: user.to_owned(), key: key.clone() };
             (text, Authenticated { device: path_of(device), proof, is_new_password: position > 0 })
         })
     }
@@ -152,7 +152,7 @@ impl Logins {
     ) -> Result<Authenticated, Box<Response>> {
         let strangers = &self.metrics.strangers;
         let result = match self.authenticate(scl, head, peer).await {
-            Err(ProofFailure::Unknown) if self.open => self.device_of_inform(inform, peer),
+            Err(AuthFailure::Unknown) if self.open => self.device_of_inform(inform, peer),
             result => result,
         };
         let id = &inform.device;
@@ -160,29 +160,29 @@ impl Logins {
         let result = match result {
             Ok(authenticated) if self.admit(&authenticated, source).await? => Ok(authenticated),
             Ok(Authenticated { device, .. }) => {
-                Err(ProofFailure::Refused(device.name().unwrap_or_default().to_owned(), REMOVED))
+                Err(AuthFailure::Refused(device.name().unwrap_or_default().to_owned(), REMOVED))
             }
             failure => failure,
         };
         match &result {
             Ok(_) => strangers.remove(id, source),
             // The device usually responds to the challenge, but the certificate may be its only credential.
-            Err(ProofFailure::Unknown) if !peer.certificates.is_empty() => {
+            Err(AuthFailure::Unknown) if !peer.certificates.is_empty() => {
                 let name = Certificate::of(peer).map(|certificate| certificate.name).unwrap_or_default();
                 strangers.add(id, &name, source, "the device's certificate is not listed");
             }
-            Err(ProofFailure::Unknown) => {
+            Err(AuthFailure::Unknown) => {
                 strangers.challenge(id, "", source, "the device does not authenticate; check that it has a user and a password");
             }
-            Err(ProofFailure::Plaintext(user)) => {
+            Err(AuthFailure::Plaintext(user)) => {
                 let why = "the device uses Basic authentication, which requires HTTPS or plaintext_credentials";
                 strangers.challenge(id, user, source, why);
             }
-            Err(ProofFailure::Stale(user)) => {
+            Err(AuthFailure::Stale(user)) => {
                 strangers.challenge(id, user, source, "the device does not authenticate again with a new nonce");
             }
-            Err(ProofFailure::Refused(user, why)) => strangers.add(id, user, source, why),
-            Err(ProofFailure::Other(_)) => {}
+            Err(AuthFailure::Refused(user, why)) => strangers.add(id, user, source, why),
+            Err(AuthFailure::Other(_)) => {}
         }
         result.map_err(|failure| self.response(failure))
     }
@@ -198,9 +198,9 @@ impl Logins {
         source: SocketAddr,
     ) -> Result<bool, Box<Response>> {
         let Authenticated { device, proof, is_new_password } = authenticated;
-        if let Proof::Registered { key, .. } = proof {
+        if let SessionCredential::Registered { key, .. } = proof {
             if *is_new_password {
-                self.registry.confirm(key, source).await.map_err(not_answered)?;
+                self.registry.confirm(key, source).await.map_err(cluster_unavailable)?;
             }
             // A removed device has no keys.
             return Ok(true);
@@ -221,24 +221,24 @@ impl Logins {
         &self,
         scl: &Scl,
         device: &Path,
-        proof: &Proof,
+        proof: &SessionCredential,
         source: SocketAddr,
     ) -> Result<bool, Box<Response>> {
         let is_valid = match proof {
-            Proof::Open => true,
-            Proof::Listed { user, password } => {
+            SessionCredential::Open => true,
+            SessionCredential::Listed { user, password } => {
                 self.accounts().logins.users.get(user).is_some_and(|listed| {
                     listed.0 == *password && scl.local_path(&scl.entity(&listed.1).0).as_ref() == Some(device)
                 })
             }
-            Proof::Registered { user, key } => {
+            SessionCredential::Registered { user, key } => {
                 let registered = self.find_device(user, source).await?;
                 return Ok(registered.is_some_and(|registered| {
                     path_of(&registered) == *device
                         && registered.passwords.iter().any(|password| password.key == *key)
                 }));
             }
-            Proof::Certificate(certificate) => {
+            SessionCredential::Certificate(certificate) => {
                 let entity = self.entity_of_certificate(scl, certificate, source).await?;
                 entity.and_then(|entity| scl.local_path(&scl.entity(&entity).0)).as_ref() == Some(device)
             }
@@ -247,7 +247,7 @@ impl Logins {
     }
 
     async fn is_removed(&self, device: &Path) -> Result<bool, Box<Response>> {
-        self.registry.removals.is_removed(device).await.map_err(not_answered)
+        self.registry.removals.is_removed(device).await.map_err(cluster_unavailable)
     }
 
     /// Returns the device that the credentials of a request within a session identify; `None` if the request has none.
@@ -267,26 +267,26 @@ impl Logins {
                 Err(self.challenge(false).into())
             }
             Ok(Authenticated { device, .. }) => Ok(Some(device)),
-            Err(ProofFailure::Unknown) => Ok(None),
+            Err(AuthFailure::Unknown) => Ok(None),
             Err(failure) => Err(self.response(failure)),
         }
     }
 
     /// Identifies a device by its serial number, in open mode.
-    fn device_of_inform(&self, inform: &Inform, peer: &Peer) -> Result<Authenticated, ProofFailure> {
+    fn device_of_inform(&self, inform: &Inform, peer: &Peer) -> Result<Authenticated, AuthFailure> {
         open_device(&inform.device.serial_number).ok_or_else(|| {
             let why = "the device sent neither a user name nor a valid serial number";
             warn!(source = %peer.address, why, "rejected a device");
             self.metrics.strangers.add(&inform.device, "", peer.address, why);
-            ProofFailure::Other(plain(StatusCode::FORBIDDEN, why).into())
+            AuthFailure::Other(plain(StatusCode::FORBIDDEN, why).into())
         })
     }
 
-    fn response(&self, failure: ProofFailure) -> Box<Response> {
+    fn response(&self, failure: AuthFailure) -> Box<Response> {
         match failure {
-            ProofFailure::Other(response) => response,
-            ProofFailure::Stale(_) => self.challenge(true).into(),
-            ProofFailure::Unknown | ProofFailure::Plaintext(_) | ProofFailure::Refused(..) => {
+            AuthFailure::Other(response) => response,
+            AuthFailure::Stale(_) => self.challenge(true).into(),
+            AuthFailure::Unknown | AuthFailure::Plaintext(_) | AuthFailure::Refused(..) => {
                 self.challenge(false).into()
             }
         }
@@ -298,32 +298,32 @@ impl Logins {
         scl: &Scl,
         head: &Parts,
         peer: &Peer,
-    ) -> Result<Authenticated, ProofFailure> {
+    ) -> Result<Authenticated, AuthFailure> {
         let header = head.headers.get(header::AUTHORIZATION).and_then(|header| header.to_str().ok());
         let login = header.and_then(Login::read);
         if self.open {
-            return login.and_then(|login| open_device(login.user())).ok_or(ProofFailure::Unknown);
+            return login.and_then(|login| open_device(login.user())).ok_or(AuthFailure::Unknown);
         }
         if let Some(certificate) = Certificate::of(peer)
             && let Some(entity) = self.entity_of_certificate(scl, &certificate, peer.address).await?
         {
             return Ok(Authenticated::new(
                 self.device_of_entity(scl, &entity)?,
-                Proof::Certificate(certificate),
+                SessionCredential::Certificate(certificate),
             ));
         }
-        let login = login.ok_or(ProofFailure::Unknown)?;
+        let login = login.ok_or(AuthFailure::Unknown)?;
         let user = || login.user().to_owned();
         match &login {
             Login::Basic { .. } if !peer.secure && !self.plaintext => {
-                return Err(ProofFailure::Plaintext(user()));
+                return Err(AuthFailure::Plaintext(user()));
             }
             Login::Basic { .. } => {}
             Login::Digest(response) => match self.nonces.check(response.nonce(), now()) {
                 Nonce::Fresh => {}
                 // A nonce from another edge or from before a restart also counts as stale, so the device retries with a
                 // new one.
-                Nonce::Stale | Nonce::Unknown => return Err(ProofFailure::Stale(user())),
+                Nonce::Stale | Nonce::Unknown => return Err(AuthFailure::Stale(user())),
             },
         }
         let proves = |password: &str| login.proves(head.method.as_str(), password);
@@ -333,7 +333,7 @@ impl Logins {
         };
         let why = match self.accounts().logins.users.get(login.user()) {
             Some((password, entity)) if proves(password) => {
-                let proof = Proof::Listed { user: user(), password: password.clone() };
+                let proof = SessionCredential::Listed { user: user(), password: password.clone() };
                 return Ok(Authenticated::new(self.device_of_entity(scl, entity)?, proof));
             }
             Some(_) => "wrong password",
@@ -343,7 +343,7 @@ impl Logins {
                         return Ok(authenticated);
                     }
                     // The cached account may predate a password change.
-                    let current = self.ask_for_device(login.user(), peer.address).await?;
+                    let current = self.find_device_uncached(login.user(), peer.address).await?;
                     if let Some(authenticated) = current.and_then(|current| proved(&current)) {
                         return Ok(authenticated);
                     }
@@ -354,7 +354,7 @@ impl Logins {
         };
         self.metrics.sessions.refused.inc();
         warn!(user = login.user(), source = %peer.address, why, "device authentication failed");
-        Err(ProofFailure::Refused(user(), why))
+        Err(AuthFailure::Refused(user(), why))
     }
 
     /// Returns the entity that a certificate identifies. A connection can outlast its certificate, so the expiry is
@@ -384,25 +384,25 @@ impl Logins {
         name: &str,
         source: SocketAddr,
     ) -> Result<Option<Arc<RegisteredDevice>>, Box<Response>> {
-        self.registry.find(name, source).await.map_err(not_answered)
+        self.registry.find(name, source).await.map_err(cluster_unavailable)
     }
 
     /// Like `find_device`, but bypasses the cache.
-    async fn ask_for_device(
+    async fn find_device_uncached(
         &self,
         name: &str,
         source: SocketAddr,
     ) -> Result<Option<Arc<RegisteredDevice>>, Box<Response>> {
-        self.registry.ask(name, source).await.map_err(not_answered)
+        self.registry.find_uncached(name, source).await.map_err(cluster_unavailable)
     }
 
     /// Returns the device path of an entity.
-    fn device_of_entity(&self, scl: &Scl, entity: &str) -> Result<Path, ProofFailure> {
+    fn device_of_entity(&self, scl: &Scl, entity: &str) -> Result<Path, AuthFailure> {
         let path = scl.local_path(&scl.entity(entity).0).filter(is_device);
         path.ok_or_else(|| {
             self.metrics.sessions.refused.inc();
             warn!(entity, "the entity of a device credential is not an scl");
-            ProofFailure::Other(plain(StatusCode::FORBIDDEN, "this credential does not belong to an scl").into())
+            AuthFailure::Other(plain(StatusCode::FORBIDDEN, "this credential does not belong to an scl").into())
         })
     }
 
@@ -416,13 +416,13 @@ impl Logins {
     ) -> Result<Vec<(String, Authenticated)>, Box<Response>> {
         let listed = self.accounts().logins.users.get(user).and_then(|(password, entity)| {
             let device = scl.local_path(&scl.entity(entity).0).filter(is_device)?;
-            let proof = Proof::Listed { user: user.to_owned(), password: password.clone() };
+            let proof = SessionCredential::Listed { user: user.to_owned(), password: password.clone() };
             Some((password.clone(), Authenticated::new(device, proof)))
         });
         let why = match listed {
             Some((_, Authenticated { device, .. })) if self.is_removed(&device).await? => REMOVED,
             Some(listed) => return Ok(vec![listed]),
-            None => match self.ask_for_device(user, source).await? {
+            None => match self.find_device_uncached(user, source).await? {
                 Some(device) => {
                     let passwords = Authenticated::by_password(user, &device);
                     return Ok(passwords
@@ -442,7 +442,7 @@ impl Logins {
         &self.nonces
     }
 
-    pub(crate) fn takes_plaintext(&self) -> bool {
+    pub(crate) fn accepts_plaintext(&self) -> bool {
         self.plaintext
     }
 
@@ -482,7 +482,7 @@ impl Logins {
 }
 
 /// Reason why a request failed authentication.
-enum ProofFailure {
+enum AuthFailure {
     /// The request has no credentials.
     Unknown,
     /// This user sent a password over an unencrypted connection.
@@ -495,19 +495,19 @@ enum ProofFailure {
     Other(Box<Response>),
 }
 
-impl From<Box<Response>> for ProofFailure {
-    fn from(response: Box<Response>) -> ProofFailure {
-        ProofFailure::Other(response)
+impl From<Box<Response>> for AuthFailure {
+    fn from(response: Box<Response>) -> AuthFailure {
+        AuthFailure::Other(response)
     }
 }
 
 /// Identifies a device by its name alone, in open mode.
 fn open_device(user: &str) -> Option<Authenticated> {
     let is_id = !user.is_empty() && !user.contains('/');
-    is_id.then(|| Authenticated::new(Path::scl_base().child("scls").child(user), Proof::Open))
+    is_id.then(|| Authenticated::new(Path::scl_base().child("scls").child(user), SessionCredential::Open))
 }
 
-fn not_answered(error: RequestError) -> Box<Response> {
+fn cluster_unavailable(error: RequestError) -> Box<Response> {
     warn!(%error, "deferred a device session: the cluster did not respond");
     Box::new(try_later("the cluster did not respond"))
 }

@@ -76,12 +76,12 @@ impl Registry {
         match cached {
             Some(None) => Ok(None),
             Some(Some(device)) if device.expires.0 > clock::now_ms() => Ok(Some(device)),
-            _ => self.ask(name, source).await,
+            _ => self.find_uncached(name, source).await,
         }
     }
 
     /// Queries the cluster even if the account is cached, because its password may have changed.
-    pub(crate) async fn ask(
+    pub(crate) async fn find_uncached(
         &self,
         name: &str,
         source: SocketAddr,

@@ -1,6 +1,6 @@
 //! Records a session's operations before they are sent to the device, and stores their results.
 
-use super::{CREDENTIALS, commands, now, stored::Tree, trace::Trace};
+use super::{CREDENTIALS, commands, now, stored::TreeClient, trace::Trace};
 use crate::metrics::DeviceMetrics;
 use banyan_client::Client;
 use banyan_edge_core::{config::millis, inbound::EdgeContext};
@@ -11,17 +11,17 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// Writes session results to the tree, for all protocols.
-pub(crate) struct Results {
+pub(crate) struct ResultRecorder {
     client: Client,
     /// Timeout for requests to the tree.
     pub(crate) timeout: Duration,
     metrics: Arc<DeviceMetrics>,
 }
 
-impl Results {
-    pub(crate) fn new(edge: &EdgeContext, metrics: Arc<DeviceMetrics>) -> Results {
+impl ResultRecorder {
+    pub(crate) fn new(edge: &EdgeContext, metrics: Arc<DeviceMetrics>) -> ResultRecorder {
         let timeout = millis(edge.config.request_timeout_ms);
-        Results { client: edge.client.clone(), timeout, metrics }
+        ResultRecorder { client: edge.client.clone(), timeout, metrics }
     }
 
     pub(crate) fn deadline(&self) -> Instant {
@@ -46,7 +46,7 @@ impl Results {
         key: &str,
     ) -> bool {
         if let Some(addition) = state.additions.iter().find(|addition| addition.path.to_string() == key) {
-            let tree = Tree { client: &self.client, scl, deadline: self.deadline() };
+            let tree = TreeClient { client: &self.client, scl, deadline: self.deadline() };
             // The device assigns the instance number, which is not known yet.
             let original = format!("{}?", addition.place);
             let result = tree.write_new_object(&addition.path, &original, None, true).await;
@@ -116,7 +116,7 @@ impl Results {
                 }
                 Outcome::Added { key, object, fault } => {
                     let Some(path) = Path::parse(&key) else { continue };
-                    let tree = Tree { client: &self.client, scl, deadline: self.deadline() };
+                    let tree = TreeClient { client: &self.client, scl, deadline: self.deadline() };
                     if !tree.write_new_object(&path, &object, fault.as_ref(), false).await? {
                         info!(%device, object, "the resource of a new device object no longer exists");
                     }

@@ -4,7 +4,7 @@
 //! The connection does not identify a device, because a proxy multiplexes many devices over a few connections. It is
 //! used only if the operator has declared that there is no proxy (decision 61).
 
-use super::{login::Proof, trace::Trace};
+use super::{login::SessionCredential, trace::Trace};
 use banyan_management::{
     common::DeviceId,
     cwmp::{NAMES_MAX, Session},
@@ -24,11 +24,11 @@ use tokio::sync::Semaphore;
 /// Maximum number of open sessions.
 const SESSIONS_MAX: usize = 10_000;
 /// Maximum number of devices cached between sessions. The least recently seen device is evicted first.
-const MEMORIES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
+const CACHED_DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 /// Idle time after which a session may be evicted.
-const SILENCE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which a device's description is queried again.
-const DESCRIBED_FOR: Duration = Duration::from_secs(3_600);
+const DESCRIPTION_TTL: Duration = Duration::from_secs(3_600);
 const COOKIE: &str = "session";
 /// Maximum number of large messages that are read concurrently. Each uses several megabytes.
 const LONG_MAX: usize = 16;
@@ -47,7 +47,7 @@ struct State {
     /// Number of the newest session of each device, and of each connection.
     devices: HashMap<Path, u64>,
     connections: HashMap<SocketAddr, u64>,
-    memories: LruCache<Path, Memory>,
+    memories: LruCache<Path, CachedDevice>,
 }
 
 impl Default for State {
@@ -56,14 +56,14 @@ impl Default for State {
             sessions: HashMap::new(),
             devices: HashMap::new(),
             connections: HashMap::new(),
-            memories: LruCache::sparse(MEMORIES_MAX),
+            memories: LruCache::sparse(CACHED_DEVICES_MAX),
         }
     }
 }
 
 /// Cached device state that saves requests in the device's next session.
 #[derive(Clone, Debug)]
-pub(crate) struct Memory {
+pub(crate) struct CachedDevice {
     /// Time of the device's last description.
     described_at: Option<Instant>,
     /// The software version at that time.
@@ -79,7 +79,7 @@ pub(crate) struct OpenSession {
     number: u64,
     /// The device's scl or attachedDevice.
     pub(crate) device: Path,
-    pub(crate) proof: Proof,
+    pub(crate) proof: SessionCredential,
     connection: SocketAddr,
     pub(crate) session: Session,
     /// The device's state in the tree.
@@ -93,7 +93,7 @@ pub(crate) struct OpenSession {
 /// The initial state of a session.
 pub(crate) struct NewSession {
     pub(crate) device: Path,
-    pub(crate) proof: Proof,
+    pub(crate) proof: SessionCredential,
     pub(crate) session: Session,
     pub(crate) state: DeviceState,
     pub(crate) describes: bool,
@@ -110,7 +110,7 @@ impl Sessions {
     pub(crate) fn begin(&self, new: NewSession, connection: SocketAddr) -> Option<String> {
         let mut state = self.state.lock();
         if state.sessions.len() >= SESSIONS_MAX {
-            state.forget_silent();
+            state.evict_idle();
         }
         if state.sessions.len() >= SESSIONS_MAX {
             return None;
@@ -134,7 +134,7 @@ impl Sessions {
 
     /// Closes the session that a device has abandoned. Returns whether there was one, and the cached device state. If a
     /// request for values was outstanding, it may have been too large, so the batch size is halved.
-    pub(crate) fn supersede(&self, device: &Path) -> (bool, Option<Memory>) {
+    pub(crate) fn supersede(&self, device: &Path) -> (bool, Option<CachedDevice>) {
         let mut state = self.state.lock();
         let older = state.devices.get(device).copied().and_then(|older| state.remove(older));
         let is_broken = older.is_some();
@@ -220,17 +220,17 @@ pub(crate) fn numbers(headers: &HeaderMap) -> Vec<u64> {
         .collect()
 }
 
-impl Memory {
+impl CachedDevice {
     /// Returns true if the device's description need not be queried again.
     pub(crate) fn is_fresh(&self, software: Option<&str>) -> bool {
-        self.described_at.is_some_and(|described_at| described_at.elapsed() < DESCRIBED_FOR)
+        self.described_at.is_some_and(|described_at| described_at.elapsed() < DESCRIPTION_TTL)
             && software.is_none_or(|software| software == self.software)
     }
 }
 
 impl State {
-    fn memory(&mut self, device: &Path) -> &mut Memory {
-        let new = || Memory {
+    fn memory(&mut self, device: &Path) -> &mut CachedDevice {
+        let new = || CachedDevice {
             described_at: None,
             software: String::new(),
             is_notifying: false,
@@ -254,8 +254,8 @@ impl State {
         Some(session)
     }
 
-    fn forget_silent(&mut self) {
-        let is_silent = |session: &&OpenSession| session.last_used.elapsed() > SILENCE;
+    fn evict_idle(&mut self) {
+        let is_silent = |session: &&OpenSession| session.last_used.elapsed() > IDLE_TIMEOUT;
         let silent: Vec<u64> =
             self.sessions.values().filter(is_silent).map(|session| session.number).collect();
         for number in silent {
@@ -289,7 +289,7 @@ mod tests {
         let session = Session::begin(&envelope, &inform, plan, 0).0;
         let state = DeviceState::default();
         let trace = Trace::default();
-        NewSession { device: device(), proof: Proof::Open, session, state, describes: false, trace }
+        NewSession { device: device(), proof: SessionCredential::Open, session, state, describes: false, trace }
     }
 
     fn headers(cookies: &[&str]) -> HeaderMap {
@@ -376,7 +376,7 @@ mod tests {
     fn a_full_cache_evicts_only_the_oldest_device() {
         let sessions = Sessions::new(false);
         let device = |number: usize| Path::scl_base().child("scls").child(number.to_string());
-        (0..=MEMORIES_MAX.get()).for_each(|number| sessions.record_notifying(&device(number)));
+        (0..=CACHED_DEVICES_MAX.get()).for_each(|number| sessions.record_notifying(&device(number)));
         assert_eq!([0, 1].map(|number| sessions.supersede(&device(number)).1.is_some()), [false, true]);
     }
 }

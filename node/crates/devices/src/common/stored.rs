@@ -20,21 +20,21 @@ const NAMESPACE_OF_NODES: &str = "urn:banyan:oma-dm";
 /// Name of the element that reports why the device rejected an object.
 const FAULT: &str = "fault";
 /// Maximum attempts to update a resource that is being modified concurrently.
-const TRIES: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 /// Maximum wait for an application's request to store the values that the device accepted.
-const AWAITED_FOR: Duration = Duration::from_secs(2);
-const AWAITED_EVERY: Duration = Duration::from_millis(20);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Attributes that applications may set, which updates preserve.
-pub(crate) const KEPT: [&str; 5] =
+pub(crate) const PRESERVED_ATTRIBUTES: [&str; 5] =
     ["expirationTime", "accessRightID", "searchStrings", "contentType", "description"];
 /// Sends requests to the resource tree on behalf of the SCL.
-pub(crate) struct Tree<'a> {
+pub(crate) struct TreeClient<'a> {
     pub(crate) client: &'a Client,
     pub(crate) scl: &'a Scl,
     pub(crate) deadline: Instant,
 }
 
-impl Tree<'_> {
+impl TreeClient<'_> {
     /// Writes device parameters into the management object that an application created for them.
     ///
     /// # Errors
@@ -44,8 +44,8 @@ impl Tree<'_> {
         object: &WantedObject,
         report: &ObjectReport,
     ) -> Result<(), String> {
-        for _ in 0..TRIES {
-            let answer = self.ask(Method::Retrieve, &object.path, Body::None).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let answer = self.send_request(Method::Retrieve, &object.path, Body::None).await?;
             let Body::Representation(stored) = &answer.body else {
                 // The object was deleted in the meantime.
                 return Ok(());
@@ -56,7 +56,7 @@ impl Tree<'_> {
             }
             let mut representation = Representation::new(stored.resource_type);
             representation.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
-            for name in KEPT {
+            for name in PRESERVED_ATTRIBUTES {
                 if let Some(value) = stored.get(name) {
                     representation.set(name, value.clone());
                 }
@@ -90,9 +90,9 @@ impl Tree<'_> {
         resource: &Path,
         parameters: &[(String, String)],
     ) -> Result<(), String> {
-        let until = self.deadline.min(Instant::now() + AWAITED_FOR);
+        let until = self.deadline.min(Instant::now() + POLL_TIMEOUT);
         while !parameters.is_empty() && Instant::now() < until {
-            let answer = self.ask(Method::Retrieve, resource, Body::None).await?;
+            let answer = self.send_request(Method::Retrieve, resource, Body::None).await?;
             let Body::Representation(stored) = &answer.body else { return Ok(()) };
             let has = |(name, value): &(String, String)| {
                 stored.elements().iter().any(|element| element.name == *name && element.text == *value)
@@ -100,7 +100,7 @@ impl Tree<'_> {
             if parameters.iter().all(has) {
                 return Ok(());
             }
-            sleep(AWAITED_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl Tree<'_> {
         fault: Option<&Fault>,
         is_first: bool,
     ) -> Result<bool, String> {
-        let answer = self.ask(Method::Retrieve, resource, Body::None).await?;
+        let answer = self.send_request(Method::Retrieve, resource, Body::None).await?;
         let (Body::Representation(stored), Some(etag)) = (answer.body, answer.etag) else { return Ok(false) };
         if is_first && stored.get("originalMO").is_some() {
             return Ok(false);
@@ -145,14 +145,14 @@ impl Tree<'_> {
     pub(crate) async fn write_trigger_address(&self, scl: &Path, address: &str) -> Result<(), String> {
         let name = "remTriggerAddr";
         let body = Body::Attribute { name: name.to_owned(), value: Value::Text(address.to_owned()) };
-        match self.ask(Method::Update, &scl.child(name), body).await? {
+        match self.send_request(Method::Update, &scl.child(name), body).await? {
             // In open mode a device needs no password, but its scl must still exist.
             answer if answer.status == StatusCode::NotFound => Err(format!("{scl} does not exist")),
             answer => check_status(&answer),
         }
     }
 
-    pub(crate) async fn ask(
+    pub(crate) async fn send_request(
         &self,
         method: Method,
         target: &Path,

@@ -7,7 +7,7 @@ use banyan_model::query::ParameterChange;
 use std::fmt::Write;
 
 /// Maximum size of a trace, in bytes. Later messages are dropped.
-const OCTETS_MAX: usize = 1 << 20;
+const TRACE_BYTES_MAX: usize = 1 << 20;
 /// Placeholder for a password.
 const HIDDEN: &str = "***";
 
@@ -36,7 +36,7 @@ impl Trace {
     }
 
     fn add(&mut self, from: &str, message: &str) {
-        if self.change_numbers.is_empty() || self.messages.len() > OCTETS_MAX {
+        if self.change_numbers.is_empty() || self.messages.len() > TRACE_BYTES_MAX {
             return;
         }
         let message = match message.trim() {

@@ -3,7 +3,7 @@
 //! A device counts as present in the tree once it has `deviceInfo`. Its commands are created at the same time, as are
 //! the actions that ETSI defines for reboot and firmware.
 
-use super::stored::{KEPT, Tree, check_status};
+use super::stored::{PRESERVED_ATTRIBUTES, TreeClient, check_status};
 use banyan_management::{cwmp::TableReport, mapping::Object};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
@@ -31,7 +31,7 @@ const CURRENT: &str = "current";
 /// Maximum number of concurrent requests to the tree for one device.
 const REQUESTS_MAX: usize = 8;
 
-impl Tree<'_> {
+impl TreeClient<'_> {
     /// Creates or updates the management objects of a device. Objects that are up to date are not written.
     ///
     /// # Errors
@@ -72,16 +72,16 @@ impl Tree<'_> {
 
 /// The management objects and commands of a device in the tree.
 struct DeviceResources<'a> {
-    tree: &'a Tree<'a>,
+    tree: &'a TreeClient<'a>,
     collection: Path,
     /// Names of the existing management objects and commands.
     names: HashSet<String>,
 }
 
 impl<'a> DeviceResources<'a> {
-    async fn read(tree: &'a Tree<'a>, device: &Path) -> Result<Self, String> {
+    async fn read(tree: &'a TreeClient<'a>, device: &Path) -> Result<Self, String> {
         let collection = device.child("mgmtObjs");
-        let Body::Representation(list) = tree.ask(Method::Retrieve, &collection, Body::None).await?.body
+        let Body::Representation(list) = tree.send_request(Method::Retrieve, &collection, Body::None).await?.body
         else {
             return Err(format!("{device} does not exist"));
         };
@@ -137,10 +137,10 @@ impl<'a> DeviceResources<'a> {
             if !holder_path.name().is_some_and(|name| self.names.contains(name)) {
                 continue;
             }
-            let answer = self.tree.ask(Method::Retrieve, &holder_path, Body::None).await?;
+            let answer = self.tree.send_request(Method::Retrieve, &holder_path, Body::None).await?;
             let Body::Representation(list) = &answer.body else { continue };
             for id in references(list).filter(is_gone) {
-                let deletion = self.tree.ask(Method::Delete, &holder_path.child(id), Body::None).await?;
+                let deletion = self.tree.send_request(Method::Delete, &holder_path.child(id), Body::None).await?;
                 if deletion.status != StatusCode::NotFound {
                     check_status(&deletion)?;
                 }
@@ -163,7 +163,7 @@ impl<'a> DeviceResources<'a> {
             return Ok(true);
         }
         let resource = parent.child(name);
-        let answer = self.tree.ask(Method::Retrieve, &resource, Body::None).await?;
+        let answer = self.tree.send_request(Method::Retrieve, &resource, Body::None).await?;
         match (answer.status, &answer.body) {
             (StatusCode::Ok, Body::Representation(stored)) => {
                 if representation.attributes.iter().all(|(name, value)| stored.get(name) == Some(value)) {
@@ -173,7 +173,7 @@ impl<'a> DeviceResources<'a> {
                 let is_part = representation.resource_type.def().category == Category::MgmtParameters;
                 for attribute in representation.resource_type.def().attributes {
                     let name = attribute.field.name;
-                    let stays = KEPT.contains(&name) || is_part && attribute.update != Mode::NotPermitted;
+                    let stays = PRESERVED_ATTRIBUTES.contains(&name) || is_part && attribute.update != Mode::NotPermitted;
                     if let Some(value) =
                         stored.get(name).filter(|_| stays && representation.get(name).is_none())
                     {
@@ -211,7 +211,7 @@ impl<'a> DeviceResources<'a> {
                 representation.set(name, Value::Text(original.to_owned()));
             }
         }
-        let answer = self.tree.ask(Method::Create, parent, Body::Representation(representation)).await?;
+        let answer = self.tree.send_request(Method::Create, parent, Body::Representation(representation)).await?;
         match answer.status {
             StatusCode::Conflict => Ok(false),
             _ => check_status(&answer).map(|()| true),

@@ -93,7 +93,7 @@ impl ConnectionRequests {
     /// Sends a connection request to the device of an scl, and returns the response status.
     async fn send(&self, address: &str, scl: &str, limit: Duration) -> Result<StatusCode, WakeError> {
         let device = Path::parse(scl).unwrap_or_default();
-        let answer = self.ask(address.trim(), &device, limit).await;
+        let answer = self.send_by_scheme(address.trim(), &device, limit).await;
         let is_new_failure = failures::record(&self.metrics.strangers, &device, &answer);
         if is_new_failure && matches!(answer, Ok(StatusCode::UNAUTHORIZED)) {
             warn!(%device, address, "device rejected the connection request credentials");
@@ -101,7 +101,7 @@ impl ConnectionRequests {
         answer
     }
 
-    async fn ask(&self, address: &str, device: &Path, limit: Duration) -> Result<StatusCode, WakeError> {
+    async fn send_by_scheme(&self, address: &str, device: &Path, limit: Duration) -> Result<StatusCode, WakeError> {
         if let Some(address) = address.strip_prefix(DATAGRAM_SCHEME) {
             return self.send_datagrams(address, device).await;
         }

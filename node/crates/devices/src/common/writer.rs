@@ -1,7 +1,7 @@
 //! Writes device reports to the tree with limited concurrency. When a whole region powers up, the remaining reports are
 //! queued, and further devices are told to retry later.
 
-use super::{sessions::Sessions, stored::Tree};
+use super::{sessions::Sessions, stored::TreeClient};
 use crate::metrics::DeviceMetrics;
 use banyan_client::Client;
 use banyan_management::{
@@ -30,10 +30,10 @@ const WRITING_MAX: usize = 32;
 /// Number of devices with a pending report at which new sessions are rejected.
 const WAITING_MAX: usize = 2_000;
 /// Timeout for writing one report, excluding the time in the queue.
-const WITHIN: Duration = Duration::from_secs(300);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The data that a device reported in one session.
-pub(crate) struct Statement {
+pub(crate) struct DeviceReport {
     pub(crate) device: Path,
     /// The new connection request address.
     pub(crate) trigger_address: Option<String>,
@@ -45,16 +45,16 @@ pub(crate) struct Statement {
     pub(crate) described_software: Option<String>,
 }
 
-/// A `Statement` together with the objects that were read from the device, or the faults that prevented reading them.
-pub(crate) struct News {
-    pub(crate) statement: Statement,
-    pub(crate) objects: Vec<ObjectNews>,
+/// A `DeviceReport` together with the objects that were read from the device, or the faults that prevented reading them.
+pub(crate) struct SessionReport {
+    pub(crate) statement: DeviceReport,
+    pub(crate) objects: Vec<ObjectUpdate>,
     /// Tables that the device has listed.
     pub(crate) tables: Vec<TableReport>,
 }
 
 /// A management object that an application created, with the device's report for it.
-pub(crate) struct ObjectNews {
+pub(crate) struct ObjectUpdate {
     pub(crate) object: WantedObject,
     pub(crate) report: ObjectReport,
     /// Parameters that an application's request is writing concurrently. That write must come first, because it would
@@ -62,14 +62,14 @@ pub(crate) struct ObjectNews {
     pub(crate) changed_values: Vec<(String, String)>,
 }
 
-impl From<Statement> for News {
-    fn from(statement: Statement) -> News {
-        News { statement, objects: Vec::new(), tables: Vec::new() }
+impl From<DeviceReport> for SessionReport {
+    fn from(statement: DeviceReport) -> SessionReport {
+        SessionReport { statement, objects: Vec::new(), tables: Vec::new() }
     }
 }
 
 /// Queues device reports and writes them to the tree.
-pub(crate) struct Writer {
+pub(crate) struct ReportWriter {
     client: Client,
     sessions: Arc<Sessions>,
     metrics: Arc<DeviceMetrics>,
@@ -79,12 +79,12 @@ pub(crate) struct Writer {
     count: AtomicU64,
 }
 
-impl Writer {
-    pub(crate) fn new(client: Client, sessions: Arc<Sessions>, metrics: Arc<DeviceMetrics>) -> Arc<Writer> {
+impl ReportWriter {
+    pub(crate) fn new(client: Client, sessions: Arc<Sessions>, metrics: Arc<DeviceMetrics>) -> Arc<ReportWriter> {
         let permits = Semaphore::new(WRITING_MAX);
         let newest = Mutex::default();
         let count = AtomicU64::default();
-        Arc::new(Writer { client, sessions, metrics, permits, newest, count })
+        Arc::new(ReportWriter { client, sessions, metrics, permits, newest, count })
     }
 
     /// Returns true if new sessions should be rejected.
@@ -94,7 +94,7 @@ impl Writer {
 
     /// Writes a report. Returns on completion or after `wait_max`; the write then continues in the background, even if
     /// the device disconnects.
-    pub(crate) async fn write(self: &Arc<Writer>, scl: Scl, news: impl Into<News>, wait_max: Duration) {
+    pub(crate) async fn write(self: &Arc<ReportWriter>, scl: Scl, news: impl Into<SessionReport>, wait_max: Duration) {
         let news = news.into();
         let statement = &news.statement;
         if news.is_empty() {
@@ -113,7 +113,7 @@ impl Writer {
         let _ = timeout(wait_max, task).await;
     }
 
-    async fn write_in_turn(&self, scl: &Scl, news: &News, number: u64) {
+    async fn write_in_turn(&self, scl: &Scl, news: &SessionReport, number: u64) {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let statement = &news.statement;
@@ -123,7 +123,7 @@ impl Writer {
             // A newer report has superseded this one.
             return;
         }
-        let tree = Tree { client: &self.client, scl, deadline: Instant::now() + WITHIN };
+        let tree = TreeClient { client: &self.client, scl, deadline: Instant::now() + WRITE_TIMEOUT };
         let result = tree.write_all(news).await;
         if is_newest() {
             self.newest.lock().remove(device);
@@ -137,7 +137,7 @@ impl Writer {
         }
     }
 
-    fn record_stored(&self, statement: &Statement) {
+    fn record_stored(&self, statement: &DeviceReport) {
         self.metrics.sessions.done.inc();
         if let Some(software) = &statement.described_software {
             self.sessions.record_description(&statement.device, software);
@@ -145,9 +145,9 @@ impl Writer {
     }
 }
 
-impl News {
+impl SessionReport {
     fn is_empty(&self) -> bool {
-        let Statement { trigger_address, objects, position, parameters, .. } = &self.statement;
+        let DeviceReport { trigger_address, objects, position, parameters, .. } = &self.statement;
         trigger_address.is_none()
             && objects.is_empty()
             && position.is_none()
@@ -156,8 +156,8 @@ impl News {
     }
 }
 
-impl Tree<'_> {
-    async fn write_all(&self, News { statement, objects, tables }: &News) -> Result<(), String> {
+impl TreeClient<'_> {
+    async fn write_all(&self, SessionReport { statement, objects, tables }: &SessionReport) -> Result<(), String> {
         let device = &statement.device;
         // Write the address first, so that the device can be woken as soon as it appears in the tree.
         if let Some(address) = &statement.trigger_address {
@@ -171,7 +171,7 @@ impl Tree<'_> {
             let report = ObjectReport { parameters: values.clone(), fault: None };
             self.write_parameters(object, &report).await?;
         }
-        for ObjectNews { object, report, changed_values } in objects {
+        for ObjectUpdate { object, report, changed_values } in objects {
             self.wait_for(&object.path, changed_values).await?;
             self.write_parameters(object, report).await?;
         }
@@ -190,7 +190,7 @@ mod tests {
         let client =
             Client::new(banyan_client::Config { nodes, ..Default::default() }).expect("a valid address");
         let sessions = Arc::new(Sessions::new(false));
-        let writer = Writer::new(client, Arc::clone(&sessions), Arc::default());
+        let writer = ReportWriter::new(client, Arc::clone(&sessions), Arc::default());
         let device = Path::scl_base().child("scls").child("a");
         let is_known = || sessions.supersede(&device).1.expect("remembered").is_fresh(None);
         let scl = Scl {
@@ -203,7 +203,7 @@ mod tests {
         let all_permits = writer.permits.acquire_many(WRITING_MAX as u32).await.expect("open");
 
         for (described_software, known_after) in [(None, true), (Some("1.1".to_owned()), false)] {
-            let statement = Statement {
+            let statement = DeviceReport {
                 device: device.clone(),
                 trigger_address: Some("http://device.example/".to_owned()),
                 objects: Vec::new(),

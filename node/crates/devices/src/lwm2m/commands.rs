@@ -22,12 +22,12 @@ use tracing::warn;
 
 /// Maximum size of a package that the edge relays.
 const PACKAGE_BYTES_MAX: usize = 16 << 20;
-const FETCHED_WITHIN: Duration = Duration::from_secs(60);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout in minutes for a sent command, unless its `minutes` argument overrides it.
 const MINUTES: u64 = 60;
 
 /// The result of a command; `None` while it is running.
-type End = Option<Result<(), Fault>>;
+type CommandResult = Option<Result<(), Fault>>;
 
 impl Session<'_> {
     /// Sends the pending commands and checks the running ones. `has_registered` means that the device has just started.
@@ -57,7 +57,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn execute(&mut self, command: &Command) -> Result<End, SessionError> {
+    async fn execute(&mut self, command: &Command) -> Result<CommandResult, SessionError> {
         let usual = match command.kind {
             CommandKind::Reboot => "/3/0/4",
             CommandKind::Reset => "/3/0/5",
@@ -79,7 +79,7 @@ impl Session<'_> {
         Ok(Some(self.request(request, &path).await?.map(drop)))
     }
 
-    async fn begin_update(&mut self, command: &Command) -> Result<End, SessionError> {
+    async fn begin_update(&mut self, command: &Command) -> Result<CommandResult, SessionError> {
         let Some(url) = argument(command, "url") else {
             return Ok(Some(Err(invalid("url: missing".to_owned()))));
         };
@@ -142,7 +142,7 @@ impl Session<'_> {
         }
     }
 
-    async fn follow_update(&mut self, command: &Command) -> Result<End, SessionError> {
+    async fn follow_update(&mut self, command: &Command) -> Result<CommandResult, SessionError> {
         if command.is_cancelled {
             let result = self.clear_update().await?;
             return Ok(Some(result.and_then(|_| Err(invalid("cancelled".to_owned())))));
@@ -156,7 +156,7 @@ impl Session<'_> {
         &mut self,
         command: &Command,
         has_new_version: bool,
-    ) -> Result<End, SessionError> {
+    ) -> Result<CommandResult, SessionError> {
         let entries = match self.read_update().await? {
             Ok(entries) => entries,
             Err(_) if has_new_version => return Ok(Some(Ok(()))),
@@ -189,7 +189,7 @@ impl Session<'_> {
         let fetch = async {
             let request = http::Request::get(url).body(Bytes::new()).map_err(|error| error.to_string())?;
             let response =
-                self.server.files.open(request, FETCHED_WITHIN).await.map_err(|error| with_causes(&error))?;
+                self.server.files.open(request, FETCH_TIMEOUT).await.map_err(|error| with_causes(&error))?;
             if !response.status().is_success() {
                 return Err(format!("HTTP status {}", response.status()));
             }
@@ -207,7 +207,7 @@ impl Session<'_> {
             }
             Ok(Ok(package))
         };
-        match tokio::time::timeout(FETCHED_WITHIN, fetch)
+        match tokio::time::timeout(FETCH_TIMEOUT, fetch)
             .await
             .unwrap_or_else(|_| Err("it takes too long".to_owned()))
         {
@@ -233,7 +233,7 @@ fn is_overdue(command: &Command) -> bool {
     command.send_record.as_ref().is_some_and(|record| now().saturating_sub(record.at) / 60 >= minutes)
 }
 
-fn overdue(command: &Command) -> End {
+fn overdue(command: &Command) -> CommandResult {
     let text = "outcome unknown: the device did not report it in time".to_owned();
     is_overdue(command).then(|| Err(Fault { code: "9002".to_owned(), text }))
 }

@@ -1,7 +1,7 @@
 //! Register, Update and De-register. The management object `registration` stores a device's registration and expires
 //! with it.
 
-use super::{LwM2m, session::Needs};
+use super::{LwM2m, session::PendingWork};
 use crate::common::{
     login::is_device,
     stored::{PARAMETERS, check_status},
@@ -61,8 +61,8 @@ impl LwM2m {
         let mut response = Message::new(Code::CREATED);
         response.add(option::LOCATION_PATH, "rd");
         response.add(option::LOCATION_PATH, short_name(path.name().unwrap_or_default()));
-        let device = self.hear(path, link, registration);
-        device.contact.lock().needs = Needs::ALL;
+        let device = self.record_contact(path, link, registration);
+        device.contact.lock().needs = PendingWork::ALL;
         Ok(self.then_session(response, device))
     }
 
@@ -84,7 +84,7 @@ impl LwM2m {
             return Ok(not_registered());
         }
         self.metrics.lwm2m.updated.inc();
-        Ok(self.then_session(Message::new(Code::CHANGED), self.hear(path, link, registration)))
+        Ok(self.then_session(Message::new(Code::CHANGED), self.record_contact(path, link, registration)))
     }
 
     pub(super) async fn deregister(
@@ -94,7 +94,7 @@ impl LwM2m {
         entity: Option<Entity>,
     ) -> Result<Answer, String> {
         let Ok(path) = self.device_of(id, entity) else { return Ok(not_registered()) };
-        let answer = self.tree().ask(Method::Delete, &resource(&path), Body::None).await?;
+        let answer = self.tree().send_request(Method::Delete, &resource(&path), Body::None).await?;
         if answer.status == StatusCode::NotFound {
             return Ok(not_registered());
         }
@@ -126,7 +126,7 @@ impl LwM2m {
     }
 
     pub(super) async fn stored_registration(&self, device: &Path) -> Result<Option<Registration>, String> {
-        let answer = self.tree().ask(Method::Retrieve, &resource(device), Body::None).await?;
+        let answer = self.tree().send_request(Method::Retrieve, &resource(device), Body::None).await?;
         match &answer.body {
             Body::Representation(stored) => Ok(Some(Registration::of_parameters(|name| {
                 stored
@@ -167,18 +167,18 @@ impl LwM2m {
         );
         object.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
         let update =
-            tree.ask(Method::Update, &resource(device), Body::Representation(object.clone())).await?;
+            tree.send_request(Method::Update, &resource(device), Body::Representation(object.clone())).await?;
         if update.status != StatusCode::NotFound {
             return check_status(&update).map(|()| true);
         }
-        if !matches!(tree.ask(Method::Retrieve, device, Body::None).await?.body, Body::Representation(_)) {
+        if !matches!(tree.send_request(Method::Retrieve, device, Body::None).await?.body, Body::Representation(_)) {
             return Ok(false);
         }
         for (name, text) in [("id", NAME), ("moID", NAMESPACE), ("originalMO", "/rd")] {
             object.set(name, Value::Text(text.to_owned()));
         }
         check_status(
-            &tree.ask(Method::Create, &device.child("mgmtObjs"), Body::Representation(object)).await?,
+            &tree.send_request(Method::Create, &device.child("mgmtObjs"), Body::Representation(object)).await?,
         )
         .map(|()| true)
     }
@@ -196,7 +196,7 @@ impl LwM2m {
         }
         let answer = self
             .tree()
-            .ask(Method::Create, &Path::scl_base().child("scls"), Body::Representation(scl))
+            .send_request(Method::Create, &Path::scl_base().child("scls"), Body::Representation(scl))
             .await?;
         if answer.status == StatusCode::Conflict { Ok(()) } else { check_status(&answer) }
     }

@@ -2,7 +2,7 @@
 //! the objects that applications requested, and runs commands.
 
 use super::{Device, LwM2m};
-use crate::common::{trace::Trace, writer::Statement};
+use crate::common::{trace::Trace, writer::DeviceReport};
 use banyan_coap::protocol::{Code, LinkError, Message, OCTETS, TEXT, option};
 use banyan_management::{
     common::Fault,
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 /// A device that sent a message within this time is assumed to be awake.
-const HEARD_LATELY: Duration = Duration::from_secs(2);
+const ASSUME_AWAKE_FOR: Duration = Duration::from_secs(2);
 
 /// Name and type of the command that executes an arbitrary resource. The type is the least harmful one, which triggers
 /// a registration update.
@@ -28,7 +28,7 @@ const EXECUTE: (&str, &str) = ("execute", "SCHEDULEINFORM");
 
 /// Pending work for a device that has no corresponding task in the tree.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Needs {
+pub(super) struct PendingWork {
     /// The device has registered, so its description must be read.
     pub(super) description: bool,
     pub(super) observations: bool,
@@ -36,8 +36,8 @@ pub(super) struct Needs {
     pub(super) objects: bool,
 }
 
-impl Needs {
-    pub(super) const ALL: Needs = Needs { description: true, observations: true, objects: true };
+impl PendingWork {
+    pub(super) const ALL: PendingWork = PendingWork { description: true, observations: true, objects: true };
 }
 
 /// Error that aborts a session. The next session does the remaining work.
@@ -56,13 +56,13 @@ pub(super) struct Session<'a> {
     pub(super) server: &'a LwM2m,
     pub(super) device: &'a Device,
     pub(super) registration: Registration,
-    pub(super) needs: Needs,
+    pub(super) needs: PendingWork,
     pub(super) state: DeviceState,
     trace: Trace,
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(server: &'a LwM2m, device: &'a Device, needs: Needs) -> Session<'a> {
+    pub(super) fn new(server: &'a LwM2m, device: &'a Device, needs: PendingWork) -> Session<'a> {
         let registration = device.contact.lock().registration.clone();
         Session {
             server,
@@ -137,7 +137,7 @@ impl<'a> Session<'a> {
         let path = &self.device.path;
         let address =
             path.name().filter(|_| path.segments().len() == 2).map(|name| format!("{LWM2M_SCHEME}:{name}"));
-        let statement = Statement {
+        let statement = DeviceReport {
             device: path.clone(),
             trigger_address: address.filter(|address| Some(address) != self.state.trigger_address.as_ref()),
             objects: objects::of_device(
@@ -258,7 +258,7 @@ impl<'a> Session<'a> {
     /// Checks that the device is awake, then records that it is about to receive an at-most-once operation. Returns
     /// false if the operation must not be sent.
     pub(super) async fn record_start(&mut self, key: &str, software: &str) -> Result<bool, SessionError> {
-        if self.device.contact.lock().last_heard.elapsed() > HEARD_LATELY {
+        if self.device.contact.lock().last_heard.elapsed() > ASSUME_AWAKE_FOR {
             // Any response shows that the device is awake.
             drop(self.read(&ResourcePath::of(&[3, 0, 0])).await?);
         }

@@ -133,7 +133,7 @@ impl LwM2m {
     }
 
     /// Handles a Send request, in which a device pushes values.
-    pub(super) async fn take_values(
+    pub(super) async fn handle_send(
         self: &Arc<Self>,
         request: &Message,
         link: &Link,
@@ -159,7 +159,7 @@ impl LwM2m {
         if let Err(why) = self.store_values(&path, entries).await? {
             return refuse(&why);
         }
-        Ok(self.then_session(Message::new(Code::CHANGED), self.hear(path, link, registration)))
+        Ok(self.then_session(Message::new(Code::CHANGED), self.record_contact(path, link, registration)))
     }
 
     async fn store_notification(
@@ -233,13 +233,13 @@ impl LwM2m {
         let mut container = Representation::new(ResourceType::Container);
         container.set("id", Value::Text(path.name().unwrap_or_default().to_owned()));
         if device != scl
-            && let Body::Representation(scl) = tree.ask(Method::Retrieve, scl, Body::None).await?.body
+            && let Body::Representation(scl) = tree.send_request(Method::Retrieve, scl, Body::None).await?.body
             && let Some(right) = scl.get("accessRightID")
         {
             container.set("accessRightID", right.clone());
         }
         let answer =
-            tree.ask(Method::Create, &scl.child("containers"), Body::Representation(container)).await?;
+            tree.send_request(Method::Create, &scl.child("containers"), Body::Representation(container)).await?;
         if answer.status == StatusCode::Conflict { Ok(()) } else { check_status(&answer) }
     }
 }

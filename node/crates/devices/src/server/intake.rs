@@ -27,10 +27,10 @@ const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const LONG_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of bytes that are read from a discarded message.
 const IGNORED_BYTES_MAX: usize = 64 << 20;
-const MESSAGE_WITHIN: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The body of a request.
-pub(crate) enum Intake<'a> {
+pub(crate) enum RequestBody<'a> {
     /// The complete body, with the permit that a large body holds.
     Whole(Bytes, Option<SemaphorePermit<'a>>),
     /// The body was too large and was discarded.
@@ -48,7 +48,7 @@ impl Devices {
         head: &Parts,
         body: Incoming,
         peer: &Peer,
-    ) -> Result<Intake<'_>, Box<Response>> {
+    ) -> Result<RequestBody<'_>, Box<Response>> {
         let refuse = |status, why: &'static str| {
             warn!(source = %peer.address, why, "rejected a device message");
             Box::new(plain(status, why))
@@ -61,7 +61,7 @@ impl Devices {
             response.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
             return Err(response);
         }
-        match timeout(MESSAGE_WITHIN, self.collect(scl, head, body, peer)).await {
+        match timeout(READ_TIMEOUT, self.collect(scl, head, body, peer)).await {
             Ok(Some(intake)) => Ok(intake),
             Ok(None) => Err(refuse(StatusCode::BAD_REQUEST, "the message is incomplete or too large")),
             Err(_) => Err(refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the message")),
@@ -69,7 +69,7 @@ impl Devices {
     }
 
     /// Returns `None` if the connection breaks or the body exceeds `IGNORED_BYTES_MAX`.
-    async fn collect(&self, scl: &Scl, head: &Parts, mut body: Incoming, peer: &Peer) -> Option<Intake<'_>> {
+    async fn collect(&self, scl: &Scl, head: &Parts, mut body: Incoming, peer: &Peer) -> Option<RequestBody<'_>> {
         let mut buffer = BytesMut::new();
         let mut permit = None;
         let mut length = 0;
@@ -93,7 +93,7 @@ impl Devices {
                 return None;
             }
         }
-        Some(if is_kept { Intake::Whole(buffer.freeze(), permit) } else { Intake::TooLong })
+        Some(if is_kept { RequestBody::Whole(buffer.freeze(), permit) } else { RequestBody::TooLong })
     }
 
     /// Returns true if a request belongs to a session or carries valid device credentials.

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tracing::warn;
 
 /// Minimum time between log messages for one address, because port scanners connect constantly.
-const SILENCE: Duration = Duration::from_secs(3_600);
+const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Maximum number of addresses that are logged within that time.
 const SOURCES_MAX: usize = 100;
 
@@ -33,7 +33,7 @@ impl DeviceTls {
     /// Returns true if a failure from this address should be logged now.
     fn should_log(&self, source: IpAddr) -> bool {
         let mut log_times = self.log_times.lock();
-        log_times.retain(|_, since| since.elapsed() < SILENCE);
+        log_times.retain(|_, since| since.elapsed() < LOG_INTERVAL);
         if log_times.len() >= SOURCES_MAX || log_times.contains_key(&source) {
             return false;
         }

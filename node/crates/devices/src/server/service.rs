@@ -1,10 +1,10 @@
 //! The HTTP service for managed devices. It passes each message to TR-069 or to OMA DM, by its content type.
 
 use crate::{
-    common::{login::Logins, plain, results::Results, sessions::Sessions, try_later, writer::Writer},
+    common::{login::Logins, plain, results::ResultRecorder, sessions::Sessions, try_later, writer::ReportWriter},
     metrics::DeviceMetrics,
     oma_dm::{self, DmSessions},
-    server::intake::Intake,
+    server::intake::RequestBody,
 };
 use banyan_client::Client;
 use banyan_edge_core::guard::Guard;
@@ -30,9 +30,9 @@ pub(crate) struct Devices {
     /// True if connection requests can be sent to devices behind NAT.
     pub(crate) takes_datagrams: bool,
     pub(crate) sessions: Arc<Sessions>,
-    pub(crate) writer: Arc<Writer>,
+    pub(crate) writer: Arc<ReportWriter>,
     pub(crate) dm: DmSessions,
-    pub(crate) results: Results,
+    pub(crate) results: ResultRecorder,
     pub(crate) metrics: Arc<DeviceMetrics>,
 }
 
@@ -62,18 +62,18 @@ impl Service for Devices {
         };
         let too_large = StatusCode::PAYLOAD_TOO_LARGE;
         let (body, _permit) = match self.read_message(&scl, &head, body, peer).await {
-            Ok(Intake::Whole(body, permit)) => (body, permit),
-            Ok(Intake::TooLong) if oma_dm::is_dm(&head.headers) => {
+            Ok(RequestBody::Whole(body, permit)) => (body, permit),
+            Ok(RequestBody::TooLong) if oma_dm::is_dm(&head.headers) => {
                 return plain(too_large, "the message exceeds 256 KiB");
             }
-            Ok(Intake::TooLong) => {
+            Ok(RequestBody::TooLong) => {
                 return self.skip_message(&scl, &head, peer, too_large, "the message is too large").await;
             }
             Err(response) => return *response,
         };
         if oma_dm::is_dm(&head.headers) {
-            return self.answer_dm(&scl, &head, &body, peer).await;
+            return self.respond_dm(&scl, &head, &body, peer).await;
         }
-        self.answer_cwmp(&scl, &head, &body, peer).await
+        self.respond_cwmp(&scl, &head, &body, peer).await
     }
 }

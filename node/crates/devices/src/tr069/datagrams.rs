@@ -25,9 +25,9 @@ use tracing::{debug, warn};
 const DATAGRAM_BYTES_MAX: usize = 1_500;
 /// Number of times that a request is sent, because datagrams can be lost. Devices ignore duplicates.
 const COPIES: usize = 3;
-const COPY_PAUSE: Duration = Duration::from_millis(200);
+const COPY_INTERVAL: Duration = Duration::from_millis(200);
 /// Delay after a socket error.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Size of the STUN header, in bytes.
 const STUN_HEAD: usize = 20;
@@ -85,14 +85,14 @@ impl DatagramPort {
                     let local_ip = path.local.unwrap_or(self.local_address.ip());
                     let local_address = SocketAddr::new(local_ip, self.local_address.port());
                     let Some((answer, to)) = stun_answer(request, path.peer, local_address) else { continue };
-                    self.nats.record(path, tells_change(request));
+                    self.nats.record(path, has_binding_change(request));
                     if let Err(error) = socket.send(&answer, path_to(to, path.local)).await {
                         debug!(%error, %to, "failed to send a STUN response");
                     }
                 }
                 Err(error) => {
                     warn!(%error, "failed to receive a datagram on devices.listen_udp");
-                    sleep(ERROR_PAUSE).await;
+                    sleep(ERROR_BACKOFF).await;
                 }
             }
         }
@@ -123,7 +123,7 @@ impl DatagramPort {
             for (to, request) in &requests {
                 socket.send(request.as_bytes(), path_to(*to, local)).await?;
             }
-            sleep(COPY_PAUSE).await;
+            sleep(COPY_INTERVAL).await;
         }
         Ok(true)
     }
@@ -136,7 +136,7 @@ fn path_to(peer: SocketAddr, local: Option<IpAddr>) -> DatagramPath {
 }
 
 /// Returns true if a binding request reports that the device's public address has changed.
-fn tells_change(request: &[u8]) -> bool {
+fn has_binding_change(request: &[u8]) -> bool {
     let mut attributes = request.get(STUN_HEAD..).unwrap_or_default();
     while let Some((head, rest)) = attributes.split_first_chunk::<4>() {
         if head[..2] == BINDING_CHANGE {
@@ -201,9 +201,9 @@ mod tests {
             (&[0xC0, 0x01, 0, 4, 0xC0, 0x02, 0, 0], false),
             (&[0xC0, 0x01, 0, 9, 0xC0, 0x02, 0, 0], false),
         ] {
-            assert_eq!(tells_change(&[&head, attributes].concat()), expected, "{attributes:?}");
+            assert_eq!(has_binding_change(&[&head, attributes].concat()), expected, "{attributes:?}");
         }
-        assert!(!tells_change(&head[1..]));
+        assert!(!has_binding_change(&head[1..]));
     }
 
     fn nat(number: usize) -> IpAddr {

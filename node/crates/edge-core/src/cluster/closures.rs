@@ -15,7 +15,7 @@ const HOLD: Duration = Duration::from_millis(500);
 /// Time that a response may take beyond [`HOLD`].
 const SLACK: Duration = Duration::from_secs(1);
 /// Minimum interval between polls.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Sessions, logins or tokens of this edge that the cluster may revoke.
 pub trait Revocable: Send + Sync {
@@ -39,11 +39,11 @@ pub async fn follow(
                     last_number = closures.number;
                     metrics.closures.inc_by(closures.closed.len() as u64);
                     apply_to_all(&targets, asked_at, &closures).await;
-                    metrics.record_closures_update();
+                    metrics.record_revocation_update();
                 }
                 Err(failure) => debug!(%failure, "failed to fetch revocations; retrying"),
             }
-            sleep_until(asked_at + PAUSE).await;
+            sleep_until(asked_at + POLL_INTERVAL_MIN).await;
         }
     };
     stop.run_until_cancelled(following).await;

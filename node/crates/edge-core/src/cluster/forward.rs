@@ -63,7 +63,7 @@ impl Handler for Forwarder {
         let container = container_posted_to(&request);
         let answer = self.client.submit(request, time::Instant::now() + self.timeout).await;
         let answer = answer.map(|answer| match (name, container) {
-            (_, Some(container)) => with_place_of_values(&container, answer),
+            (_, Some(container)) => with_instances_hint(&container, answer),
             (Some(attribute), None) => with_name_of(attribute.field.name, answer),
             (None, None) => answer,
         });
@@ -125,7 +125,7 @@ impl Handler for Forwarder {
 
     async fn exchange(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
         self.unreached.report_request(&request.requesting_entity.0);
-        let mut exchange = self.check_and_answer(request, peer).await;
+        let mut exchange = self.check_and_respond(request, peer).await;
         if self.text_content {
             text_content::show(&mut exchange.response.body);
         }
@@ -134,14 +134,14 @@ impl Handler for Forwarder {
 }
 
 impl Forwarder {
-    async fn check_and_answer(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
+    async fn check_and_respond(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
         if let Err(refusal) = self.check_contacts(&request) {
             return ResponsePrimitive::from(refusal).into();
         }
         let is_mid = request.reference_point == ReferencePoint::Mid;
         if let Some(registrations) = self.registrations.as_ref().filter(|_| is_mid) {
             // Boxed, like the polls below, so that this large future does not inflate the future of other requests.
-            return Box::pin(self.answer_over_mid(registrations, request, peer)).await;
+            return Box::pin(self.respond_over_mid(registrations, request, peer)).await;
         }
         match self.check_own_link(&request, peer) {
             Ok(()) => self.answer(request).await,
@@ -150,7 +150,7 @@ impl Forwarder {
     }
 
     /// Handles an SCL's request. Registrations are checked first, and audited if they are rejected.
-    async fn answer_over_mid(
+    async fn respond_over_mid(
         &self,
         registrations: &Registrations,
         request: RequestPrimitive,
@@ -257,7 +257,7 @@ fn container_posted_to(request: &RequestPrimitive) -> Option<Path> {
 }
 
 /// Adds a hint about where to post values to the response, if a container rejected one.
-fn with_place_of_values(container: &Path, answer: ResponsePrimitive) -> ResponsePrimitive {
+fn with_instances_hint(container: &Path, answer: ResponsePrimitive) -> ResponsePrimitive {
     match answer.status {
         StatusCode::MethodNotAllowed => {
             let info = format!("{}; post values to ...{container}/contentInstances", answer.info);
@@ -295,7 +295,7 @@ mod tests {
         }
         let container = Path::parse("/containers/power").expect("a path");
         let refusal = ResponsePrimitive::from(Refusal::new(StatusCode::MethodNotAllowed, "no"));
-        let answer = with_place_of_values(&container, refusal);
+        let answer = with_instances_hint(&container, refusal);
         assert_eq!(answer.info, "no; post values to .../containers/power/contentInstances");
     }
 

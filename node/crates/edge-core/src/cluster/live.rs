@@ -31,9 +31,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 /// How long a client waits for the container's leader before its stream starts without one.
-const LEADER_WITHIN: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a watch on the container is reopened.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The live streams of this edge.
 #[derive(Clone)]
@@ -98,7 +98,7 @@ pub(super) async fn watch(
         _permit: permit,
         _open: open,
     };
-    match watch.observe(LEADER_WITHIN).await {
+    match watch.observe(LEADER_TIMEOUT).await {
         // The node has reached `request.observers_max`, and waiting would look like a container without new values.
         Err(full @ RequestError::Busy { .. }) => {
             let info = "too many watches on the container's node (request.observers_max)".to_owned();
@@ -185,7 +185,7 @@ impl Watch {
         let refused = |answer: ResponsePrimitive| LiveEnd::Refused(Refusal::new(answer.status, answer.info));
         loop {
             let Some(observer) = &mut self.observer else {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
                 let opened = self.observe(self.forwarder.timeout).await;
                 self.wait_or_fail(opened).map_err(refused)?;
                 continue;

@@ -6,7 +6,7 @@
 //! earlier, the message stays unacknowledged and the next poll gets it.
 //!
 //! A client that has half-closed its connection may be gone, or may still be reading, like `nc -N`. It gets any message
-//! that arrives within [`PATIENCE`]; then its poll times out, so that a dead client holds neither a permit nor a
+//! that arrives within [`HALF_CLOSE_TIMEOUT`]; then its poll times out, so that a dead client holds neither a permit nor a
 //! message for long.
 //!
 //! Invariant: a poll counts toward the limit from its start until its message is acknowledged.
@@ -28,15 +28,15 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 /// Duration of one round, for which the leader holds a poll.
-const STRETCH: Duration = Duration::from_secs(10);
-/// Time that a response may take beyond [`STRETCH`].
+const POLL_ROUND: Duration = Duration::from_secs(10);
+/// Time that a response may take beyond [`POLL_ROUND`].
 const SLACK: Duration = Duration::from_secs(2);
 /// Delay before the next round when no leader was available.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Timeout for an acknowledgment; a failover takes less than two seconds.
-const CONFIRM: Duration = Duration::from_secs(5);
+const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a poll continues after its client has half-closed the connection.
-const PATIENCE: Duration = Duration::from_secs(1);
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The polls of this edge.
 #[derive(Clone)]
@@ -62,7 +62,7 @@ impl Polls {
             answer = self.ask(client, &request) => answer,
             // The client polls again through another edge.
             () = self.stop.cancelled() => (no_message(), None),
-            () = sending_ended(PATIENCE) => (no_message(), None),
+            () = sending_ended(HALF_CLOSE_TIMEOUT) => (no_message(), None),
         };
         match answer {
             (response, None) => response.into(),
@@ -78,7 +78,7 @@ impl Polls {
     async fn ask(&self, client: &Client, request: &RequestPrimitive) -> (ResponsePrimitive, Option<u64>) {
         let until = Instant::now() + self.timeout;
         loop {
-            let hold = until.saturating_duration_since(Instant::now()).min(STRETCH);
+            let hold = until.saturating_duration_since(Instant::now()).min(POLL_ROUND);
             if hold.is_zero() {
                 return (no_message(), None);
             }
@@ -86,13 +86,13 @@ impl Polls {
             match client.poll(request, hold, asked_at + hold + SLACK).await {
                 // No message arrived in this round. The delay prevents a tight loop if the round was cut short.
                 Ok((response, None)) if response.status == StatusCode::RequestTimeout => {
-                    sleep_until((asked_at + PAUSE).min(until)).await;
+                    sleep_until((asked_at + RETRY_DELAY).min(until)).await;
                 }
                 Ok(answer) => return answer,
                 // There is no leader at the moment.
                 Err(failure) if failure.retry_after().is_some() => {
                     debug!(%failure, "long poll failed; retrying");
-                    sleep_until((Instant::now() + PAUSE).min(until)).await;
+                    sleep_until((Instant::now() + RETRY_DELAY).min(until)).await;
                 }
                 Err(failure) => return (failure.response(), None),
             }
@@ -103,7 +103,7 @@ impl Polls {
 fn confirm(client: Client, channel: Path, sequence: u64, permit: FairPermit) {
     tokio::spawn(async move {
         // An unacknowledged message goes to the next poll: delivery is at least once.
-        if let Err(failure) = client.taken(&channel, sequence, Instant::now() + CONFIRM).await {
+        if let Err(failure) = client.taken(&channel, sequence, Instant::now() + ACK_TIMEOUT).await {
             debug!(%channel, sequence, %failure, "failed to acknowledge a channel message");
         }
         drop(permit);

@@ -24,10 +24,10 @@ use tracing::{debug, info, warn};
 
 const KNOWN_FOR: Duration = Duration::from_secs(60);
 const UNKNOWN_FOR: Duration = Duration::from_secs(5);
-const REMEMBERED_MAX: usize = 8_192;
+const CACHED_MAX: usize = 8_192;
 const LOOKUPS_MAX: usize = 1_024;
 /// Timeout for a lookup: an unauthenticated request does not get the full request timeout.
-const LOOK_UP_MAX: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// Result of a lookup; `Err` if it failed.
 type LookUpResult = Result<Option<Token>, ()>;
@@ -43,11 +43,11 @@ pub(crate) struct ValidToken {
 pub(crate) struct Tokens {
     client: Client,
     timeout: Duration,
-    memory: Mutex<Memory>,
+    memory: Mutex<TokenCache>,
 }
 
 #[derive(Default)]
-struct Memory {
+struct TokenCache {
     entities: ExpiringCache<ValidToken>,
     unknown: ExpiringCache<()>,
     lookups: HashMap<Digest, Arc<OnceCell<LookUpResult>>>,
@@ -55,7 +55,7 @@ struct Memory {
 
 impl Tokens {
     pub(crate) fn new(client: Client, timeout: Duration) -> Tokens {
-        Tokens { client, timeout: timeout.min(LOOK_UP_MAX), memory: Mutex::default() }
+        Tokens { client, timeout: timeout.min(LOOKUP_TIMEOUT_MAX), memory: Mutex::default() }
     }
 
     /// Returns a token; `None` if it is unknown, expired or revoked.
@@ -78,7 +78,7 @@ impl Tokens {
             }
             Arc::clone(memory.lookups.entry(digest).or_default())
         };
-        let question = Question { tokens: self, digest, cell };
+        let question = LookupWaiter { tokens: self, digest, cell };
         let token = self.ask(digest, &question.cell).await;
         let token = token.map_err(|()| unavailable("Authorization: failed to look up the token; retry later"))?;
         Ok(question.finish(token))
@@ -88,7 +88,7 @@ impl Tokens {
     pub(crate) fn forget(&self, closures: &Closures) {
         let mut memory = self.memory.lock();
         if closures.everything {
-            *memory = Memory::default();
+            *memory = TokenCache::default();
             return;
         }
         let mut closed = 0;
@@ -139,14 +139,14 @@ impl TokenLookup for Tokens {
 }
 
 /// A request that waits for a lookup. The last waiter removes the lookup, whatever its outcome.
-struct Question<'a> {
+struct LookupWaiter<'a> {
     tokens: &'a Tokens,
     digest: Digest,
     cell: Arc<OnceCell<LookUpResult>>,
 }
 
-impl Question<'_> {
-    fn is_current(&self, memory: &Memory) -> bool {
+impl LookupWaiter<'_> {
+    fn is_current(&self, memory: &TokenCache) -> bool {
         memory.lookups.get(&self.digest).is_some_and(|cell| Arc::ptr_eq(cell, &self.cell))
     }
 
@@ -172,7 +172,7 @@ impl Question<'_> {
     }
 }
 
-impl Drop for Question<'_> {
+impl Drop for LookupWaiter<'_> {
     fn drop(&mut self) {
         let mut memory = self.tokens.memory.lock();
         let is_failed = matches!(self.cell.get(), Some(Err(())));
@@ -213,7 +213,7 @@ impl<T> ExpiringCache<T> {
         self.next += 1;
         self.values.insert(digest, (value, until, number));
         self.order.push_back((digest, number));
-        while self.order.len() > REMEMBERED_MAX {
+        while self.order.len() > CACHED_MAX {
             let Some((oldest, number)) = self.order.pop_front() else { return };
             // A renewed entry appears again later in the queue.
             if self.values.get(&oldest).is_some_and(|(.., last)| *last == number) {
@@ -248,16 +248,16 @@ mod tests {
         let now = Instant::now();
         let mut memory = ExpiringCache::default();
         let until = now + UNKNOWN_FOR;
-        for number in 0..REMEMBERED_MAX {
+        for number in 0..CACHED_MAX {
             memory.insert(digest(number), number, until);
         }
         memory.insert(digest(0), 0, until);
-        memory.insert(digest(REMEMBERED_MAX), 7, until);
-        assert!(memory.values.len() <= REMEMBERED_MAX && memory.order.len() <= REMEMBERED_MAX);
+        memory.insert(digest(CACHED_MAX), 7, until);
+        assert!(memory.values.len() <= CACHED_MAX && memory.order.len() <= CACHED_MAX);
         assert_eq!(memory.get(&digest(0), now), Some(&0), "the entry was renewed");
         assert_eq!(memory.get(&digest(1), now), None);
-        assert_eq!(memory.get(&digest(REMEMBERED_MAX), now), Some(&7));
-        assert_eq!(memory.get(&digest(REMEMBERED_MAX), until), None);
+        assert_eq!(memory.get(&digest(CACHED_MAX), now), Some(&7));
+        assert_eq!(memory.get(&digest(CACHED_MAX), until), None);
         memory.remove(&digest(0));
         assert_eq!(memory.get(&digest(0), now), None);
     }

@@ -20,14 +20,14 @@ const SERVERS_MAX: usize = 16;
 /// The streams of the nodes with pending notifications, by subscriber.
 #[derive(Debug, Default)]
 pub struct UnreachedSubscribers {
-    nodes: Mutex<HashMap<String, Vec<OwingNode>>>,
+    nodes: Mutex<HashMap<String, Vec<PendingNode>>>,
     /// Read on every request, and usually 0.
     count: AtomicUsize,
 }
 
 /// A node with pending notifications, and the server to which a delivery failed.
 #[derive(Debug)]
-struct OwingNode {
+struct PendingNode {
     server: String,
     stream: mpsc::Sender<EdgeToNode>,
 }
@@ -48,27 +48,27 @@ impl UnreachedSubscribers {
         let is_known =
             owing_nodes.iter().any(|other| other.server == server && other.stream.same_channel(node));
         if !is_known && owing_nodes.len() < SERVERS_MAX {
-            owing_nodes.push(OwingNode { server: server.to_owned(), stream: node.clone() });
+            owing_nodes.push(PendingNode { server: server.to_owned(), stream: node.clone() });
         }
         self.count.store(nodes.len(), Ordering::Relaxed);
     }
 
     /// Reports that the subscriber sent a request.
     pub fn report_request(&self, subscriber: &str) {
-        self.tell_nodes(subscriber, |_| true);
+        self.inform_nodes(subscriber, |_| true);
     }
 
     /// Reports that the subscriber accepted a notification at this contact.
     pub(crate) fn report_delivery(&self, subscriber: &str, contact: &str) {
         let server = server(contact);
-        self.tell_nodes(subscriber, |node| node.server == server);
+        self.inform_nodes(subscriber, |node| node.server == server);
     }
 
-    fn tell_nodes(&self, subscriber: &str, is_recipient: impl Fn(&OwingNode) -> bool) {
+    fn inform_nodes(&self, subscriber: &str, is_recipient: impl Fn(&PendingNode) -> bool) {
         if self.count.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let recipients: Vec<OwingNode> = {
+        let recipients: Vec<PendingNode> = {
             let mut nodes = self.nodes.lock();
             let Some(owing_nodes) = nodes.get_mut(subscriber) else { return };
             let recipients = owing_nodes.extract_if(.., |node| is_recipient(node)).collect();

@@ -15,18 +15,18 @@ use std::{
 use tracing::warn;
 
 /// Maximum number of listed devices; a new device replaces the least recently seen one.
-const STRANGERS_MAX: usize = 100;
+const REJECTED_MAX: usize = 100;
 /// Maximum number of characters kept from text that a rejected device sent.
 const TEXT_MAX: usize = 64;
 
 /// Timeout for a device's response to a challenge.
-const LOGIN_WITHIN: Duration = Duration::from_secs(10);
+const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of pending challenges. Devices beyond this limit are detected on their next attempt.
 const CHALLENGED_MAX: usize = 2_000;
 
 /// The rejected devices, by their claimed identity.
 #[derive(Debug, Default)]
-pub struct Strangers(Mutex<State>);
+pub struct RejectedDevices(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -35,7 +35,7 @@ struct State {
     challenged: HashMap<String, (RefusedDevice, Instant)>,
 }
 
-impl Strangers {
+impl RejectedDevices {
     /// Adds a rejected device. `user` is its user name, or the name in its certificate.
     pub fn add(&self, id: &DeviceId, user: &str, source: SocketAddr, why: &str) {
         let mut state = self.0.lock();
@@ -72,7 +72,7 @@ impl Strangers {
 
     /// Returns the rejected devices, including those whose challenge timed out.
     pub fn list(&self) -> Vec<RefusedDevice> {
-        self.list_after(LOGIN_WITHIN)
+        self.list_after(CHALLENGE_TIMEOUT)
     }
 
     fn list_after(&self, patience: Duration) -> Vec<RefusedDevice> {
@@ -91,7 +91,7 @@ impl Strangers {
 impl State {
     fn refuse(&mut self, key: String, stranger: RefusedDevice) {
         self.refused.insert(key, stranger);
-        if self.refused.len() > STRANGERS_MAX {
+        if self.refused.len() > REJECTED_MAX {
             let oldest = self.refused.iter().min_by_key(|(_, stranger)| stranger.at_ms);
             let oldest = oldest.map(|(key, _)| key.clone()).unwrap_or_default();
             self.refused.remove(&oldest);
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_latest_rejected_devices_are_listed_until_they_authenticate() {
-        let strangers = Strangers::default();
+        let strangers = RejectedDevices::default();
         let source = SocketAddr::from(([192, 0, 2, 1], 7));
         let id = |serial: &str| DeviceId { serial_number: serial.to_owned(), ..DeviceId::default() };
         strangers.add(&id("S1\u{1b}[2J"), &"u".repeat(1_000), source, "unknown");
@@ -139,16 +139,16 @@ mod tests {
         assert_eq!(listed[0].why, "wrong password");
         strangers.remove(&id("S1\u{1b}[2J"), source);
         assert_eq!(strangers.list(), []);
-        for number in 0..2 * STRANGERS_MAX {
+        for number in 0..2 * REJECTED_MAX {
             strangers.add(&id(&number.to_string()), &"u".repeat(1_000), source, "unknown");
         }
         let listed = strangers.list();
-        assert!(listed.len() == STRANGERS_MAX && listed.iter().all(|one| one.user.len() == TEXT_MAX));
+        assert!(listed.len() == REJECTED_MAX && listed.iter().all(|one| one.user.len() == TEXT_MAX));
     }
 
     #[test]
     fn a_device_that_does_not_authenticate_is_listed() {
-        let strangers = Strangers::default();
+        let strangers = RejectedDevices::default();
         let source = SocketAddr::from(([192, 0, 2, 1], 7));
         let id = |serial: &str| DeviceId { serial_number: serial.to_owned(), ..DeviceId::default() };
         for serial in ["S1", "S2"] {

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 /// Maximum size of a response: it must fit into one message to the node, which accepts 4 MiB.
-const ANSWER_BYTES_MAX: usize = 3 << 20;
+const RESPONSE_BYTES_MAX: usize = 3 << 20;
 
 /// Maximum number of concurrently relayed requests; each holds its body and a connection.
 const RELAYED_MAX: usize = 1_024;
@@ -69,7 +69,7 @@ impl Sender {
         Sender {
             // Only the status of a receiver's response matters; the body is discarded.
             client: client(64 << 10),
-            requests: client(ANSWER_BYTES_MAX),
+            requests: client(RESPONSE_BYTES_MAX),
             caller: Caller { scl_id: scl.id.clone(), public_uri: public_uri.to_owned() },
             cluster: None,
             timeout_max: millis(config.egress.timeout_max_ms),

@@ -45,10 +45,10 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the node to read the last results.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// Lifetime after which a stream counts as healthy, which resets the backoff.
-const SOUND_AFTER: Duration = Duration::from_secs(10);
+const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 enum StreamError {
@@ -70,7 +70,7 @@ impl From<tonic::Status> for StreamError {
 
 /// Keeps a stream to a node open until the edge stops or the node is no longer a member.
 pub(super) async fn keep_open(stream: Arc<Stream>, node: NodeId, stop: CancellationToken) {
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let start = Instant::now();
         match stream.open(node, stop.clone()).await {
@@ -84,7 +84,7 @@ pub(super) async fn keep_open(stream: Arc<Stream>, node: NodeId, stop: Cancellat
         if stop.is_cancelled() || !is_member {
             return;
         }
-        if start.elapsed() >= SOUND_AFTER {
+        if start.elapsed() >= HEALTHY_AFTER {
             backoff.succeeded();
         }
         tokio::select! {

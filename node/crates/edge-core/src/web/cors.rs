@@ -10,7 +10,7 @@ const METHODS: &str = "GET, HEAD, POST, PUT, DELETE";
 /// Headers that scripts may read, in addition to the CORS-safelisted ones.
 const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, Content-Location, X-M2M-RI, X-M2M-RSC, X-M2M-RVI, X-M2M-CTS, X-M2M-CTO";
 /// Seconds for which a browser caches a preflight response.
-const REMEMBERED: &str = "600";
+const PREFLIGHT_MAX_AGE: &str = "600";
 /// Origins whose pages may send requests: `https://app.example.com`, `http://localhost:*`, or `*` for all.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cors(pub(crate) Vec<String>);
@@ -26,7 +26,7 @@ impl Cors {
         Cors::expose(origin, &mut response);
         let answer = response.headers_mut();
         answer.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS));
-        answer.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(REMEMBERED));
+        answer.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(PREFLIGHT_MAX_AGE));
         if let Some(names) = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
             answer.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
         }

@@ -4,7 +4,7 @@ use super::*;
 use banyan_program::error_chain::with_causes;
 use std::fs;
 
-const SOUND: &str = "listen = \"127.0.0.1:0\"\nnodes = [\"127.0.0.1:7000\"]\nplaintext = true\n";
+const VALID: &str = "listen = \"127.0.0.1:0\"\nnodes = [\"127.0.0.1:7000\"]\nplaintext = true\n";
 
 fn check(text: &str) -> Result<(), String> {
     let config: Config = toml::from_str(text).map_err(|error| error.message().to_owned())?;
@@ -16,13 +16,13 @@ fn check(text: &str) -> Result<(), String> {
 
 #[test]
 fn minimal_configurations_are_valid() {
-    assert_eq!(check(&format!("{SOUND}open = true")), Ok(()));
+    assert_eq!(check(&format!("{VALID}open = true")), Ok(()));
     let credentials = "[[credentials]]\nuser = \"u\"\npassword = \"p\"\nentity = \"/m2m/applications/a\"\n\
                        [[credentials]]\ntoken = \"t\"\nentity = \"/m2m/scls/s\"";
     let plain = "plaintext_credentials = true\n";
-    assert_eq!(check(&format!("{SOUND}{plain}{credentials}")), Ok(()));
-    assert_eq!(check(&format!("{SOUND}{plain}")), Ok(()), "tokens of the cluster");
-    let gateways = SOUND.replace("listen = \"127.0.0.1:0\"\n", "") + "[mid]\nlisten_psk = \"127.0.0.1:0\"";
+    assert_eq!(check(&format!("{VALID}{plain}{credentials}")), Ok(()));
+    assert_eq!(check(&format!("{VALID}{plain}")), Ok(()), "tokens of the cluster");
+    let gateways = VALID.replace("listen = \"127.0.0.1:0\"\n", "") + "[mid]\nlisten_psk = \"127.0.0.1:0\"";
     assert_eq!(check(&gateways), Ok(()), "an edge for gateways alone");
 }
 
@@ -33,29 +33,29 @@ fn the_error_names_the_invalid_setting() {
         ("listen = \"127.0.0.1:0\"\nplaintext = true\nopen = true", "nodes"),
         ("listen = \"127.0.0.1:0\"\nnodes = [\"h:1\"]\nopen = true", "node_tls: set exactly one"),
         ("listen = \"nowhere\"", "invalid socket address"),
-        (&format!("{SOUND}tokens = false"), "credentials: no client can authenticate"),
-        (SOUND, "plaintext_credentials: no client can authenticate over listen"),
-        (&format!("{SOUND}open = true\n[onem2m]\nname = \"cse/in\""), "onem2m.name: begins with"),
+        (&format!("{VALID}tokens = false"), "credentials: no client can authenticate"),
+        (VALID, "plaintext_credentials: no client can authenticate over listen"),
+        (&format!("{VALID}open = true\n[onem2m]\nname = \"cse/in\""), "onem2m.name: begins with"),
         (
-            &format!("{SOUND}plaintext_credentials = true\n[onem2m]\nwithout_rights = true"),
+            &format!("{VALID}plaintext_credentials = true\n[onem2m]\nwithout_rights = true"),
             "onem2m.without_rights: needs",
         ),
         (
-            &format!("{SOUND}open = true\n[[credentials]]\ntoken = \"t\"\nentity = \"e\""),
+            &format!("{VALID}open = true\n[[credentials]]\ntoken = \"t\"\nentity = \"e\""),
             "credentials: set either",
         ),
-        (&format!("{SOUND}[[credentials]]\ncertificate = \"c\"\nentity = \"e\""), "needs tls.client_ca"),
-        (&format!("{SOUND}open = true\ncolour = \"red\""), "unknown field `colour`"),
-        (&format!("{SOUND}open = true\n[limits]\ncolour = 1"), "unknown field `colour`"),
-        (&format!("{SOUND}open = true\n[limits]\nheader_bytes_max = 100"), "limits.header_bytes_max"),
-        (&format!("{SOUND}open = true\n[limits]\nbodies_bytes_max = 100"), "limits.bodies_bytes_max"),
-        (&format!("{SOUND}open = true\nrequest_timeout_ms = 0"), "request_timeout_ms: must be greater than 0"),
-        (&format!("{SOUND}open = true\npublic_uri = \"nscl.example.com\""), "public_uri"),
-        (&format!("{SOUND}open = true\npublic_uri = \"http://h/m2m\""), "public_uri"),
-        (&format!("{SOUND}open = true\nlisten_tls = \"127.0.0.1:0\""), "tls: listen_tls needs [tls]"),
+        (&format!("{VALID}[[credentials]]\ncertificate = \"c\"\nentity = \"e\""), "needs tls.client_ca"),
+        (&format!("{VALID}open = true\ncolour = \"red\""), "unknown field `colour`"),
+        (&format!("{VALID}open = true\n[limits]\ncolour = 1"), "unknown field `colour`"),
+        (&format!("{VALID}open = true\n[limits]\nheader_bytes_max = 100"), "limits.header_bytes_max"),
+        (&format!("{VALID}open = true\n[limits]\nbodies_bytes_max = 100"), "limits.bodies_bytes_max"),
+        (&format!("{VALID}open = true\nrequest_timeout_ms = 0"), "request_timeout_ms: must be greater than 0"),
+        (&format!("{VALID}open = true\npublic_uri = \"nscl.example.com\""), "public_uri"),
+        (&format!("{VALID}open = true\npublic_uri = \"http://h/m2m\""), "public_uri"),
+        (&format!("{VALID}open = true\nlisten_tls = \"127.0.0.1:0\""), "tls: listen_tls needs [tls]"),
         (
             &format!(
-                "{SOUND}open = true\nlisten_tls = \"127.0.0.1:0\"\n[tls]\ncertificate = \"c\"\nkey = \"k\"\nclient_crl = \"r\""
+                "{VALID}open = true\nlisten_tls = \"127.0.0.1:0\"\n[tls]\ncertificate = \"c\"\nkey = \"k\"\nclient_crl = \"r\""
             ),
             "tls.client_crl: tls.client_ca",
         ),
@@ -67,55 +67,55 @@ fn the_error_names_the_invalid_setting() {
             "listen = \"[::]:0\"\nnodes = [\"127.0.0.1:1\"]\nplaintext = true\nopen = true",
             "listen: plain HTTP",
         ),
-        (&format!("{SOUND}open = true\n[mid]\nlisten_bootstrap = \"127.0.0.1:0\""), "mid.device_ca: "),
-        (&format!("{SOUND}open = true\n[mid]\nlisten_plain = \"127.0.0.1:0\""), "mid.i_trust_this_network"),
+        (&format!("{VALID}open = true\n[mid]\nlisten_bootstrap = \"127.0.0.1:0\""), "mid.device_ca: "),
+        (&format!("{VALID}open = true\n[mid]\nlisten_plain = \"127.0.0.1:0\""), "mid.i_trust_this_network"),
         (
-            &format!("{SOUND}open = true\n[mid]\nlisten_plain = \"0.0.0.0:0\"\ni_trust_this_network = true"),
+            &format!("{VALID}open = true\n[mid]\nlisten_plain = \"0.0.0.0:0\"\ni_trust_this_network = true"),
             "mid.listen_plain: plaintext mId on a wildcard address",
         ),
         (
             &format!(
-                "{SOUND}open = true\n[mid]\nlisten_plain = \"127.0.0.1:0\"\ni_trust_this_network = true"
+                "{VALID}open = true\n[mid]\nlisten_plain = \"127.0.0.1:0\"\ni_trust_this_network = true"
             ),
             "mid.plain: ",
         ),
         (
-            &format!("{SOUND}open = true\n[devices]\nlisten_tls = \"127.0.0.1:0\""),
+            &format!("{VALID}open = true\n[devices]\nlisten_tls = \"127.0.0.1:0\""),
             "devices.listen_tls: [tls] must be set",
         ),
         (
-            &format!("{SOUND}open = true\n[devices]\nlisten_udp = \"127.0.0.1:0\""),
+            &format!("{VALID}open = true\n[devices]\nlisten_udp = \"127.0.0.1:0\""),
             "devices.listen_udp: needs devices.listen",
         ),
         (
             &format!(
-                "{SOUND}plaintext_credentials = true\n[devices]\nlisten = \"127.0.0.1:0\"\n[[credentials]]\nuser = \"u\"\n\
+                "{VALID}plaintext_credentials = true\n[devices]\nlisten = \"127.0.0.1:0\"\n[[credentials]]\nuser = \"u\"\n\
                  password = \"p\"\nentity = \"/m2m/scls/*\""
             ),
             "credentials: entity: /scls/* is for certificates",
         ),
-        (&format!("{SOUND}open = true\n[mid]\nival_mask = 1"), "mid.ival: "),
-        (&format!("{SOUND}open = true\n[mid]\nmax_session_age_s = 0"), "mid.max_session_age_s"),
+        (&format!("{VALID}open = true\n[mid]\nival_mask = 1"), "mid.ival: "),
+        (&format!("{VALID}open = true\n[mid]\nmax_session_age_s = 0"), "mid.max_session_age_s"),
         (
-            &format!("{SOUND}open = true\n[[mid.nodes]]\nserial = \"0a\"\nnode = \"07\""),
+            &format!("{VALID}open = true\n[[mid.nodes]]\nserial = \"0a\"\nnode = \"07\""),
             "mid.nodes: `serial` must be hexadecimal",
         ),
         (
-            &format!("{SOUND}open = true\n[console]\npeople = \"/absent.toml\""),
+            &format!("{VALID}open = true\n[console]\npeople = \"/absent.toml\""),
             "console.people: failed to read /absent.toml",
         ),
-        (&format!("{SOUND}open = true\nedition = \"3.1.1\""), "unknown variant `3.1.1`"),
-        (&format!("{SOUND}open = true\n[egress]\nreach = \"far\""), "unknown variant `far`"),
+        (&format!("{VALID}open = true\nedition = \"3.1.1\""), "unknown variant `3.1.1`"),
+        (&format!("{VALID}open = true\n[egress]\nreach = \"far\""), "unknown variant `far`"),
         (
-            &format!("{SOUND}open = true\n[egress]\ntrusted = \"/absent.pem\""),
+            &format!("{VALID}open = true\n[egress]\ntrusted = \"/absent.pem\""),
             "egress.trusted: failed to read /absent.pem",
         ),
         (
-            &format!("{SOUND}plaintext_credentials = true\n[[credentials]]\nuser = \"u\"\nentity = \"e\""),
+            &format!("{VALID}plaintext_credentials = true\n[[credentials]]\nuser = \"u\"\nentity = \"e\""),
             "credentials: each entry needs",
         ),
         (
-            &format!("{SOUND}plaintext_credentials = true\n[[credentials]]\ntoken = \"\"\nentity = \"e\""),
+            &format!("{VALID}plaintext_credentials = true\n[[credentials]]\ntoken = \"\"\nentity = \"e\""),
             "credentials: credential 1: token is empty",
         ),
     ] {
@@ -132,7 +132,7 @@ fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
         "plaintext_credentials = true\n[[credentials]]\nuser = \"u\"\npassword = \"p\"\nentity = \"e\"";
     let further = |text: &str| {
         fs::write(&file, text).unwrap();
-        let mut config: Config = toml::from_str(&format!("{SOUND}{settings}")).unwrap();
+        let mut config: Config = toml::from_str(&format!("{VALID}{settings}")).unwrap();
         config.further = Some(FurtherCredentials::read(&file)?);
         config.validate()
     };
@@ -170,7 +170,7 @@ fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
         assert!(!message.contains("hush"), "{message}");
     }
 
-    let mut open: Config = toml::from_str(&format!("{SOUND}open = true")).unwrap();
+    let mut open: Config = toml::from_str(&format!("{VALID}open = true")).unwrap();
     fs::write(&file, "[[credentials]]\ntoken = \"t\"\nentity = \"/m2m\"").unwrap();
     open.further = Some(FurtherCredentials::read(&file).unwrap());
     assert!(with_causes(&open.validate().unwrap_err()).starts_with("credentials: set either"));
@@ -190,7 +190,7 @@ fn a_misspelled_setting_gets_a_suggestion() {
 
 #[test]
 fn a_configuration_shows_no_secret() {
-    let text = format!("{SOUND}[[credentials]]\nuser = \"u\"\npassword = \"hush\"\nentity = \"e\"");
+    let text = format!("{VALID}[[credentials]]\nuser = \"u\"\npassword = \"hush\"\nentity = \"e\"");
     let config: Config = toml::from_str(&text).unwrap();
     assert!(!format!("{config:?}").contains("hush"));
 }

@@ -28,7 +28,7 @@ pub(crate) async fn bootstrap(
     let deadline = Instant::now() + KEYS_TIMEOUT;
     let answer =
         client.bootstrap(session.node, session.exporter.expose(), certificate, &source, deadline).await;
-    let answer = answer.map_err(|failure| failure_answer("bootstrap", session, &failure))?;
+    let answer = answer.map_err(|failure| failure_response("bootstrap", session, &failure))?;
     creation.made();
     info!(node = %session.node, index = answer.index, "M2M node bootstrapped");
     let mut fields = vec![
@@ -67,7 +67,7 @@ pub(crate) async fn connection(
     let deadline = Instant::now() + KEYS_TIMEOUT;
     let answer =
         client.open_connection(session.node, kmr_index, session.exporter.expose(), &source, deadline).await;
-    let answer = answer.map_err(|failure| failure_answer("service connection", session, &failure))?;
+    let answer = answer.map_err(|failure| failure_response("service connection", session, &failure))?;
     let key = KeyRef::Kmc { connection: answer.connection, index: answer.index };
     if !sessions.add_connection_key(session, key, answer.expires, epoch) {
         // This session's key may have been revoked in the meantime. The M2M node retries if it is still authorized.
@@ -93,7 +93,7 @@ fn hex(octets: Vec<u8>) -> Value {
 }
 
 /// Returns the error response. The reason appears only in the log and the audit log, not in the response.
-fn failure_answer(what: &str, session: &Session, failure: &RequestError) -> Box<ResponsePrimitive> {
+fn failure_response(what: &str, session: &Session, failure: &RequestError) -> Box<ResponsePrimitive> {
     warn!(node = %session.node, key = %session.key, %failure, "{what} rejected");
     match failure {
         RequestError::Refused(_) => refuse(StatusCode::Forbidden, "the M2M node or its key is not accepted"),

@@ -38,7 +38,7 @@ const SWEEP: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 4;
 
 /// Source in the audit log for the edge's own queries.
-const AGAIN: &str = "edge";
+const RECHECK_SOURCE: &str = "edge";
 
 /// Source of keys. `source` is the requester's address, for the audit log.
 pub(crate) trait KeySource: Send + Sync + 'static {
@@ -71,7 +71,7 @@ struct Cache {
     swept_at: Option<Instant>,
 }
 
-enum Turn {
+enum CacheOutcome {
     Kept(Option<ResolvedKey>),
     Ask(watch::Sender<()>),
     Wait(watch::Receiver<()>),
@@ -101,19 +101,19 @@ impl<R: KeySource> Keys<R> {
 
     /// Returns true if an identity still has a key, bypassing the cache.
     pub(crate) async fn is_known(&self, identity: &[u8]) -> bool {
-        matches!(self.source.resolve(identity, AGAIN).await, Ok(Some(_)))
+        matches!(self.source.resolve(identity, RECHECK_SOURCE).await, Ok(Some(_)))
     }
 
     async fn find(&self, identity: &Arc<[u8]>, peer: SocketAddr) -> Option<ResolvedKey> {
         loop {
             let end = match self.turn(identity) {
-                Turn::Kept(key) => return key,
-                Turn::Wait(mut end) => {
+                CacheOutcome::Kept(key) => return key,
+                CacheOutcome::Wait(mut end) => {
                     // The only event is the completion of the lookup.
                     let _ = end.changed().await;
                     continue;
                 }
-                Turn::Ask(end) => LookUpGuard { keys: self, identity, _end: end },
+                CacheOutcome::Ask(end) => LookUpGuard { keys: self, identity, _end: end },
             };
             let epoch = self.sessions.epoch();
             let answer = self.source.resolve(identity, &peer.to_string()).await;
@@ -130,24 +130,24 @@ impl<R: KeySource> Keys<R> {
         }
     }
 
-    fn turn(&self, identity: &Arc<[u8]>) -> Turn {
+    fn turn(&self, identity: &Arc<[u8]>) -> CacheOutcome {
         let is_current = self.sessions.is_current();
         let mut cache = self.cache.lock();
         if is_current && let Some((key, until)) = cache.keys.get(identity) {
             if *until > Instant::now() && key.expires > now() {
-                return Turn::Kept(Some(key.clone()));
+                return CacheOutcome::Kept(Some(key.clone()));
             }
             cache.keys.remove(identity);
         }
         if cache.unknown.get(identity).is_some_and(|until| *until > Instant::now()) {
-            return Turn::Kept(None);
+            return CacheOutcome::Kept(None);
         }
         match cache.lookups.entry(Arc::clone(identity)) {
-            hash_map::Entry::Occupied(asking) => Turn::Wait(asking.get().clone()),
+            hash_map::Entry::Occupied(asking) => CacheOutcome::Wait(asking.get().clone()),
             hash_map::Entry::Vacant(free) => {
                 let (end, ended) = watch::channel(());
                 free.insert(ended);
-                Turn::Ask(end)
+                CacheOutcome::Ask(end)
             }
         }
     }

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 
 /// The handler for the console's requests to the tree. It opens once the cluster is known.
 #[derive(Default)]
-pub(crate) struct OperatorDoor(OnceOpen<OperatorBinding>);
+pub(crate) struct OperatorHandler(OnceOpen<OperatorBinding>);
 
 pub(super) struct OperatorBinding {
     pub(super) binding: EdgeBinding,
@@ -22,13 +22,13 @@ pub(super) struct OperatorBinding {
     pub(super) open: bool,
 }
 
-impl OperatorDoor {
+impl OperatorHandler {
     pub(super) fn open(&self, operator: OperatorBinding) {
         self.0.open(operator);
     }
 }
 
-impl banyan_console::Door for OperatorDoor {
+impl banyan_console::SclHandler for OperatorHandler {
     fn reached(&self) -> Option<SclAccess<'_>> {
         self.0.get().map(|OperatorBinding { binding, uri, open }| SclAccess {
             scl: Binding::scl(binding),

@@ -18,7 +18,7 @@ const A: &str = "/m2m/applications/a";
 const STREAM: &str = "GET /m2m/containers/c/readings HTTP/1.1\nAccept: text/event-stream";
 const POLL: &str = "GET /m2m/applications/a/notificationChannels/nc/poll HTTP/1.1";
 /// Shorter than the interval of a stream's comments and than a poll, so that neither can end the wait.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn edge(change: impl FnOnce(&mut Config)) -> (Node, Running) {
     let node = Node::without_map().await;
@@ -73,9 +73,9 @@ impl Subscriber {
     }
 
     async fn assert_closed(self) {
-        let stream = timeout(PATIENCE, self.stream).await.expect("the stream ends").expect("no panic");
+        let stream = timeout(TIMEOUT, self.stream).await.expect("the stream ends").expect("no panic");
         assert!(stream.contains("event: end\n") && stream.contains("\"status\":401"), "{stream}");
-        let poll = timeout(PATIENCE, self.poll).await.expect("the poll ends").expect("no panic");
+        let poll = timeout(TIMEOUT, self.poll).await.expect("the poll ends").expect("no panic");
         assert_eq!(status_of(&poll), 401, "{poll}");
     }
 }
@@ -182,7 +182,7 @@ async fn one_tenant_cannot_use_up_the_streams_or_the_polls() {
     let (node, edge) = edge(|config| (config.limits.streams_max, config.limits.polls_max) = (2, 2)).await;
     let first = Subscriber::open(&node, &edge, "From: /m2m/scls/gw/applications/a").await;
     for request in [STREAM, POLL] {
-        let response = timeout(PATIENCE, hold(&edge, request, "From: /m2m/scls/gw/applications/b")).await;
+        let response = timeout(TIMEOUT, hold(&edge, request, "From: /m2m/scls/gw/applications/b")).await;
         assert_eq!(status_of(&response.expect("a prompt error").expect("no panic")), 503, "{request}");
     }
     Subscriber::open(&node, &edge, "From: /m2m/applications/other").await.assert_open();
@@ -193,7 +193,7 @@ async fn one_tenant_cannot_use_up_the_streams_or_the_polls() {
 async fn a_stream_that_the_node_has_no_capacity_for_is_rejected() {
     let (node, edge) = edge(|_| {}).await;
     node.reject_watches();
-    let response = timeout(PATIENCE, hold(&edge, STREAM, "From: a")).await;
+    let response = timeout(TIMEOUT, hold(&edge, STREAM, "From: a")).await;
     let response = response.expect("a prompt error").expect("no panic");
     assert!(status_of(&response) == 503 && response.contains("retry-after: "), "{response}");
 }

@@ -25,7 +25,7 @@ const UNCLAIMED_FOR: Duration = Duration::from_secs(10);
 
 /// Headers that a proxy adds. If one is present, the client connected to the proxy's port, which may be the default
 /// port.
-const OF_PROXIES: [HeaderName; 3] =
+const PROXY_HEADERS: [HeaderName; 3] =
     [header::FORWARDED, HeaderName::from_static("x-forwarded-for"), HeaderName::from_static("x-real-ip")];
 
 /// Hosts in `authorities` that no other SCL uses without a port, with the time of the lookup.
@@ -55,7 +55,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     /// Returns the authority with the listener's port if the client certainly connected to it, that is, if Host equals
     /// the connection's local address. Behind a load balancer or proxy, the default port may be correct.
     fn direct(&self, host: &str, headers: &HeaderMap) -> Option<String> {
-        if !self.config.scl.authorities.is_empty() || OF_PROXIES.iter().any(|name| headers.contains_key(name))
+        if !self.config.scl.authorities.is_empty() || PROXY_HEADERS.iter().any(|name| headers.contains_key(name))
         {
             return None;
         }

@@ -8,7 +8,7 @@ use crate::{
     Handler,
     handler::{LiveSelection, Selection},
     identity::Identity,
-    intake::{self, BufferedBody, Rules},
+    intake::{self, BufferedBody, DecodeRules},
     request::{claims::Claims, conditions, criteria, readings, target},
 };
 use banyan_codec::{
@@ -160,7 +160,7 @@ fn remote(
     request: RemoteRequest,
     body: Option<BufferedBody>,
     format: Format,
-    rules: Rules<'_>,
+    rules: DecodeRules<'_>,
 ) -> Result<ParsedRequest, Box<ResponsePrimitive>> {
     let is_asked_for = request.deferral.correlation.is_some();
     match request.deferral.trpdt {
@@ -187,7 +187,7 @@ fn stored(
     request: RemoteRequest,
     body: Option<&BufferedBody>,
     format: Format,
-    rules: Rules<'_>,
+    rules: DecodeRules<'_>,
 ) -> Result<RequestPrimitive, Box<ResponsePrimitive>> {
     let RemoteRequest { method, uri, requesting_entity, via, deferral } = request;
     let mut primitive = RequestPrimitive {

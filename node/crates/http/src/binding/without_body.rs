@@ -110,10 +110,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             let read = criteria::read(head.uri.query().unwrap_or_default());
             primitive.filter = read.map(|(mut criteria, if_match)| {
                 primitive.conditions.if_match.extend(if_match);
-                conditions::in_format(&mut criteria.if_none_match, context.format);
+                conditions::clear_other_formats(&mut criteria.if_none_match, context.format);
                 criteria
             });
-            conditions::in_format(&mut primitive.conditions.if_none_match, context.format);
+            conditions::clear_other_formats(&mut primitive.conditions.if_none_match, context.format);
         }
         Ok(RequestWithoutBody::Local { primitive, is_acceptable })
     }

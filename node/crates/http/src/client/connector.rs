@@ -1,6 +1,6 @@
 //! Connects over TCP or TLS to the host of a URI, if its address is allowed.
 
-use super::{Reach, Uplink, answer_stream::AnswerStream};
+use super::{Reach, Uplink, response_stream::ResponseStream};
 use banyan_net::Stream;
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -233,7 +233,7 @@ impl Reach {
 }
 
 impl tower_service::Service<Uri> for Connector {
-    type Response = TokioIo<AnswerStream>;
+    type Response = TokioIo<ResponseStream>;
     type Error = ConnectError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, ConnectError>> + Send>>;
 
@@ -247,7 +247,7 @@ impl tower_service::Service<Uri> for Connector {
             let waited = this.limit;
             let connected = timeout(waited, this.connect(uri)).await;
             let stream = connected.unwrap_or(Err(ConnectError::Timeout { waited }))?;
-            Ok(TokioIo::new(AnswerStream::new(stream)))
+            Ok(TokioIo::new(ResponseStream::new(stream)))
         })
     }
 }

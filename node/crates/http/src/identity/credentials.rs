@@ -6,7 +6,7 @@ use super::{
     Authorization, Claims, CredentialRef, Digest, Identification, Identity, ResolveFuture, TokenClaim,
     TokenLookup, authorization,
     certificates::Certificates,
-    claimed_entity, missing, no_proof, not_accepted,
+    claimed_entity, missing, missing_credential, not_accepted,
     reference::{Fingerprint, fingerprint},
     token,
 };
@@ -268,7 +268,7 @@ impl Identity for Credentials {
             }
             (Proof::Entity(entity), _) | (Proof::Nothing, Some(entity)) => entity.clone(),
             // A `From` header alone does not authenticate the client.
-            (Proof::Nothing, None) if from.is_some() => return Err(no_proof()),
+            (Proof::Nothing, None) if from.is_some() => return Err(missing_credential()),
             (Proof::Nothing, None) if !peer.certificates.is_empty() => {
                 let info = "certificate: does not name an application";
                 return Err(Refusal::new(StatusCode::PermissionDenied, info));

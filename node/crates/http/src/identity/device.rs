@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use zeroize::Zeroizing;
 
 /// Length of a password in bytes, before hex encoding.
-const OCTETS: usize = 16;
+const KEY_BYTES: usize = 16;
 
 /// Returns the password with which the owner of a root key authenticates as a managed device. The password does not
 /// reveal the key.
@@ -17,7 +17,7 @@ pub fn device_password(root_key: &[u8]) -> String {
 pub fn device_key(root_key: &[u8]) -> Zeroizing<Vec<u8>> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, root_key);
     let tag = hmac::sign(&key, b"device management");
-    Zeroizing::new(tag.as_ref()[..OCTETS].to_vec())
+    Zeroizing::new(tag.as_ref()[..KEY_BYTES].to_vec())
 }
 
 /// Returns the alias of an M2M node that authenticates with a certificate with this commonName.

@@ -16,7 +16,7 @@ pub(crate) fn read(claims: &Claims<'_>) -> Conditions {
 
 /// Clears the tags in a GET's If-None-Match that belong to representations in other formats, because the client's copy
 /// differs from what it would receive.
-pub(crate) fn in_format(tags: &mut [String], format: Format) {
+pub(crate) fn clear_other_formats(tags: &mut [String], format: Format) {
     for tag in tags.iter_mut().filter(|tag| is_of_other_format(tag, format)) {
         tag.clear();
     }

@@ -220,7 +220,7 @@ impl Bench {
     /// - `> text` the primitive that the tree received (see `summary`); `>` alone: none.
     pub(crate) async fn check(&self, request: &str, expected: &str) {
         self.fake.seen.lock().unwrap().clear();
-        let answer = Answer::read(self.raw(&wire(request)).await);
+        let answer = RawResponse::read(self.raw(&wire(request)).await);
         let seen = self.fake.seen.lock().unwrap().first().map(summary).unwrap_or_default();
         let about = format!("request:\n{request}\nexpected:\n{expected}\nanswer:\n{answer:?}\nseen: {seen}");
         let mut lines = expected.lines().map(str::trim);
@@ -269,17 +269,17 @@ pub(crate) fn wire(request: &str) -> Vec<u8> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct RawResponse {
     pub(crate) status: u16,
     head: String,
     pub(crate) body: String,
 }
 
-impl Answer {
-    pub(crate) fn read(octets: Vec<u8>) -> Answer {
+impl RawResponse {
+    pub(crate) fn read(octets: Vec<u8>) -> RawResponse {
         let text = String::from_utf8_lossy(&octets).into_owned();
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
-        Answer { status: status_of(head), head: head.to_owned(), body: body.to_owned() }
+        RawResponse { status: status_of(head), head: head.to_owned(), body: body.to_owned() }
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<String> {

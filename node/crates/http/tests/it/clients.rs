@@ -1,6 +1,6 @@
 //! Quirks of real clients: sketches, curl, MicroPython, Jetty.
 
-use crate::bench::{Answer, Bench, read_to_end, scl, wire};
+use crate::bench::{RawResponse, Bench, read_to_end, scl, wire};
 use banyan_http::{
     Config, Server, ServerConfig,
     identity::{Credential, Credentials, OpenMode, Secret},
@@ -17,7 +17,7 @@ async fn a_header_may_end_with_a_bare_line_feed() {
     // As ESP8266 sketches send it, with the body written by println.
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\
                 Content-Type: text/plain\r\nContent-Length: 4\r\n\n21.5\r\n";
-    let answer = Answer::read(bench.raw(head.as_bytes()).await);
+    let answer = RawResponse::read(bench.raw(head.as_bytes()).await);
     assert_eq!((answer.status, answer.header("connection").as_deref()), (201, Some("close")), "{answer:?}");
     // The following bytes must not be read as a request.
     let smuggled =
@@ -42,7 +42,7 @@ async fn every_header_rejection_gives_a_reason() {
         (&format!("GET /m2m HTTP/1.1\r\n{long}\r\n\r\n"), 431, "header: too long"),
         (&format!("GET /m2m HTTP/1.1\r\n{many}\r\n"), 431, "too many lines"),
     ] {
-        let answer = Answer::read(bench.raw(head.as_bytes()).await);
+        let answer = RawResponse::read(bench.raw(head.as_bytes()).await);
         let shown = head.get(..40).unwrap_or(head);
         assert_eq!(answer.status, status, "{shown:?}: {answer:?}");
         assert!(answer.body.contains(why), "{shown:?}: {answer:?}");
@@ -67,7 +67,7 @@ async fn an_incomplete_header_times_out_with_408() {
     let server = Server { config, ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
     for start in ["G", "GET /m2m HTTP/1.1\r\nHost: h\r\nX"] {
-        let answer = Answer::read(bench.raw(start.as_bytes()).await);
+        let answer = RawResponse::read(bench.raw(start.as_bytes()).await);
         assert_eq!(answer.status, 408, "{start:?}: {answer:?}");
         assert!(answer.body.contains("took longer than 300ms"), "{answer:?}");
     }
@@ -91,7 +91,7 @@ async fn a_tiny_body_gets_the_full_timeout() {
     socket.write_all(&head).await.unwrap();
     tokio::time::sleep(Duration::from_secs(6)).await;
     socket.write_all(b"21.5").await.unwrap();
-    assert_eq!(Answer::read(read_to_end(&mut socket).await).status, 201);
+    assert_eq!(RawResponse::read(read_to_end(&mut socket).await).status, 201);
 }
 
 #[tokio::test]
@@ -156,7 +156,7 @@ async fn an_unknown_document_is_rejected_with_a_hint_on_storing_it() {
         ("application/json", r#"{"contentInstance": {"v": 5}}"#, false),
     ] {
         let request = format!("{INSTANCES}\nContent-Type: {media_type}\n\n{value}");
-        let answer = Answer::read(bench.raw(&wire(&request)).await);
+        let answer = RawResponse::read(bench.raw(&wire(&request)).await);
         assert_eq!((answer.status, answer.body.contains(way)), (400, has_way), "{answer:?}");
     }
 }

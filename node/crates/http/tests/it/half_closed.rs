@@ -1,6 +1,6 @@
 //! Clients that half-close after the request: `nc -N`, `socat`, `shutdown(SHUT_WR)`.
 
-use crate::bench::{Answer, Bench, read_to_end, scl, wire};
+use crate::bench::{RawResponse, Bench, read_to_end, scl, wire};
 use banyan_http::{
     Binding, Config, Handler, Server,
     handler::{Exchange, SentCallback},
@@ -29,10 +29,10 @@ const POST: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\
      Content-Length: 4\r\n\r\n21.5";
 
 /// Sends a request, half-closes the connection and returns the response.
-pub(crate) async fn ask(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &[u8]) -> Answer {
+pub(crate) async fn ask(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &[u8]) -> RawResponse {
     stream.write_all(request).await.unwrap();
     stream.shutdown().await.unwrap();
-    Answer::read(read_to_end(&mut stream).await)
+    RawResponse::read(read_to_end(&mut stream).await)
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn a_poll_does_not_wait_long_for_a_client_that_may_be_gone() {
     patient.write_all(&poll).await.unwrap();
     sleep(Duration::from_millis(800)).await;
     handler.came.notify_one();
-    assert_eq!(Answer::read(read_to_end(&mut patient).await).body, "message");
+    assert_eq!(RawResponse::read(read_to_end(&mut patient).await).body, "message");
     assert!(handler.taken.load(Ordering::SeqCst));
 }
 
@@ -133,7 +133,7 @@ async fn a_message_is_confirmed_only_if_the_client_is_still_connected() {
         if is_there {
             sleep(Duration::from_millis(100)).await;
             handler.came.notify_one();
-            assert_eq!(Answer::read(read_to_end(&mut socket).await).body, "message");
+            assert_eq!(RawResponse::read(read_to_end(&mut socket).await).body, "message");
         } else {
             // To the server, a full close looks the same as a half-close.
             drop(socket);
@@ -159,5 +159,5 @@ async fn a_reset_cancels_a_poll_immediately() {
     handler.came.notify_one();
     let mut next = TcpStream::connect(address).await.unwrap();
     next.write_all(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
-    assert_eq!(Answer::read(read_to_end(&mut next).await).body, "message");
+    assert_eq!(RawResponse::read(read_to_end(&mut next).await).body, "message");
 }

@@ -1,6 +1,6 @@
 //! Malicious input, and limits.
 
-use crate::bench::{Answer, Bench, read_to_end, scl, wire};
+use crate::bench::{RawResponse, Bench, read_to_end, scl, wire};
 use banyan_codec::Limits;
 use banyan_http::{Config, Server, ServerConfig, identity::OpenMode};
 use banyan_net::PerSecond;
@@ -57,7 +57,7 @@ async fn malformed_targets_are_rejected() {
     for rubbish in
         [&b"GET /m2m/\0 HTTP/1.1\r\nHost: h\r\n\r\n"[..], b"\0\x01\x02\r\n\r\n", b"GET /m2m\r\n\r\n"]
     {
-        let answer = Answer::read(bench.raw(rubbish).await);
+        let answer = RawResponse::read(bench.raw(rubbish).await);
         assert!(matches!(answer.status, 0 | 400), "{answer:?}");
     }
     assert!(bench.fake.seen.lock().unwrap().is_empty());
@@ -69,10 +69,10 @@ async fn headers_have_a_limit() {
     let large = "x".repeat(20_000);
     let answer =
         bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\nX: {large}\r\n\r\n").as_bytes()).await;
-    assert_eq!(Answer::read(answer).status, 431);
+    assert_eq!(RawResponse::read(answer).status, 431);
     let many = "X: y\r\n".repeat(500);
     let answer = bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\n{many}\r\n").as_bytes()).await;
-    assert_eq!(Answer::read(answer).status, 431);
+    assert_eq!(RawResponse::read(answer).status, 431);
     assert!(bench.fake.seen.lock().unwrap().is_empty());
 }
 
@@ -88,7 +88,7 @@ async fn the_body_limit_applies_with_or_without_content_length() {
     bench.check(&format!("{head}\nContent-Length: 99999999999"), "413\n>").await;
     let mut chunked = wire(&format!("{head}\nTransfer-Encoding: chunked"));
     chunked.extend_from_slice(format!("3e8\r\n{fits}\r\n1\r\nx\r\n0\r\n\r\n").as_bytes());
-    assert_eq!(Answer::read(bench.raw(&chunked).await).status, 413);
+    assert_eq!(RawResponse::read(bench.raw(&chunked).await).status, 413);
 }
 
 #[tokio::test]
@@ -108,7 +108,7 @@ async fn ambiguous_body_framing_or_type_is_rejected() {
         let head = head.replace('\n', "\r\n");
         let request =
             format!("{head}\r\n{plain}\r\n{framing}\r\nConnection: close\r\n\r\n1\r\nx\r\n0\r\n\r\n");
-        let answer = Answer::read(bench.raw(request.as_bytes()).await);
+        let answer = RawResponse::read(bench.raw(request.as_bytes()).await);
         assert_eq!(answer.status, 400, "{framing}: {answer:?}");
     }
     let delete = "DELETE /m2m/containers/c HTTP/1.1\nHost: h\nFrom: a\nContent-Encoding: gzip";
@@ -139,7 +139,7 @@ async fn bodies_share_a_budget() {
     bench.check(&format!("{head}\n\n{body}"), "503\nretry-after: 1\n| STATUS_SERVICE_UNAVAILABLE\n>").await;
     bench.fake.gate.0.add_permits(3);
     for socket in &mut held {
-        assert_eq!(Answer::read(read_to_end(socket).await).status, 400);
+        assert_eq!(RawResponse::read(read_to_end(socket).await).status, 400);
     }
     bench
         .check(
@@ -172,7 +172,7 @@ async fn a_slow_tree_does_not_count_as_an_idle_client() {
     socket.write_all(&wire("GET /m2m/groups/slow HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1_000)).await;
     bench.fake.gate.0.add_permits(1);
-    assert_eq!(Answer::read(read_to_end(&mut socket).await).status, 200);
+    assert_eq!(RawResponse::read(read_to_end(&mut socket).await).status, 200);
 }
 
 #[tokio::test]
@@ -190,7 +190,7 @@ async fn connections_have_a_limit_and_the_next_one_waits() {
     let early = tokio::time::timeout(Duration::from_millis(200), second.read_u8()).await;
     assert!(early.is_err(), "served beyond the limit");
     drop(first);
-    assert_eq!(Answer::read(read_to_end(&mut second).await).status, 200);
+    assert_eq!(RawResponse::read(read_to_end(&mut second).await).status, 200);
 }
 
 #[tokio::test]
@@ -204,7 +204,7 @@ async fn shutdown_lets_in_flight_requests_finish() {
     read_to_end(&mut idle).await;
     assert!(TcpStream::connect(bench.address).await.is_err(), "still listening");
     bench.fake.gate.0.add_permits(1);
-    assert_eq!(Answer::read(read_to_end(&mut socket).await).status, 200);
+    assert_eq!(RawResponse::read(read_to_end(&mut socket).await).status, 200);
     bench.served.await.unwrap();
 }
 
@@ -346,7 +346,7 @@ async fn slow_headers_do_not_block_the_listener_and_release_their_slots() {
     honest.write_all(SOUND.as_bytes()).await.unwrap();
     honest.read_u8().await.unwrap();
     for (socket, status) in slow.iter_mut().zip([0, 408, 408, 408]) {
-        assert_eq!(Answer::read(read_to_end(socket).await).status, status);
+        assert_eq!(RawResponse::read(read_to_end(socket).await).status, status);
     }
     assert!(keeps(&bench, SOUND).await.is_some(), "the half-open slots were not released");
 }

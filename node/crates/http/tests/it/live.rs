@@ -1,6 +1,6 @@
 //! Live streams as browsers read them.
 
-use crate::bench::{Answer, Bench, Fake, instance, scl, wire};
+use crate::bench::{RawResponse, Bench, Fake, instance, scl, wire};
 use banyan_codec::readings::stored;
 use banyan_http::{
     Config, Server,
@@ -27,7 +27,7 @@ use tokio::{
 
 const GET: &str = "GET /m2m/containers/c/readings";
 const HEAD: &str = "HTTP/1.1\nHost: h\nFrom: /m2m/applications/a\nAccept: text/event-stream";
-const PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Responds according to the container name. The stream of `quiet` has no events and never ends.
 pub(crate) async fn watch(
@@ -91,7 +91,7 @@ async fn an_event_has_the_readings_of_an_instance_and_the_id_to_resume_from() {
             &format!("200\n{headers}\n> Retrieve /containers/c/readings by /m2m/applications/a: no body"),
         )
         .await;
-    let answer = Answer::read(bench.raw(&wire(&request)).await);
+    let answer = RawResponse::read(bench.raw(&wire(&request)).await);
     for expected in [
         "retry: 1000\n\n",
         "id: 10-2\n\n",
@@ -158,10 +158,10 @@ async fn a_request_that_opens_no_stream_gets_an_ordinary_response() {
 async fn a_stream_reports_why_it_closes_unless_it_fails() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings {HEAD}"));
-    let answer = Answer::read(bench.raw(&get("deleted")).await);
+    let answer = RawResponse::read(bench.raw(&get("deleted")).await);
     let end = "event: end\ndata: {\"reason\":\"no such resource\",\"status\":404}\n\n";
     assert!(answer.body.contains(end) && answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
-    let answer = Answer::read(bench.raw(&get("broken")).await);
+    let answer = RawResponse::read(bench.raw(&get("broken")).await);
     assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
 }
 
@@ -185,7 +185,7 @@ async fn open_quiet(bench: &Bench) -> TcpStream {
     let mut answer = String::new();
     while !answer.contains(":\n\n") {
         let mut part = [0; 1_024];
-        let length = timeout(PATIENCE, socket.read(&mut part)).await.unwrap().unwrap();
+        let length = timeout(READ_TIMEOUT, socket.read(&mut part)).await.unwrap().unwrap();
         assert!(length > 0, "{answer}");
         answer.push_str(std::str::from_utf8(&part[..length]).unwrap());
     }
@@ -202,7 +202,7 @@ async fn a_quiet_stream_closes_on_revocation_or_disconnect() {
     let gone = open_quiet(&bench).await;
     assert!(open_streams() > none);
     drop(gone);
-    timeout(PATIENCE, async {
+    timeout(READ_TIMEOUT, async {
         while open_streams() > none {
             sleep(Duration::from_millis(10)).await;
         }
@@ -215,7 +215,7 @@ async fn a_quiet_stream_closes_on_revocation_or_disconnect() {
     let mut rest = Vec::new();
     while !rest.ends_with(b"0\r\n\r\n") {
         let mut part = [0; 1_024];
-        let length = timeout(PATIENCE, socket.read(&mut part)).await.unwrap().unwrap();
+        let length = timeout(READ_TIMEOUT, socket.read(&mut part)).await.unwrap().unwrap();
         assert!(length > 0, "{}", String::from_utf8_lossy(&rest));
         rest.extend_from_slice(&part[..length]);
     }

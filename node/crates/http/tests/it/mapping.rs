@@ -1,7 +1,7 @@
 //! The mapping of docs/standard/bindings.md 2 to 4: from HTTP requests to primitives, and from primitives to HTTP
 //! responses.
 
-use crate::bench::{Answer, Bench, scl, wire};
+use crate::bench::{RawResponse, Bench, scl, wire};
 use banyan_http::{Config, Server, identity::OpenMode};
 use banyan_model::{
     Timestamp,
@@ -517,7 +517,7 @@ async fn a_body_in_several_frames_is_read_whole() {
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let mut chunked = wire(&format!("{head}\nTransfer-Encoding: chunked"));
     chunked.extend_from_slice(b"2\r\n21\r\n1\r\n.\r\n1\r\n5\r\n0\r\n\r\n");
-    assert_eq!(Answer::read(bench.raw(&chunked).await).status, 201);
+    assert_eq!(RawResponse::read(bench.raw(&chunked).await).status, 201);
     let seen = bench.fake.seen.lock().unwrap()[0].body.clone();
     assert!(matches!(&seen, banyan_model::Body::Raw { bytes, .. } if bytes == "21.5"), "{seen:?}");
 }
@@ -532,8 +532,8 @@ async fn two_requests_share_a_connection() {
     let answers = crate::bench::read_to_end(&mut socket).await;
     let text = String::from_utf8(answers).unwrap();
     let second = text[1..].find("HTTP/1.1 ").map(|at| at + 1).unwrap();
-    assert_eq!(Answer::read(text[..second].into()).status, 200);
-    assert_eq!(Answer::read(text[second..].into()).status, 404);
+    assert_eq!(RawResponse::read(text[..second].into()).status, 200);
+    assert_eq!(RawResponse::read(text[second..].into()).status, 404);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Readings over HTTP: what may be sent to a container, and the response formats.
 
-use crate::bench::{Answer, Bench, wire};
+use crate::bench::{RawResponse, Bench, wire};
 use banyan_model::{
     Timestamp,
     readings::{MeasuredSpan, ReadingsRequest},
@@ -51,7 +51,7 @@ async fn a_batch_is_stored_unchanged_and_the_response_summarizes_it() {
     assert_eq!(span(&bench), Some(expected));
     // Any other content has no readings.
     let picture = format!("{POST} {HEAD}\nContent-Type: image/png\n\n89PNG");
-    let answer = Answer::read(bench.raw(&wire(&picture)).await);
+    let answer = RawResponse::read(bench.raw(&wire(&picture)).await);
     assert!(answer.status == 201 && answer.body.contains("\"readings\":0"), "{answer:?}");
     assert!(!answer.body.contains("first"), "{answer:?}");
 }
@@ -113,7 +113,7 @@ async fn invalid_input_is_rejected_with_its_position() {
     ] {
         let request = format!("{POST} {HEAD}\nContent-Type: {media_type}\nContent-Length: {}", content.len());
         let request = format!("{}{content}", String::from_utf8(wire(&request)).unwrap());
-        let answer = Answer::read(bench.raw(request.as_bytes()).await);
+        let answer = RawResponse::read(bench.raw(request.as_bytes()).await);
         assert!(answer.status == status && answer.body.contains(info), "{content:.80}: {answer:?}");
     }
 }
@@ -205,11 +205,11 @@ async fn readings_are_returned_in_the_requested_format() {
 async fn a_long_response_is_streamed_and_a_failed_one_is_aborted() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings?format=csv {HEAD}"));
-    let answer = Answer::read(bench.raw(&get("long")).await);
+    let answer = RawResponse::read(bench.raw(&get("long")).await);
     assert_eq!(answer.header("transfer-encoding").as_deref(), Some("chunked"));
     assert_eq!(answer.body.matches("power,21.50").count(), 2, "{answer:?}");
     assert!(answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
-    let answer = Answer::read(bench.raw(&get("broken")).await);
+    let answer = RawResponse::read(bench.raw(&get("broken")).await);
     assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
     assert!(answer.body.trim_end().ends_with(r#"{"error":"the leader is gone"}"#), "{answer:?}");
 }

@@ -1,7 +1,7 @@
 //! Requests that are forwarded to another SCL or an application over real sockets: the address that is contacted, the
 //! forwarded request, and the response that the requester gets (docs/standard/procedures.md 12, 13).
 
-use crate::bench::{Answer, read_to_end, scl, wire};
+use crate::bench::{RawResponse, read_to_end, scl, wire};
 use banyan_http::{
     Binding, Caller, Client, ClientConfig, Config, Handler, Hop, Relay, Response, Server, Service,
     identity::OpenMode, serve,
@@ -135,10 +135,10 @@ impl World {
         World { far, near, address }
     }
 
-    async fn ask(&self, request: &str) -> Answer {
+    async fn ask(&self, request: &str) -> RawResponse {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         socket.write_all(&wire(request)).await.unwrap();
-        Answer::read(read_to_end(&mut socket).await)
+        RawResponse::read(read_to_end(&mut socket).await)
     }
 
     /// Returns the requests that reached the far side since the last call.

@@ -1,7 +1,7 @@
 //! TLS and HTTP/2.
 
 use crate::{
-    bench::{Answer, Bench, read_to_end, scl, wire},
+    bench::{RawResponse, Bench, read_to_end, scl, wire},
     half_closed,
 };
 use banyan_http::{
@@ -118,7 +118,7 @@ async fn plain_http_on_a_tls_port_gets_an_error_message() {
     let factory = factory();
     let server = Server { channel: watched(&factory, None), ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
-    let answer = Answer::read(bench.raw(&wire("GET /m2m HTTP/1.1\nHost: h\nFrom: a")).await);
+    let answer = RawResponse::read(bench.raw(&wire("GET /m2m HTTP/1.1\nHost: h\nFrom: a")).await);
     assert_eq!(answer.status, 400, "{answer:?}");
     assert!(answer.body.contains("https://"), "{answer:?}");
     // Anything else gets the alert of a failed handshake.

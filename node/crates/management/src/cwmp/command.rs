@@ -9,11 +9,11 @@ use super::message::{Completion, DeviceResponse, Event};
 use crate::common::{Command, CommandEnd, CommandKind, Fault};
 
 /// Timeout for a reboot, in seconds.
-const RESTART_WITHIN: u64 = 600;
+const RESTART_TIMEOUT_SECONDS: u64 = 600;
 /// Timeout for a transfer or a software change, in seconds.
-const TRANSFER_WITHIN: u64 = 3_600;
+const TRANSFER_TIMEOUT_SECONDS: u64 = 3_600;
 /// Seconds for which a newly sent transfer defers a reboot, which would abort it.
-const TRANSFER_ALONE: u64 = 600;
+const RESTART_DEFERRAL_SECONDS: u64 = 600;
 /// Argument that every command accepts: its timeout, up to one week.
 const MINUTES: &str = "minutes";
 const MINUTES_MAX: u64 = 7 * 24 * 60;
@@ -217,13 +217,13 @@ impl Command {
         let has_restarted =
             events.iter().any(|event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT"));
         let is_new =
-            self.send_record.as_ref().is_some_and(|send_record| now < send_record.at + TRANSFER_ALONE);
+            self.send_record.as_ref().is_some_and(|send_record| now < send_record.at + RESTART_DEFERRAL_SECONDS);
         self.kind.reports() && is_new && !has_restarted
     }
 
     /// Returns the command's timeout in seconds.
     fn within(&self) -> u64 {
-        let usual = if self.kind.reports() { TRANSFER_WITHIN } else { RESTART_WITHIN };
+        let usual = if self.kind.reports() { TRANSFER_TIMEOUT_SECONDS } else { RESTART_TIMEOUT_SECONDS };
         self.argument(MINUTES).parse().map_or(usual, |minutes: u64| minutes.min(MINUTES_MAX) * 60)
     }
 

@@ -63,9 +63,9 @@ pub struct Session {
     findings: Findings,
     /// Maximum number of parameters in the next request.
     names_max: usize,
-    questions: VecDeque<Question>,
+    questions: VecDeque<PendingRpc>,
     /// Queries for the device's description, which are sent after the other RPCs.
-    descriptions: VecDeque<Question>,
+    descriptions: VecDeque<PendingRpc>,
     /// True while a description query is outstanding.
     is_describing: bool,
     /// Number of description queries sent.
@@ -75,7 +75,7 @@ pub struct Session {
     /// True if the device is transferring a file or changing its software, which a reboot would abort.
     is_busy: bool,
     /// The outstanding RPC.
-    open_question: Option<Question>,
+    open_question: Option<PendingRpc>,
     /// Commands that have been sent but have not finished.
     sent_commands: Vec<Command>,
     outcomes: Vec<Outcome>,
@@ -108,7 +108,7 @@ pub struct SessionPlan {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Question {
+enum PendingRpc {
     /// Lists the names directly below a path, then reads the selected values.
     Names(String, Selection),
     Values(Vec<String>),
@@ -179,7 +179,7 @@ impl Session {
     pub fn step(&mut self, message: Option<&Envelope>) -> Step {
         let Some(envelope) = message else {
             // Some devices respond to an unknown RPC with an empty message.
-            return self.handle_missing_answer("9000", "answered with nothing");
+            return self.handle_missing_response("9000", "answered with nothing");
         };
         match &envelope.message {
             Message::Complete(_) | Message::Inform(_) | Message::Other(_) => {
@@ -195,31 +195,31 @@ impl Session {
                 }
                 Step::Send(envelope.answer())
             }
-            answer => self.handle_answer(answer),
+            answer => self.handle_response(answer),
         }
     }
 
     /// Continues after a response that is unreadable for the reason `why`.
     pub fn skip(&mut self, why: &str) -> Step {
-        self.handle_missing_answer("9004", why)
+        self.handle_missing_response("9004", why)
     }
 
-    fn handle_missing_answer(&mut self, code: &str, text: &str) -> Step {
-        self.handle_answer(&Message::Fault(Fault { code: code.to_owned(), text: text.to_owned() }))
+    fn handle_missing_response(&mut self, code: &str, text: &str) -> Step {
+        self.handle_response(&Message::Fault(Fault { code: code.to_owned(), text: text.to_owned() }))
     }
 
     /// Processes the response to the outstanding RPC, and returns the next step.
-    fn handle_answer(&mut self, answer: &Message) -> Step {
+    fn handle_response(&mut self, answer: &Message) -> Step {
         let question = self.open_question.take();
-        let is_restarting = matches!(&question, Some(Question::Order(command)) if command.kind.restarts());
+        let is_restarting = matches!(&question, Some(PendingRpc::Order(command)) if command.kind.restarts());
         match question {
-            Some(Question::Names(path, selection)) => self.names(&path, &selection, answer),
-            Some(Question::Values(names)) => self.values(names, answer),
-            Some(Question::Set(change)) => {
+            Some(PendingRpc::Names(path, selection)) => self.names(&path, &selection, answer),
+            Some(PendingRpc::Values(names)) => self.values(names, answer),
+            Some(PendingRpc::Set(change)) => {
                 let result = self.keep_if_accepted(&change.parameters, answer);
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
-            Some(Question::Delete(change)) => {
+            Some(PendingRpc::Delete(change)) => {
                 let result = match answer {
                     // An unknown name means that the object is already deleted.
                     Message::Fault(fault) if fault.code != UNKNOWN_NAME => Err(fault.clone()),
@@ -227,27 +227,27 @@ impl Session {
                 };
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
-            Some(Question::Add(addition)) => self.handle_added_object(addition, answer),
-            Some(Question::Fill(Addition { key, parameters, .. }, object)) => {
+            Some(PendingRpc::Add(addition)) => self.handle_added_object(addition, answer),
+            Some(PendingRpc::Fill(Addition { key, parameters, .. }, object)) => {
                 if let Err(fault) = self.keep_if_accepted(&in_object(&object, &parameters), answer) {
                     self.outcomes.push(Outcome::Added { key, object, fault: Some(fault) });
                 }
             }
-            Some(Question::Notify(_)) => self.is_notifying = true,
-            Some(Question::Cancel(command)) => {
+            Some(PendingRpc::Notify(_)) => self.is_notifying = true,
+            Some(PendingRpc::Cancel(command)) => {
                 if let Message::Done(_) = answer {
                     let fault = Fault { code: "9001".to_owned(), text: "cancelled".to_owned() };
                     self.sent_commands.retain(|sent_command| sent_command.key != command.key);
                     self.outcomes.push(Outcome::Ended(command.end(Some(fault), Vec::new())));
                 }
             }
-            Some(Question::Transfers(command, end)) => match answer {
+            Some(PendingRpc::Transfers(command, end)) => match answer {
                 Message::Done(response) if response.transfers.contains(&command.key) => {
                     self.sent_commands.push(command)
                 }
                 _ => self.outcomes.push(Outcome::Ended(end)),
             },
-            Some(Question::Order(command)) => {
+            Some(PendingRpc::Order(command)) => {
                 let end = match answer {
                     Message::Fault(fault) => Some(command.end(Some(fault.clone()), Vec::new())),
                     Message::Done(response) => command.end_by_response(response),
@@ -287,14 +287,14 @@ impl Session {
             }
         };
         if fault.is_none() && !addition.parameters.is_empty() {
-            self.questions.push_front(Question::Fill(addition, object.clone()));
-            self.questions.push_front(Question::Names(object.clone(), Selection::All));
+            self.questions.push_front(PendingRpc::Fill(addition, object.clone()));
+            self.questions.push_front(PendingRpc::Names(object.clone(), Selection::All));
         }
         self.outcomes.push(Outcome::Added { key, object, fault });
     }
 
     /// Puts an RPC at the front of the current queue.
-    fn ask_next(&mut self, question: Question) {
+    fn enqueue_front(&mut self, question: PendingRpc) {
         let questions = if self.is_describing { &mut self.descriptions } else { &mut self.questions };
         questions.push_front(question);
     }
@@ -306,7 +306,7 @@ impl Session {
             if path == self.findings.root {
                 // Some devices cannot list the root of their data model.
                 let device_info = format!("{path}{DEVICE_INFO}");
-                self.ask_next(Question::Names(device_info, Selection::Mapped));
+                self.enqueue_front(PendingRpc::Names(device_info, Selection::Mapped));
             }
             if let (Selection::All, Message::Fault(fault)) = (selection, answer) {
                 self.findings.add_object(path, Some(fault.clone()));
@@ -344,9 +344,9 @@ impl Session {
                     .partition(|name| name.ends_with('.'))
             }
         };
-        self.ask_next(Question::Values(parameters));
+        self.enqueue_front(PendingRpc::Values(parameters));
         for path in objects {
-            self.ask_next(Question::Names(path, Selection::Mapped));
+            self.enqueue_front(PendingRpc::Names(path, Selection::Mapped));
         }
     }
 
@@ -361,19 +361,19 @@ impl Session {
         self.findings.add(parameters);
         if !missing.is_empty() && names.len() > 1 {
             self.names_max = (names.len() / 2).max(1);
-            self.ask_next(Question::Values(missing));
+            self.enqueue_front(PendingRpc::Values(missing));
         }
     }
 
     /// Returns the next RPC.
-    fn pop(&mut self) -> Option<Question> {
+    fn pop(&mut self) -> Option<PendingRpc> {
         if let Some(question) = self.questions.pop_front() {
             self.is_describing = false;
             return Some(question);
         }
         if self.description_count >= DESCRIPTIONS_MAX {
             for question in mem::take(&mut self.descriptions) {
-                if let Question::Values(names) = question {
+                if let PendingRpc::Values(names) = question {
                     self.findings.forget_objects_of(&names);
                 }
             }
@@ -381,7 +381,7 @@ impl Session {
         self.is_describing = true;
         self.descriptions.pop_front().or_else(|| {
             self.is_describing = false;
-            self.restart.take().filter(|_| !self.is_busy).map(Question::Order)
+            self.restart.take().filter(|_| !self.is_busy).map(PendingRpc::Order)
         })
     }
 
@@ -392,24 +392,24 @@ impl Session {
         loop {
             let Some(question) = self.pop() else { return Step::End };
             let text = match question {
-                Question::Names(ref path, _) => request::get_names(self.version, path),
-                Question::Values(mut names) => {
+                PendingRpc::Names(ref path, _) => request::get_names(self.version, path),
+                PendingRpc::Values(mut names) => {
                     if names.is_empty() {
                         continue;
                     }
                     let rest = names.split_off(names.len().min(self.names_max));
-                    self.ask_next(Question::Values(rest));
+                    self.enqueue_front(PendingRpc::Values(rest));
                     let text = request::get_values(self.version, &names);
-                    return self.send(Question::Values(names), text);
+                    return self.send(PendingRpc::Values(names), text);
                 }
-                Question::Set(ref change) => match self.findings.to_parameters(&change.parameters) {
+                PendingRpc::Set(ref change) => match self.findings.to_parameters(&change.parameters) {
                     Ok(parameters) => request::set_values(self.version, &parameters),
                     Err(fault) => {
                         self.outcomes.push(Outcome::Changed(change.number, Err(fault)));
                         continue;
                     }
                 },
-                Question::Fill(ref addition, ref object) => {
+                PendingRpc::Fill(ref addition, ref object) => {
                     match self.findings.to_parameters(&in_object(object, &addition.parameters)) {
                         Ok(parameters) => request::set_values(self.version, &parameters),
                         Err(fault) => {
@@ -420,21 +420,21 @@ impl Session {
                         }
                     }
                 }
-                Question::Notify(mut names) => {
+                PendingRpc::Notify(mut names) => {
                     names
                         .retain(|name| self.findings.to_parameters(&[(name.clone(), String::new())]).is_ok());
                     if names.is_empty() {
                         continue;
                     }
                     let text = request::notify(self.version, &names);
-                    return self.send(Question::Notify(names), text);
+                    return self.send(PendingRpc::Notify(names), text);
                 }
-                Question::Delete(ref change) => {
+                PendingRpc::Delete(ref change) => {
                     request::delete_object(self.version, change.deleted.as_deref().unwrap_or_default())
                 }
-                Question::Cancel(ref command) => request::cancel(self.version, command),
-                Question::Transfers(..) => request::get_transfers(self.version),
-                Question::Order(Command { ref key, .. }) | Question::Add(Addition { ref key, .. }) => {
+                PendingRpc::Cancel(ref command) => request::cancel(self.version, command),
+                PendingRpc::Transfers(..) => request::get_transfers(self.version),
+                PendingRpc::Order(Command { ref key, .. }) | PendingRpc::Add(Addition { ref key, .. }) => {
                     let key = key.clone();
                     self.questions.push_front(question);
                     return Step::Record(key);
@@ -444,7 +444,7 @@ impl Session {
         }
     }
 
-    fn send(&mut self, question: Question, text: String) -> Step {
+    fn send(&mut self, question: PendingRpc, text: String) -> Step {
         self.description_count += u32::from(self.is_describing);
         self.open_question = Some(question);
         Step::Send(text)
@@ -453,13 +453,13 @@ impl Session {
     /// Sends the RPC that [`Step::Record`] named, or skips it if it could not be recorded as sent.
     pub fn recorded(&mut self, is_recorded: bool) -> Step {
         match self.questions.pop_front() {
-            Some(Question::Order(command)) if is_recorded => {
+            Some(PendingRpc::Order(command)) if is_recorded => {
                 let text = request::order(self.version, &command);
-                self.send(Question::Order(command), text)
+                self.send(PendingRpc::Order(command), text)
             }
-            Some(Question::Add(addition)) if is_recorded => {
+            Some(PendingRpc::Add(addition)) if is_recorded => {
                 let text = request::add_object(self.version, &addition.place);
-                self.send(Question::Add(addition), text)
+                self.send(PendingRpc::Add(addition), text)
             }
             _ => self.next(),
         }
@@ -474,7 +474,7 @@ impl Session {
     /// device that never responds may have received too many.
     pub fn unanswered(&self) -> Option<usize> {
         match &self.open_question {
-            Some(Question::Values(names)) => Some(names.len()),
+            Some(PendingRpc::Values(names)) => Some(names.len()),
             _ => None,
         }
     }

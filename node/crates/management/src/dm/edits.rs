@@ -103,7 +103,7 @@ impl Edits {
     }
 
     /// Processes the device's status for a command; 0 means that it sent none.
-    pub(super) fn handle_answer(&mut self, id: CommandId, status: u16) {
+    pub(super) fn handle_response(&mut self, id: CommandId, status: u16) {
         let Some(at) = self.unanswered_commands.iter().position(|command| command.id == id) else { return };
         let Command { operation, item, .. } = self.unanswered_commands.swap_remove(at);
         match (operation, status) {
@@ -171,7 +171,7 @@ mod tests {
             }
             for Command { id, operation, item, .. } in commands {
                 all.push(format!("{operation:?} {} {}{}", item.uri, item.format, item.data));
-                edits.handle_answer(id, status(operation, &item.uri));
+                edits.handle_response(id, status(operation, &item.uri));
             }
         }
     }

@@ -10,8 +10,8 @@ use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 
 /// Rotation interval and lifetime of the server's nonces, in seconds.
-const NONCE_CHANGES: u64 = 10;
-const NONCE_LASTS: u64 = 300;
+const NONCE_ROTATION_SECONDS: u64 = 10;
+const NONCE_LIFETIME_SECONDS: u64 = 300;
 
 /// An authentication scheme, ordered from weakest to strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -111,14 +111,14 @@ impl Credentials {
             Scheme::Md5 => None,
             Scheme::Hmac => Some(body),
         };
-        let times = (0..=NONCE_LASTS / NONCE_CHANGES).map(|age| now.saturating_sub(age * NONCE_CHANGES));
+        let times = (0..=NONCE_LIFETIME_SECONDS / NONCE_ROTATION_SECONDS).map(|age| now.saturating_sub(age * NONCE_ROTATION_SECONDS));
         times.map(|time| nonce(nonces, time)).any(|nonce| is_given(proof(secret, nonce.as_bytes(), body)))
     }
 }
 
 /// Returns the server's nonce at a time.
 fn nonce(nonces: &Nonces, now: u64) -> String {
-    nonces.make(now - now % NONCE_CHANGES)
+    nonces.make(now - now % NONCE_ROTATION_SECONDS)
 }
 
 /// An authentication challenge.

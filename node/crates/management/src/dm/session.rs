@@ -28,7 +28,7 @@ const TAGS_MAX: usize = 50;
 
 const OK: u16 = 200;
 const LOGGED_IN: u16 = 212;
-const PART_TAKEN: u16 = 213;
+const CHUNK_ACCEPTED: u16 = 213;
 const WRONG_CREDENTIALS: u16 = 401;
 const NOT_ALLOWED: u16 = 405;
 const NO_CREDENTIALS: u16 = 407;
@@ -218,7 +218,7 @@ impl Delivery {
     }
 
     fn answer(self) -> Answer {
-        let status = self.status.filter(|status| *status != PART_TAKEN);
+        let status = self.status.filter(|status| *status != CHUNK_ACCEPTED);
         Answer { id: self.command.id, status, items: self.items }
     }
 }
@@ -384,7 +384,7 @@ impl Session {
         match self.turn {
             Turn::Server
                 if is_partial
-                    && self.deliveries.iter().all(|delivery| delivery.status == Some(PART_TAKEN)) =>
+                    && self.deliveries.iter().all(|delivery| delivery.status == Some(CHUNK_ACCEPTED)) =>
             {
                 self.queue = take(&mut self.deliveries);
             }
@@ -535,7 +535,7 @@ impl Session {
                 None => {}
             }
             if item.at("MoreData").is_some() {
-                status = PART_TAKEN;
+                status = CHUNK_ACCEPTED;
                 self.object = Some(object);
             } else if let Some(item) = object.finish() {
                 items.push(item);

@@ -154,7 +154,7 @@ impl Work {
             self.outcomes.push(Outcome::Ended(end));
         }
         for answer in &report.answers {
-            self.edits.handle_answer(answer.id, answer.status.unwrap_or_default());
+            self.edits.handle_response(answer.id, answer.status.unwrap_or_default());
         }
         self.outcomes.extend(self.edits.take_outcomes());
         let Some(RunningCommand { command, nodes, progress }) = &mut self.running else { return };

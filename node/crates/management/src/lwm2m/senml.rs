@@ -8,8 +8,8 @@ use serde_json::Value as Json;
 /// The names of the CBOR labels, starting at -6.
 const LABELS: [&str; 15] =
     ["bs", "bv", "bu", "bt", "bn", "bver", "n", "u", "v", "vs", "vb", "s", "t", "ut", "vd"];
-const NO_JSON: PayloadError = PayloadError::Malformed("SenML in JSON");
-const NO_CBOR: PayloadError = PayloadError::Malformed("SenML in CBOR");
+const INVALID_JSON: PayloadError = PayloadError::Malformed("SenML in JSON");
+const INVALID_CBOR: PayloadError = PayloadError::Malformed("SenML in CBOR");
 
 /// The tag of a decimal fraction, which is an array of an exponent and a mantissa (RFC 8949 3.4.4).
 const DECIMAL_FRACTION: u64 = 4;
@@ -38,26 +38,26 @@ pub(super) fn read_json(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry
             };
             Some((label.to_owned(), value))
         };
-        json.as_object().map(|fields| fields.iter().filter_map(field).collect()).ok_or(NO_JSON)
+        json.as_object().map(|fields| fields.iter().filter_map(field).collect()).ok_or(INVALID_JSON)
     };
-    let json: Json = serde_json::from_slice(payload).map_err(|_| NO_JSON)?;
+    let json: Json = serde_json::from_slice(payload).map_err(|_| INVALID_JSON)?;
     let records: Result<Vec<Record>, _> = match (&json, &json["e"]) {
         (Json::Array(records), _) => records.iter().map(|one| record(one, false)).collect(),
         // In the LwM2M 1.0 format, the base values are siblings of the list.
         (_, Json::Array(records)) => {
             [&json].into_iter().chain(records).map(|one| record(one, true)).collect()
         }
-        _ => Err(NO_JSON),
+        _ => Err(INVALID_JSON),
     };
     resolve(path, records?)
 }
 
 pub(super) fn read_cbor(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry>, PayloadError> {
     let mut decoder = Decoder::from(payload);
-    let Ok(Header::Array(count)) = decoder.pull() else { return Err(NO_CBOR) };
+    let Ok(Header::Array(count)) = decoder.pull() else { return Err(INVALID_CBOR) };
     let mut records = Vec::new();
     while let Some(header) = next(&mut decoder, count, records.len())? {
-        let Header::Map(count) = header else { return Err(NO_CBOR) };
+        let Header::Map(count) = header else { return Err(INVALID_CBOR) };
         let mut record = Record::new();
         while let Some(header) = next(&mut decoder, count, record.len())? {
             let label = match scalar(&mut decoder, header)? {
@@ -84,7 +84,7 @@ fn next(
     if count == Some(done) {
         return Ok(None);
     }
-    match decoder.pull().map_err(|_| NO_CBOR)? {
+    match decoder.pull().map_err(|_| INVALID_CBOR)? {
         Header::Break if count.is_none() => Ok(None),
         _ if done == ENTRIES_MAX => Err(PayloadError::TooLong),
         header => Ok(Some(header)),
@@ -94,13 +94,13 @@ fn next(
 /// Reads the value of a field.
 fn field_value(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
     let mut start = decoder.offset();
-    let mut header = decoder.pull().map_err(|_| NO_CBOR)?;
+    let mut header = decoder.pull().map_err(|_| INVALID_CBOR)?;
     match header {
         Header::Tag(DECIMAL_FRACTION) => return decimal_fraction(decoder),
         // Times may be tagged as such.
         Header::Tag(_) => {
             start = decoder.offset();
-            header = decoder.pull().map_err(|_| NO_CBOR)?;
+            header = decoder.pull().map_err(|_| INVALID_CBOR)?;
         }
         _ => {}
     }
@@ -113,18 +113,18 @@ fn field_value(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
 }
 
 fn decimal_fraction(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
-    let Ok(Header::Array(count @ (None | Some(2)))) = decoder.pull() else { return Err(NO_CBOR) };
+    let Ok(Header::Array(count @ (None | Some(2)))) = decoder.pull() else { return Err(INVALID_CBOR) };
     let mut integer = || match decoder.pull() {
         Ok(Header::Positive(number)) => Ok(i128::from(number)),
         Ok(Header::Negative(number)) => Ok(!i128::from(number)),
-        _ => Err(NO_CBOR),
+        _ => Err(INVALID_CBOR),
     };
     let exponent = integer()?;
     let mantissa = integer()?;
     // The parser rounds once, whereas a multiplication by a power of ten would round twice.
     let number = format!("{mantissa}e{exponent}").parse().ok().filter(|number: &f64| number.is_finite());
     let is_complete = next(decoder, count, 2)?.is_none();
-    number.filter(|_| is_complete).map(Value::Float).ok_or(NO_CBOR)
+    number.filter(|_| is_complete).map(Value::Float).ok_or(INVALID_CBOR)
 }
 
 fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, PayloadError> {
@@ -134,15 +134,15 @@ fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, Payload
             Ok(i64::try_from(number).map_or(Value::Float(number as f64), Value::Integer))
         }
         Header::Negative(number) => {
-            i64::try_from(number).map(|number| Value::Integer(!number)).map_err(|_| NO_CBOR)
+            i64::try_from(number).map(|number| Value::Integer(!number)).map_err(|_| INVALID_CBOR)
         }
         Header::Float(number) => Ok(Value::Float(number)),
         Header::Simple(value @ (simple::FALSE | simple::TRUE)) => Ok(Value::Boolean(value == simple::TRUE)),
         Header::Text(length) => {
             let mut text = String::new();
             let mut segments = decoder.text(length);
-            while let Some(mut segment) = segments.pull().map_err(|_| NO_CBOR)? {
-                while let Some(part) = segment.pull(&mut buffer).map_err(|_| NO_CBOR)? {
+            while let Some(mut segment) = segments.pull().map_err(|_| INVALID_CBOR)? {
+                while let Some(part) = segment.pull(&mut buffer).map_err(|_| INVALID_CBOR)? {
                     text.push_str(part);
                 }
             }
@@ -151,14 +151,14 @@ fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, Payload
         Header::Bytes(length) => {
             let mut octets = Vec::new();
             let mut segments = decoder.bytes(length);
-            while let Some(mut segment) = segments.pull().map_err(|_| NO_CBOR)? {
-                while let Some(part) = segment.pull(&mut buffer).map_err(|_| NO_CBOR)? {
+            while let Some(mut segment) = segments.pull().map_err(|_| INVALID_CBOR)? {
+                while let Some(part) = segment.pull(&mut buffer).map_err(|_| INVALID_CBOR)? {
                     octets.extend_from_slice(part);
                 }
             }
             Ok(Value::Opaque(octets))
         }
-        _ => Err(NO_CBOR),
+        _ => Err(INVALID_CBOR),
     }
 }
 

@@ -14,11 +14,11 @@
 //! An SCL that is no longer registered is removed from sclList and from the record without a request.
 
 use super::{
-    attempt::{QueueAction, TRIES_MIN},
-    counters::Fate,
-    courier::CourierContext,
+    attempt::{QueueAction, ATTEMPTS_MIN},
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     source::{Source, SourceError},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -35,7 +35,7 @@ const STEPS_MAX: usize = 8;
 /// Values shared by all steps of one pass.
 struct Round<'a, S> {
     source: &'a S,
-    context: &'a CourierContext,
+    context: &'a DispatcherContext,
     original: &'a Path,
     entry: &'a OutboxEntry,
     entity: Entity,
@@ -48,10 +48,10 @@ struct Round<'a, S> {
 /// Processes the outbox entry that reports a difference between a resource and its announcements.
 pub(super) async fn announce<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     original: &Path,
     entry: &OutboxEntry,
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
     let Some(origin) = origin(source, context) else {
         tracing::warn!(
@@ -75,7 +75,7 @@ pub(super) async fn announce<S: Source>(
         entry,
         entity: Entity(announce::absolute(source.scl(), &origin, &entity)),
         gives_up: source.since(entry.at) >= context.config.give_up_after
-            && tries.failed.saturating_add(1) >= TRIES_MIN,
+            && tries.failed.saturating_add(1) >= ATTEMPTS_MIN,
         believes: tries.are_refused_for(context.config.refused_give_up_after),
     };
     let mut outcomes = stream::iter(look.steps).map(|step| round.take(step)).buffer_unordered(STEPS_MAX);
@@ -111,16 +111,16 @@ impl<S: Source> Round<'_, S> {
     async fn take(&self, step: Step) -> Result<StepOutcome, SourceError> {
         let Some(link) = self.source.link(&announce::scl_path(&step.scl)).await? else {
             // The SCL's registration has ended.
-            return self.done(&step, step.unregistered(), Fate::Refused).await;
+            return self.done(&step, step.unregistered(), CountedOutcome::Refused).await;
         };
         let (verdict, answer) = self.ask(&step, &link).await;
         match verdict {
             Verdict::Done(done) => {
                 let fate = match done {
-                    AnnouncementOutcome::Refused | AnnouncementOutcome::Kept => Fate::Refused,
-                    _ => Fate::Confirmed,
+                    AnnouncementOutcome::Refused | AnnouncementOutcome::Kept => CountedOutcome::Refused,
+                    _ => CountedOutcome::Confirmed,
                 };
-                if fate == Fate::Refused {
+                if fate == CountedOutcome::Refused {
                     self.log_refusal(&step, &answer);
                 }
                 self.done(&step, done, fate).await
@@ -131,7 +131,7 @@ impl<S: Source> Round<'_, S> {
                 let scl = &step.scl;
                 let status = answer.status;
                 tracing::warn!(shard, %original, scl, ?status, why = answer.info, "announcement abandoned after repeated failures");
-                self.done(&step, step.given_up(), Fate::GivenUp).await
+                self.done(&step, step.given_up(), CountedOutcome::GivenUp).await
             }
             _ => {
                 let shard = self.source.shard().0;
@@ -139,7 +139,7 @@ impl<S: Source> Round<'_, S> {
                 let scl = &step.scl;
                 let status = answer.status;
                 tracing::debug!(shard, %original, scl, ?status, why = answer.info, "announcement failed, will retry");
-                self.context.counters.count(Fate::Failed);
+                self.context.counters.count(CountedOutcome::Failed);
                 let after = answer.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
                 Ok(StepOutcome::Again { after, is_doubtful: announce::is_doubtful(&answer) })
             }
@@ -197,7 +197,7 @@ impl<S: Source> Round<'_, S> {
         &self,
         step: &Step,
         done: AnnouncementOutcome,
-        fate: Fate,
+        fate: CountedOutcome,
     ) -> Result<StepOutcome, SourceError> {
         let operation = Operation::AnnouncementDone {
             path: self.original.clone(),
@@ -220,7 +220,7 @@ impl<S: Source> Round<'_, S> {
 }
 
 /// Returns the origin under which other SCLs address this one.
-fn origin<S: Source>(source: &S, context: &CourierContext) -> Option<String> {
+fn origin<S: Source>(source: &S, context: &DispatcherContext) -> Option<String> {
     let configured = context.config.public_uri.as_ref().map(|uri| uri.trim_end_matches('/').to_owned());
     configured.or_else(|| Some(format!("http://{}", source.scl().authorities.first()?)))
 }

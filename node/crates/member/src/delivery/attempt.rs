@@ -2,13 +2,13 @@
 
 use super::{
     announcement,
-    counters::Fate,
-    courier::CourierContext,
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     deferred, dependent, ending, events,
     failures::Subscriber,
     local_contact, members, roots,
     source::{Source, SourceError},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use banyan_model::{
     Body, Operation, Path, StatusCode,
@@ -27,9 +27,9 @@ const ENTRIES_MAX: usize = outbox::HELD_MAX;
 /// Extra time for the edge, on top of the contact's timeout.
 const EDGE_SLACK: Duration = Duration::from_secs(5);
 /// Polling interval for an aggregation that is still collecting.
-const COLLECTING_LOOK: Duration = Duration::from_millis(500);
+const AGGREGATION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum number of attempts by the current leader before an entry is abandoned.
-pub(super) const TRIES_MIN: u32 = 3;
+pub(super) const ATTEMPTS_MIN: u32 = 3;
 
 /// Next action for a queue.
 #[derive(Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ impl Failure {
 /// Delivers the head of `queue`, if there is one. `tries` describes the previous failed attempts.
 pub(super) async fn attempt<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> QueueAction {
     match deliver(source, context, queue, tries).await {
         Ok(next) => next,
@@ -99,9 +99,9 @@ pub(super) async fn attempt<S: Source>(
 
 async fn deliver<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
     if event::is_queue(queue) {
         return events::deliver(source, context, queue, tries).await;
@@ -137,14 +137,14 @@ async fn deliver<S: Source>(
 
 async fn notify<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entries: &[OutboxEntry],
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
     let Some(head) = entries.first() else { return Ok(QueueAction::Rest) };
-    let patience = source.patience(queue)?;
-    let held_until = outbox::held_until(entries, patience.tolerance);
+    let notify_timing = source.notify_timing(queue)?;
+    let held_until = outbox::held_until(entries, notify_timing.tolerance);
     let delay = held_until.map(|until| source.until(until)).unwrap_or_default();
     if !delay.is_zero() {
         return Ok(QueueAction::Held(delay));
@@ -159,7 +159,7 @@ async fn notify<S: Source>(
     let is_last = matches!(&head.message, Message::Notify { notification, .. } if notification.is_last());
     let up_to = notify.up_to;
     if !is_last && !source.may_notify(queue).await? {
-        context.counters.count(Fate::Refused);
+        context.counters.count(CountedOutcome::Refused);
         let path = queue.clone();
         let final_status = Some(StatusCode::PermissionDenied);
         source.operate(Operation::EndSubscription { path, final_status }).await?;
@@ -173,41 +173,41 @@ async fn notify<S: Source>(
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));
     let is_overdue =
-        || source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= TRIES_MIN;
-    let (fate, why_ended) = match ask_contact(source, context, queue, entries, notify).await {
+        || source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
+    let (fate, why_ended) = match send_to_contact(source, context, queue, entries, notify).await {
         Verdict::Taken => {
-            context.counters.count(Fate::Confirmed);
+            context.counters.count(CountedOutcome::Confirmed);
             if let Some(subscriber) = &subscriber {
                 context.failures.contact_is_back(subscriber);
             }
             source.operate(Operation::Acknowledge { queue: queue.clone(), up_to }).await?;
-            return Ok(QueueAction::Again(if is_last { Duration::ZERO } else { patience.least }));
+            return Ok(QueueAction::Again(if is_last { Duration::ZERO } else { notify_timing.least }));
         }
         Verdict::Gone(status) => {
             tracing::info!(shard, subscription = %queue, status, "contact is gone, ending the subscription");
-            (Fate::Refused, None)
+            (CountedOutcome::Refused, None)
         }
         Verdict::Hopeless(why) => {
             tracing::warn!(shard, subscription = %queue, why, "notification abandoned, ending the subscription");
-            (Fate::GivenUp, None)
+            (CountedOutcome::GivenUp, None)
         }
         // Only the final notification reports why the subscription ended, so it gets the full retry period.
         Verdict::Failed(Failure { why, is_refusal: true, .. })
             if !is_last && tries.are_refused_for(context.config.refused_give_up_after) =>
         {
             tracing::warn!(shard, subscription = %queue, why, "contact keeps rejecting notifications, ending the subscription");
-            (Fate::Refused, Some(StatusCode::Forbidden))
+            (CountedOutcome::Refused, Some(StatusCode::Forbidden))
         }
         Verdict::Failed(Failure { why, .. }) if is_overdue() => {
             tracing::warn!(shard, subscription = %queue, why, "notification abandoned, ending the subscription");
-            (Fate::GivenUp, Some(StatusCode::GatewayTimeout))
+            (CountedOutcome::GivenUp, Some(StatusCode::GatewayTimeout))
         }
         Verdict::Failed(failure) => {
             let why = &failure.why;
             let failures = tries.failed.saturating_add(1);
             tracing::debug!(shard, subscription = %queue, why, failures, "notification not delivered, will retry");
             context.failures.record(queue, subscriber.as_ref(), failures, why);
-            context.counters.count(Fate::Failed);
+            context.counters.count(CountedOutcome::Failed);
             return Ok(failure.next());
         }
     };
@@ -225,7 +225,7 @@ async fn notify<S: Source>(
 /// aggregation is due. Entries that fill a notifyCollection are due immediately.
 fn still_collecting<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entries: &[OutboxEntry],
 ) -> Result<Option<Duration>, SourceError> {
@@ -240,12 +240,12 @@ fn still_collecting<S: Source>(
     let time_left = source.collects(queue, first, context.config.aggregation_window)?;
     // New entries do not wake a waiting aggregation, so it is polled.
     let is_full = covered < last.sequence;
-    Ok((!is_full && !time_left.is_zero()).then(|| time_left.min(COLLECTING_LOOK)))
+    Ok((!is_full && !time_left.is_zero()).then(|| time_left.min(AGGREGATION_POLL_INTERVAL)))
 }
 
-async fn ask_contact<S: Source>(
+async fn send_to_contact<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entries: &[OutboxEntry],
     notify: outbox::Notify,
@@ -284,7 +284,7 @@ async fn ask_contact<S: Source>(
         creator: notify.creator.unwrap_or_default(),
         ..DeliveryJob::default()
     };
-    let verdict = hand_to_edge(context, job).await;
+    let verdict = run_on_edge(context, job).await;
     if let (Some(step), Verdict::Gone(why) | Verdict::Failed(Failure { why, .. })) = (&mut step, &verdict) {
         step.fail(why.clone());
     }
@@ -292,7 +292,7 @@ async fn ask_contact<S: Source>(
 }
 
 /// Runs a job on an edge with the configured timeout.
-pub(super) async fn hand_to_edge(context: &CourierContext, job: DeliveryJob) -> Verdict {
+pub(super) async fn run_on_edge(context: &DispatcherContext, job: DeliveryJob) -> Verdict {
     let timeout = context.config.timeout;
     let job = DeliveryJob { timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX), ..job };
     match context.edges.deliver(&job, timeout + EDGE_SLACK).await {

@@ -20,7 +20,7 @@ pub struct Counters {
 
 /// Outcome of a delivery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub(super) enum CountedOutcome {
     /// The contact accepted the delivery.
     Confirmed,
     /// The contact permanently rejected the delivery, or is no longer permitted to receive it.
@@ -38,15 +38,15 @@ pub(super) enum Fate {
 }
 
 impl Counters {
-    pub(super) fn count(&self, fate: Fate) {
+    pub(super) fn count(&self, fate: CountedOutcome) {
         let counter = match fate {
-            Fate::Confirmed => &self.confirmed,
-            Fate::Refused => &self.refused,
-            Fate::Failed => &self.failed,
-            Fate::GivenUp => &self.given_up,
-            Fate::PassedOn => &self.passed_on,
-            Fate::CarriedOut => &self.carried_out,
-            Fate::Expired => &self.expired,
+            CountedOutcome::Confirmed => &self.confirmed,
+            CountedOutcome::Refused => &self.refused,
+            CountedOutcome::Failed => &self.failed,
+            CountedOutcome::GivenUp => &self.given_up,
+            CountedOutcome::PassedOn => &self.passed_on,
+            CountedOutcome::CarriedOut => &self.carried_out,
+            CountedOutcome::Expired => &self.expired,
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }

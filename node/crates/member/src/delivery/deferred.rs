@@ -12,13 +12,13 @@
 //! request.
 
 use super::{
-    attempt::{Failure, QueueAction, TRIES_MIN, Verdict, hand_to_edge},
-    counters::Fate,
-    courier::CourierContext,
+    attempt::{Failure, QueueAction, ATTEMPTS_MIN, Verdict, run_on_edge},
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     forward::{StoredRequest, forward},
     local_contact,
     source::{Source, SourceError},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use crate::request::tolerated;
 use banyan_codec::{Format, response_notify_body};
@@ -37,12 +37,12 @@ use bytes::Bytes;
 use std::time::{Duration, Instant};
 
 /// A response must fit into one message to an edge, which accepts up to 4 MiB.
-const ANSWER_OCTETS_MAX: u64 = 3 << 20;
+const RESPONSE_BYTES_MAX: u64 = 3 << 20;
 
 /// Executes the request stored at `place`.
 pub(super) async fn carry_out<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     place: &Path,
     entry: &OutboxEntry,
     request: &Bytes,
@@ -64,7 +64,7 @@ pub(super) async fn carry_out<S: Source>(
         Ok(answer) => answer,
         Err(why) => {
             tracing::debug!(shard = shard.0, %place, ?why, "asynchronous request has an unknown outcome, will retry");
-            context.counters.count(Fate::Failed);
+            context.counters.count(CountedOutcome::Failed);
             return Ok(QueueAction::Failed { retry_after: None });
         }
     };
@@ -74,22 +74,22 @@ pub(super) async fn carry_out<S: Source>(
 /// Replaces the request with its response.
 pub(super) async fn keep<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     place: &Path,
     sequence: u64,
     answer: ResponsePrimitive,
     octets_max: u64,
 ) -> Result<QueueAction, SourceError> {
-    let answer = fitting(answer, octets_max.min(ANSWER_OCTETS_MAX));
+    let answer = encode_within_limit(answer, octets_max.min(RESPONSE_BYTES_MAX));
     source.operate(Operation::Answered { place: place.clone(), sequence, answer }).await?;
-    context.counters.count(Fate::CarriedOut);
+    context.counters.count(CountedOutcome::CarriedOut);
     Ok(QueueAction::Again(Duration::ZERO))
 }
 
 /// Returns the response, or `Err` if the outcome is unknown and there is time to retry.
 async fn outcome<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     deferred: &DeferredRequest,
     entry: &OutboxEntry,
     request: &Bytes,
@@ -113,7 +113,7 @@ async fn outcome<S: Source>(
 
 /// Encodes the response for storage. An oversized response loses its body; an oversized RETRIEVE response becomes an
 /// error.
-fn fitting(mut answer: ResponsePrimitive, octets_max: u64) -> Bytes {
+fn encode_within_limit(mut answer: ResponsePrimitive, octets_max: u64) -> Bytes {
     let whole = convert::response_to_bytes(&answer);
     if whole.len() as u64 <= octets_max || answer.body == Body::None {
         return whole;
@@ -129,10 +129,10 @@ fn fitting(mut answer: ResponsePrimitive, octets_max: u64) -> Bytes {
 /// Sends the response in `queue` to its contact.
 pub(super) async fn send<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entry: &OutboxEntry,
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
     let place = deferred::answered(queue);
     let deferred = match &place {
@@ -140,38 +140,38 @@ pub(super) async fn send<S: Source>(
         None => None,
     };
     let verdict = match (place, deferred) {
-        (Some(place), Some(deferred)) => ask_contact(source, context, &place, deferred).await,
+        (Some(place), Some(deferred)) => send_to_contact(source, context, &place, deferred).await,
         _ => Verdict::Hopeless("no response is stored"),
     };
     let shard = source.shard().0;
     let fate = match verdict {
-        Verdict::Taken => Fate::Confirmed,
+        Verdict::Taken => CountedOutcome::Confirmed,
         Verdict::Gone(status) => {
             tracing::info!(shard, %queue, status, "contact is gone, not resending the asynchronous response");
-            Fate::Refused
+            CountedOutcome::Refused
         }
         Verdict::Failed(Failure { why, is_refusal: true, .. })
             if tries.are_refused_for(context.config.refused_give_up_after) =>
         {
             tracing::warn!(shard, %queue, why, "contact keeps rejecting the asynchronous response, giving up");
-            Fate::Refused
+            CountedOutcome::Refused
         }
         Verdict::Hopeless(why) => {
             tracing::warn!(shard, %queue, why, "cannot send the asynchronous response");
-            Fate::GivenUp
+            CountedOutcome::GivenUp
         }
         Verdict::Failed(Failure { why, .. })
             if source.since(entry.at) >= context.config.give_up_after
-                && tries.failed.saturating_add(1) >= TRIES_MIN =>
+                && tries.failed.saturating_add(1) >= ATTEMPTS_MIN =>
         {
             tracing::warn!(shard, %queue, why, "asynchronous response abandoned after repeated failures");
-            Fate::GivenUp
+            CountedOutcome::GivenUp
         }
         Verdict::Failed(failure) => {
             let why = &failure.why;
             let failures = tries.failed;
             tracing::debug!(shard, %queue, why, failures, "asynchronous response not delivered, will retry");
-            context.counters.count(Fate::Failed);
+            context.counters.count(CountedOutcome::Failed);
             return Ok(failure.next());
         }
     };
@@ -180,9 +180,9 @@ pub(super) async fn send<S: Source>(
     Ok(QueueAction::Again(Duration::ZERO))
 }
 
-async fn ask_contact<S: Source>(
+async fn send_to_contact<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     place: &Path,
     deferred: DeferredRequest,
 ) -> Verdict {
@@ -192,7 +192,7 @@ async fn ask_contact<S: Source>(
     };
     if !note.is_empty() {
         let what = Some(delivery_job::What::Result(v1::OneM2mResult { note, answer }));
-        return hand_to_edge(
+        return run_on_edge(
             context,
             DeliveryJob { what, needs: EdgeAbility::Onem2m.into(), ..DeliveryJob::default() },
         )
@@ -200,7 +200,7 @@ async fn ask_contact<S: Source>(
     }
     let is_local = contact.starts_with('/') || source.scl().local_path(&contact).is_some();
     if is_local {
-        return ask_inside(source, context, &contact, Entity(entity), media, answer).await;
+        return send_to_local_contact(source, context, &contact, Entity(entity), media, answer).await;
     }
     let job = DeliveryJob {
         contact,
@@ -209,14 +209,14 @@ async fn ask_contact<S: Source>(
         what: Some(delivery_job::What::Answer(answer)),
         ..DeliveryJob::default()
     };
-    hand_to_edge(context, job).await
+    run_on_edge(context, job).await
 }
 
 /// Sends the response to a local contact as the request's requestingEntity. The SCL itself may write anywhere, so
 /// sending as the SCL would lend that permission to any client.
-async fn ask_inside<S: Source>(
+async fn send_to_local_contact<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     contact: &str,
     entity: Entity,
     media: NotifyMedia,

@@ -1,12 +1,12 @@
 //! One attempt to deliver the head of a oneM2M event queue. An edge builds the notification and resolves its target.
 
 use super::{
-    attempt::{self, Failure, QueueAction, TRIES_MIN, Verdict},
-    counters::Fate,
-    courier::CourierContext,
+    attempt::{self, Failure, QueueAction, ATTEMPTS_MIN, Verdict},
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     failures::Subscriber,
     source::{Source, SourceError},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use banyan_model::{
     Operation, Path, StatusCode,
@@ -22,9 +22,9 @@ use std::time::Duration;
 /// Sends the next notification of a queue, if it is due.
 pub(super) async fn deliver<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
     let mut entries = source.entries(queue, 1)?;
     if let Some(size) = batch_size(&entries) {
@@ -45,7 +45,7 @@ pub(super) async fn deliver<S: Source>(
         first.subscription.text(extra::ADDRESS).and_then(|address| source.scl().local_path(address));
     let subscription = subscription.unwrap_or_default();
     if first.kind != EventKind::End && !source.may_notify(&subscription).await? {
-        context.counters.count(Fate::Refused);
+        context.counters.count(CountedOutcome::Refused);
         let final_status = Some(StatusCode::PermissionDenied);
         source.operate(Operation::EndSubscription { path: subscription, final_status }).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
@@ -53,10 +53,10 @@ pub(super) async fn deliver<S: Source>(
     let subscriber = Subscriber::new(&first.subscriber, &first.target);
     let due = batch.open_until.unwrap_or(head.at);
     let is_overdue =
-        source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= TRIES_MIN;
+        source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
     let why = match send(context, &batch, head).await {
         Verdict::Taken => {
-            context.counters.count(Fate::Confirmed);
+            context.counters.count(CountedOutcome::Confirmed);
             context.failures.contact_is_back(&subscriber);
             source.operate(acknowledgement).await?;
             return Ok(QueueAction::Again(pause(first)));
@@ -70,14 +70,14 @@ pub(super) async fn deliver<S: Source>(
         }
         Verdict::Failed(failure) => {
             context.failures.record(queue, Some(&subscriber), tries.failed.saturating_add(1), &failure.why);
-            context.counters.count(Fate::Failed);
+            context.counters.count(CountedOutcome::Failed);
             return Ok(failure.next());
         }
     };
     let shard = source.shard().0;
     let ri = id::resource_id(&subscription);
     tracing::warn!(shard, %subscription, ri, why, "notification abandoned, ending the subscription");
-    context.counters.count(Fate::GivenUp);
+    context.counters.count(CountedOutcome::GivenUp);
     source.operate(Operation::EndSubscription { path: queue.clone(), final_status: None }).await?;
     Ok(QueueAction::Again(Duration::ZERO))
 }
@@ -94,7 +94,7 @@ fn pause(event: &Event) -> Duration {
     )
 }
 
-async fn send(context: &CourierContext, batch: &Batch<'_>, head: &OutboxEntry) -> Verdict {
+async fn send(context: &DispatcherContext, batch: &Batch<'_>, head: &OutboxEntry) -> Verdict {
     let events = batch.events.iter().map(|&event| event.into()).collect();
     let job = DeliveryJob {
         what: Some(What::Events(v1::Events { events, is_batch: batch.is_aggregated })),
@@ -102,5 +102,5 @@ async fn send(context: &CourierContext, batch: &Batch<'_>, head: &OutboxEntry) -
         needs: EdgeAbility::Onem2m.into(),
         ..DeliveryJob::default()
     };
-    attempt::hand_to_edge(context, job).await
+    attempt::run_on_edge(context, job).await
 }

@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::broadcast;
 
 /// Maximum length of a reason; a contact's response may be long.
-const WHY_MAX: usize = 200;
+const REASON_BYTES_MAX: usize = 200;
 /// Capacity of the channel that reports subscribers as reachable again. A dispatcher that misses a report waits out the
 /// backoff.
 const RETURNS_MAX: usize = 256;
@@ -70,7 +70,7 @@ impl Default for DeliveryFailures {
 impl DeliveryFailures {
     /// Records a failed delivery. `failures` is the number of consecutive failures.
     pub(super) fn record(&self, queue: &Path, subscriber: Option<&Subscriber>, failures: u32, why: &str) {
-        let why = why[..why.floor_char_boundary(WHY_MAX)].to_owned();
+        let why = why[..why.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
         let records = &mut *self.records.lock();
         if let Some(subscriber) = subscriber {
             records.by_subscriber.entry(subscriber.entity.clone()).or_default().insert(queue.clone());

@@ -11,8 +11,8 @@
 
 use super::{
     attempt::QueueAction,
-    counters::Fate,
-    courier::CourierContext,
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     deferred::keep,
     source::{Source, SourceError},
 };
@@ -28,7 +28,7 @@ use bytes::Bytes;
 use std::time::{Duration, Instant};
 
 /// Maximum interval between checks while an SCL is unreachable or its networks may not be used.
-const LOOK: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// A stored request at the head of its queue, with its record.
 pub(super) struct StoredRequest<'a> {
@@ -44,7 +44,7 @@ pub(super) struct StoredRequest<'a> {
 /// Forwards the stored request, or returns when to check again.
 pub(super) async fn forward<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     stored: StoredRequest<'_>,
     failures: u32,
 ) -> Result<QueueAction, SourceError> {
@@ -71,14 +71,14 @@ pub(super) async fn forward<S: Source>(
     let answer = match forwarded {
         ForwardOutcome::Answer(answer) => answer,
         ForwardOutcome::Failed(why) if forced => {
-            context.counters.count(Fate::Expired);
+            context.counters.count(CountedOutcome::Expired);
             timed_out(&why)
         }
-        ForwardOutcome::Wait(wait) => return Ok(QueueAction::Held(wait.min(time_left).min(LOOK))),
+        ForwardOutcome::Wait(wait) => return Ok(QueueAction::Held(wait.min(time_left).min(CHECK_INTERVAL_MAX))),
         ForwardOutcome::Failed(why) => {
             tracing::debug!(shard = source.shard().0, %place, ?why, "stored request not forwarded, will retry");
-            context.counters.count(Fate::Failed);
-            let pause = context.pause(failures.saturating_add(1)).min(LOOK);
+            context.counters.count(CountedOutcome::Failed);
+            let pause = context.pause(failures.saturating_add(1)).min(CHECK_INTERVAL_MAX);
             return Ok(QueueAction::Tried(pause.min(time_left)));
         }
     };

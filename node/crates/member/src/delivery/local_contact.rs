@@ -8,7 +8,7 @@
 
 use super::{
     attempt::{Failure, Verdict},
-    courier::CourierContext,
+    dispatcher::DispatcherContext,
     source::Source,
 };
 use banyan_codec::{Format, NotifyContent, encode_body, error_info, notify_body};
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 /// the dispatcher reads the queue and may differ on a retry.
 pub(super) async fn notify<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entries: &[OutboxEntry],
     notify: outbox::Notify,

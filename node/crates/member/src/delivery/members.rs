@@ -1,7 +1,7 @@
 //! Adds the member list to a notification about one of sclBase's collections. The members are spread over all shards,
 //! so the outbox entry lists none.
 
-use super::{courier::CourierContext, source::Source};
+use super::{dispatcher::DispatcherContext, source::Source};
 use banyan_model::{
     Body, Entity, Method, Path, RequestPrimitive, ResourceType, StatusCode, Timestamp, Value, admit,
     filter::FilterCriteria, outbox, query::members, value::NamedReference,
@@ -15,7 +15,7 @@ const NEW_FOR: Duration = Duration::from_secs(60);
 /// `request.members_max` members, only the new ones are listed. `at` is the time at which the collection changed.
 pub(super) async fn listed<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     at: Timestamp,
     mut notify: outbox::Notify,

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 const EDGE_SLACK: Duration = Duration::from_secs(1);
 
 /// Sends requests out of the cluster through the connected edges.
-pub(super) struct EgressOutside {
+pub(super) struct EdgeOutboundClient {
     pub(super) edges: Edges,
     pub(super) config: Config,
 }
 
-impl OutboundClient for EgressOutside {
+impl OutboundClient for EdgeOutboundClient {
     fn exchange(&self, uri: String, request: RequestPrimitive, deadline: Instant) -> Exchange {
         let time_left = deadline.saturating_duration_since(Instant::now()).min(self.config.timeout);
         let job = DeliveryJob {

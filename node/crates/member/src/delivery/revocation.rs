@@ -26,11 +26,11 @@ use tokio::{
 
 /// Maximum delay before a new leader starts its round. The delay is random, so that the shards of a failed node do not
 /// all start together.
-const FIRST_WITHIN: Duration = Duration::from_secs(2);
+const FIRST_ROUND_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Delay after a round that could not check everything.
-const REPEAT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Delay between two pages of a round, so that requests take priority.
-const BREATH: Duration = Duration::from_millis(100);
+const PAGE_DELAY: Duration = Duration::from_millis(100);
 
 /// Reasons for a check.
 pub(super) struct Triggers {
@@ -51,17 +51,17 @@ pub(super) async fn run<S: Source>(source: &S, every: Duration, triggers: Trigge
         tokio::select! {
             changed = rights.recv() => match changed {
                 Ok(right) => if !is_checked(source, &right).await {
-                    round.begin_within(REPEAT);
+                    round.begin_within(RETRY_DELAY);
                 },
                 // The channel dropped some changes: check all subscriptions.
-                Err(RecvError::Lagged(_)) => round.begin_within(BREATH),
+                Err(RecvError::Lagged(_)) => round.begin_within(PAGE_DELAY),
                 Err(RecvError::Closed) => pending().await,
             },
             new = subscriptions.recv() => match new {
                 Ok(subscription) => if !source.check_one(&subscription).await.unwrap_or(false) {
-                    round.begin_within(REPEAT);
+                    round.begin_within(RETRY_DELAY);
                 },
-                Err(RecvError::Lagged(_)) => round.begin_within(BREATH),
+                Err(RecvError::Lagged(_)) => round.begin_within(PAGE_DELAY),
                 Err(RecvError::Closed) => pending().await,
             },
             Ok(()) = leadership.changed() => {
@@ -71,7 +71,7 @@ pub(super) async fn run<S: Source>(source: &S, every: Duration, triggers: Trigge
                     term = led;
                     round.due = None;
                     if term.is_some() {
-                        round.begin_within(FIRST_WITHIN.mul_f64(rand::random()));
+                        round.begin_within(FIRST_ROUND_DELAY_MAX.mul_f64(rand::random()));
                     }
                 }
             }
@@ -129,10 +129,10 @@ impl Round {
         self.after = next;
         self.is_complete &= is_complete;
         let pause = if self.after.is_some() {
-            Some(BREATH)
+            Some(PAGE_DELAY)
         } else if !std::mem::replace(&mut self.is_complete, true) {
             // A follower starts a round when it is elected.
-            (source.leading() != LeaderState::No).then_some(REPEAT)
+            (source.leading() != LeaderState::No).then_some(RETRY_DELAY)
         } else {
             // The jitter spreads out the rounds of shards that started together.
             (!self.every.is_zero()).then(|| self.every.mul_f64(rand::random_range(0.75..1.25)))

@@ -3,8 +3,8 @@
 
 use super::{
     attempt::QueueAction,
-    counters::Fate,
-    courier::CourierContext,
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     source::{Source, SourceError},
 };
 use banyan_model::{
@@ -25,7 +25,7 @@ const CHANGE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Forwards all pending changes in one message.
 pub(super) async fn pass_on<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entries: &[OutboxEntry],
 ) -> Result<QueueAction, SourceError> {
@@ -54,7 +54,7 @@ pub(super) async fn pass_on<S: Source>(
     source
         .operate_at(&Path::scl_base(), Operation::CollectionChanged { collection, shard, sequence, at })
         .await?;
-    context.counters.count(Fate::PassedOn);
+    context.counters.count(CountedOutcome::PassedOn);
     source.operate(Operation::Acknowledge { queue: queue.clone(), up_to: sequence }).await?;
     let pause = CHANGE_PAUSE.saturating_mul(u32::try_from(source.shards()).unwrap_or(u32::MAX));
     Ok(QueueAction::Again(pause.min(CHANGE_PAUSE_MAX)))
@@ -70,7 +70,7 @@ async fn free_name<S: Source>(source: &S, member: &Representation) -> Result<(),
 }
 
 /// Returns true if sclBase has subscriptions.
-async fn has_subscriptions<S: Source>(source: &S, context: &CourierContext) -> Result<bool, SourceError> {
+async fn has_subscriptions<S: Source>(source: &S, context: &DispatcherContext) -> Result<bool, SourceError> {
     let base = &source.scl().base;
     let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(base.clone()));
     let list = format!("{base}/subscriptions/subscriptionCollection");

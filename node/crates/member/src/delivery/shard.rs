@@ -3,7 +3,7 @@
 use super::source::{LeaderState, NotifyTiming, Source, SourceError};
 use crate::{
     clock,
-    request::{CheckedPage, Desk, ForwardOutcome},
+    request::{CheckedPage, RequestRouter, ForwardOutcome},
     subtree::{Due, ShardError, ShardHandle},
 };
 use banyan_client::Client;
@@ -21,7 +21,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct ShardSource {
     pub(super) handle: ShardHandle,
-    pub(super) desk: Desk,
+    pub(super) router: RequestRouter,
     pub(super) client: Client,
 }
 
@@ -73,7 +73,7 @@ impl Source for ShardSource {
         Duration::from_millis(u64::try_from(ms).unwrap_or_default())
     }
 
-    fn patience(&self, subscription: &Path) -> Result<NotifyTiming, SourceError> {
+    fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError> {
         let Some(resource) = self.handle.resource(subscription).map_err(from_shard)? else {
             return Ok(NotifyTiming::default());
         };
@@ -102,26 +102,26 @@ impl Source for ShardSource {
     }
 
     async fn may_notify(&self, subscription: &Path) -> Result<bool, SourceError> {
-        self.desk.may_notify(subscription).await.map_err(failed)
+        self.router.may_notify(subscription).await.map_err(failed)
     }
 
     async fn check(&self, right: Option<&Path>, after: Option<&[u8]>) -> Result<CheckedPage, SourceError> {
-        self.desk.check_subscriptions(&self.handle, right, after).await.map_err(from_shard)
+        self.router.check_subscriptions(&self.handle, right, after).await.map_err(from_shard)
     }
 
     async fn check_one(&self, subscription: &Path) -> Result<bool, SourceError> {
         let subscription = std::slice::from_ref(subscription);
-        self.desk.check_each(&self.handle, subscription).await.map_err(from_shard)
+        self.router.check_each(&self.handle, subscription).await.map_err(from_shard)
     }
 
     fn rights_lease(&self) -> Duration {
-        self.desk.rights_lease()
+        self.router.rights_lease()
     }
 
     async fn tell(&self, dependent: &Dependent) -> Result<(), SourceError> {
         let Dependent { right, shard, .. } = dependent;
         // The shard that took over the subscriptions is a dependent in its own right.
-        if self.desk.is_merged(*shard) {
+        if self.router.is_merged(*shard) {
             return Ok(());
         }
         let mut after = None;
@@ -152,13 +152,13 @@ impl Source for ShardSource {
         request: RequestPrimitive,
         deadline: std::time::Instant,
     ) -> ResponsePrimitive {
-        self.desk.call_as(uri, id, request, deadline).await
+        self.router.call_as(uri, id, request, deadline).await
     }
 
     fn deferred(&self, place: &Path) -> Result<Option<(DeferredRequest, u64)>, SourceError> {
         let Some(deferred) = self.handle.deferred(place).map_err(from_shard)? else { return Ok(None) };
         let totals = self.handle.kept(place).map_err(from_shard)?;
-        let most = self.desk.async_limits().entity.octets_max;
+        let most = self.router.async_limits().entity.octets_max;
         Ok(Some((deferred, most.saturating_sub(totals.octets))))
     }
 
@@ -168,7 +168,7 @@ impl Source for ShardSource {
         request: RequestPrimitive,
         deadline: std::time::Instant,
     ) -> Result<ResponsePrimitive, ResponsePrimitive> {
-        self.desk.carry_out(id, request, deadline).await
+        self.router.carry_out(id, request, deadline).await
     }
 
     fn is_first(&self, place: &Path, target: &str) -> Result<bool, SourceError> {
@@ -184,7 +184,7 @@ impl Source for ShardSource {
         forced: bool,
         deadline: std::time::Instant,
     ) -> ForwardOutcome {
-        self.desk.forward(id, request, forwarding, forced, deadline).await
+        self.router.forward(id, request, forwarding, forced, deadline).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<(), SourceError> {

@@ -50,7 +50,7 @@ pub(super) trait Source: Send + Sync + 'static {
     fn until(&self, at: Timestamp) -> Duration;
 
     /// Returns how long the subscription's notifications must or may be delayed.
-    fn patience(&self, subscription: &Path) -> Result<NotifyTiming, SourceError>;
+    fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError>;
 
     /// Returns the remaining time for which an aggregation collects: until delayTolerance if that is later than the
     /// oldest notification, otherwise until `window` after that notification. Returns zero once the aggregation is
@@ -121,7 +121,7 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns true if the request at `place` is the first that its entity has stored for the same SCL.
     fn is_first(&self, place: &Path, target: &str) -> Result<bool, SourceError>;
 
-    /// Forwards a stored request (`Desk::forward`).
+    /// Forwards a stored request (`RequestRouter::forward`).
     fn forward(
         &self,
         id: String,

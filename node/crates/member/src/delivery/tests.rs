@@ -8,7 +8,7 @@ mod revocation;
 use super::{
     Config,
     attempt::{Failure, Verdict, judge},
-    courier::{Courier, CourierContext},
+    dispatcher::{Dispatcher, DispatcherContext},
     source::{LeaderState, NotifyTiming, Source, SourceError},
 };
 use crate::{
@@ -122,7 +122,7 @@ impl Source for List {
         Duration::from_millis(u64::try_from(at.0).unwrap()).saturating_sub(self.began.elapsed())
     }
 
-    fn patience(&self, _subscription: &Path) -> Result<NotifyTiming, SourceError> {
+    fn notify_timing(&self, _subscription: &Path) -> Result<NotifyTiming, SourceError> {
         Ok(NotifyTiming { least: self.pause, tolerance: self.tolerance })
     }
 
@@ -459,7 +459,7 @@ impl Scene {
             outcomes: self.outcomes,
             ..State::default()
         }));
-        let context = Arc::new(CourierContext::new(self.config));
+        let context = Arc::new(DispatcherContext::new(self.config));
         let scl = Scl {
             id: "nscl".to_owned(),
             base: "/m2m".to_owned(),
@@ -488,7 +488,7 @@ impl Scene {
         let edges = context.edges.clone();
         let counters = context.counters.clone();
         let counted = counters.clone();
-        let courier = tokio::spawn(Courier::new(Arc::new(list), context).run(deliveries, stopping));
+        let dispatcher = tokio::spawn(Dispatcher::new(Arc::new(list), context).run(deliveries, stopping));
 
         let edge_state = state.clone();
         let slots = self.slots;
@@ -535,7 +535,7 @@ impl Scene {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         stop.send_replace(true);
-        courier.await.unwrap();
+        dispatcher.await.unwrap();
         assert_eq!(counters.queues(), 0);
         edge.abort();
         state

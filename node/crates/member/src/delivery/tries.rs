@@ -10,14 +10,14 @@ use tokio::time::Instant;
 
 /// Failures since the last success.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Tries {
+pub(super) struct FailedAttempts {
     /// Number of failures.
     pub(super) failed: u32,
     /// Time of the first of the latest consecutive rejections. `None` if the last failure was not a rejection.
     refused_since: Option<Instant>,
 }
 
-impl Tries {
+impl FailedAttempts {
     /// Counts a failure.
     pub(super) fn fail(&mut self, is_refusal: bool) {
         self.failed = self.failed.saturating_add(1);
@@ -38,7 +38,7 @@ mod tests {
     async fn the_rejection_period_starts_with_the_first_consecutive_rejection() {
         let minute = Duration::from_secs(60);
         let hour = Duration::from_secs(3600);
-        let mut tries = Tries::default();
+        let mut tries = FailedAttempts::default();
         assert!(tries.are_refused_for(Duration::ZERO) && !tries.are_refused_for(hour));
         tries.fail(true);
         tokio::time::advance(hour - minute).await;

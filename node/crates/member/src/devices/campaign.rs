@@ -17,7 +17,7 @@ mod turn;
 
 use crate::{
     clock,
-    request::Desk,
+    request::RequestRouter,
     subtree::{ShardHandle, Shards},
 };
 use banyan_model::{
@@ -43,11 +43,11 @@ const STEP: Duration = Duration::from_secs(1);
 /// Stored campaigns of one shard that each step examines in addition to the active ones.
 const SCAN_PAGE: usize = 100;
 /// Maximum number of concurrent requests per campaign.
-const AT_ONCE: usize = 32;
-const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+const CONCURRENCY_MAX: usize = 32;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Drives the campaigns of the shards that this node leads, until the node stops.
-pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receiver<bool>) {
+pub(crate) async fn run(shards: Shards, router: RequestRouter, mut stopping: watch::Receiver<bool>) {
     let mut active: Vec<(ShardHandle, Path)> = Vec::new();
     let mut cursors: HashMap<ShardId, Vec<u8>> = HashMap::new();
     loop {
@@ -63,11 +63,11 @@ pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receive
             due.extend(page.into_iter().map(|path| (path, shard.clone())));
         }
         let steps = stream::iter(due).map(|(path, shard)| {
-            let desk = desk.clone();
-            async move { step(desk, &shard, &path).await.then_some((shard, path)) }
+            let router = router.clone();
+            async move { step(router, &shard, &path).await.then_some((shard, path)) }
         });
         let round = async {
-            let active = steps.buffer_unordered(AT_ONCE).filter_map(ready).collect().await;
+            let active = steps.buffer_unordered(CONCURRENCY_MAX).filter_map(ready).collect().await;
             tokio::time::sleep(STEP).await;
             active
         };
@@ -79,7 +79,7 @@ pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receive
 }
 
 /// Runs one step of a campaign. Returns true if the campaign is still active.
-async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
+async fn step(router: RequestRouter, shard: &ShardHandle, path: &Path) -> bool {
     let Ok(known) = shard.resource(&path.child(PROGRESS)) else { return false };
     let before = known.as_ref().map(|known| document::progress(&known.representation));
     if before.as_ref().is_some_and(|before| before.plan.end.is_some() && before.plan.running.is_empty()) {
@@ -87,7 +87,7 @@ async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
     }
     let Ok(Some(stored)) = shard.resource(path) else { return false };
     shard.group().wake().await;
-    let driver = Driver { desk, shard: shard.clone(), path: path.clone(), stored };
+    let driver = Driver { router, shard: shard.clone(), path: path.clone(), stored };
     let mut after = before.clone().unwrap_or_default();
     let advanced = driver.advance(&mut after).await;
     let is_active = advanced.is_ok();
@@ -102,7 +102,7 @@ async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
 }
 
 struct Driver {
-    desk: Desk,
+    router: RequestRouter,
     shard: ShardHandle,
     path: Path,
     stored: Resource,
@@ -168,7 +168,7 @@ impl Driver {
             };
             (run, state)
         });
-        let turns: Vec<(Run, TurnState)> = turns.buffer_unordered(AT_ONCE).collect().await;
+        let turns: Vec<(Run, TurnState)> = turns.buffer_unordered(CONCURRENCY_MAX).collect().await;
         let mut offline = BTreeSet::new();
         for (Run { device, .. }, state) in turns {
             let report = |why| Failure { device: roster.get(&device).cloned().unwrap_or_default(), why };
@@ -203,12 +203,12 @@ impl Driver {
             representation.set("id", Value::Text(name.to_owned()));
             (Method::Create, self.path.clone())
         };
-        let scl = self.desk.scl().ok_or("the node is starting")?;
+        let scl = self.router.scl().ok_or("the node is starting")?;
         let request = RequestPrimitive {
             body: Body::Representation(representation),
             ..RequestPrimitive::new(method, target.clone(), Entity(scl.base.clone()))
         };
-        let response = self.desk.call(&scl.address(&target), request, Instant::now() + REQUEST_WITHIN).await;
+        let response = self.router.call(&scl.address(&target), request, Instant::now() + REQUEST_TIMEOUT).await;
         match response.status {
             StatusCode::Ok | StatusCode::Created => Ok(()),
             status => Err(format!("{status:?} {}", response.info)),
@@ -233,6 +233,6 @@ impl Driver {
             listing: Listing::Whole,
             ..RequestPrimitive::new(method, Path::default(), entity)
         };
-        self.desk.call_as(uri, id, request, Instant::now() + REQUEST_WITHIN).await
+        self.router.call_as(uri, id, request, Instant::now() + REQUEST_TIMEOUT).await
     }
 }

@@ -14,7 +14,7 @@ use banyan_model::{
 use std::time::Duration;
 
 /// Interval between checks.
-const LOOK: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which a device with a running command may be unresponsive, in addition to the delay that the command
 /// specifies.
 const SILENT_MS: i64 = 24 * 3_600_000;
@@ -24,7 +24,7 @@ const PAGE: usize = 256;
 /// Checks for overdue commands until the future is dropped.
 pub(super) async fn run(shard: ShardHandle) {
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if let Err(error) = look(&shard).await {
             // Another node leads the shard, or this node is not ready to lead yet.
             let error = &error as &dyn std::error::Error;

@@ -3,7 +3,7 @@
 //! An edge queries the operator's location server and writes the position to every container that tracks the device.
 //! One query per device is therefore enough, regardless of the number of containers.
 
-use crate::{delivery::Edges, request::Desk, subtree::ShardHandle};
+use crate::{delivery::Edges, request::RequestRouter, subtree::ShardHandle};
 use banyan_model::{Body, Entity, Method, Path, RequestPrimitive, ResourceType, Value, primitive::Listing};
 use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
 use std::{
@@ -13,24 +13,24 @@ use std::{
 use tokio::time::Instant;
 
 /// Interval between checks for new containers.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of containers read per page.
 const PAGE: usize = 256;
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Queries each device's position at the interval `every` until the future is dropped. Zero disables the queries.
-pub(super) async fn run(shard: ShardHandle, desk: Desk, edges: Edges, every: Duration) {
+pub(super) async fn run(shard: ShardHandle, router: RequestRouter, edges: Edges, every: Duration) {
     if every.is_zero() {
         return std::future::pending().await;
     }
     let mut due: HashMap<Path, Instant> = HashMap::new();
     loop {
-        tokio::time::sleep(LOOK.min(every)).await;
+        tokio::time::sleep(POLL_INTERVAL.min(every)).await;
         if !edges.have(EdgeAbility::Positions) {
             continue;
         }
         for scl in due_scls(&shard, &mut due, every) {
-            locate(&shard, &desk, &edges, &scl).await;
+            locate(&shard, &router, &edges, &scl).await;
         }
     }
 }
@@ -69,27 +69,27 @@ fn due_scls(shard: &ShardHandle, due: &mut HashMap<Path, Instant>, every: Durati
     }
 }
 
-async fn locate(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) {
+async fn locate(shard: &ShardHandle, router: &RequestRouter, edges: &Edges, scl: &Path) {
     let address = shard.scl().address(scl);
     let entity = Entity(shard.scl().base.clone());
     let retrieve = RequestPrimitive {
         listing: Listing::Whole,
         ..RequestPrimitive::new(Method::Retrieve, scl.clone(), entity)
     };
-    let until = std::time::Instant::now() + ANSWER_WITHIN;
-    let Body::Representation(known) = desk.call(&address, retrieve, until).await.body else {
+    let until = std::time::Instant::now() + RESPONSE_TIMEOUT;
+    let Body::Representation(known) = router.call(&address, retrieve, until).await.body else {
         return tracing::debug!(%scl, "cannot read the scl that a locationContainer tracks");
     };
     let device = known.text("locTargetDevice").or(scl.name()).unwrap_or_default();
     let job = DeliveryJob {
         contact: device.to_owned(),
-        timeout_ms: u32::try_from(ANSWER_WITHIN.as_millis()).unwrap_or(u32::MAX),
+        timeout_ms: u32::try_from(RESPONSE_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
         what: Some(What::Locate(address)),
         needs: EdgeAbility::Positions.into(),
         ..DeliveryJob::default()
     };
     // The edge logs and counts failures.
-    if edges.deliver(&job, 2 * ANSWER_WITHIN).await.is_none() {
+    if edges.deliver(&job, 2 * RESPONSE_TIMEOUT).await.is_none() {
         tracing::debug!(%scl, "no edge queried the device's position");
     }
 }

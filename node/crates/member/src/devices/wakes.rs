@@ -9,7 +9,7 @@
 
 use crate::{
     delivery::Edges,
-    request::Desk,
+    request::RequestRouter,
     subtree::{PendingCommands, ShardError, ShardHandle},
 };
 use banyan_model::{
@@ -28,19 +28,19 @@ use tokio::{
 };
 
 /// Maximum number of devices that one shard wakes concurrently.
-const AT_ONCE: usize = 32;
+const CONCURRENCY_MAX: usize = 32;
 /// Number of commands read per page after a leader change.
 const PAGE: usize = 256;
 /// Initial backoff after a request that the device accepted, and after one that it did not accept, for example because
 /// it is in a session. The backoff doubles with each attempt.
-const ACCEPTED_PAUSE: Duration = Duration::from_secs(10);
-const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+const ACCEPTED_BACKOFF: Duration = Duration::from_secs(10);
+const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum number of connection requests per command.
 const TRIES: u32 = 8;
 /// Timeout for the device's response.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before retrying when a device's state cannot be read.
-const NOT_YET: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Address prefix of a device behind NAT. The NAT admits only the edge to which the device sends datagrams, and no
 /// other process knows which edge that is.
@@ -83,9 +83,9 @@ impl Schedule {
     fn reschedule(&mut self, scl: Path, tries: u32, look: Look, now: Instant) {
         let (tries, pause) = match look {
             Look::Done => return,
-            Look::Accepted => (tries + 1, ACCEPTED_PAUSE * 2_u32.pow(tries.min(TRIES))),
-            Look::Refused => (tries + 1, REFUSED_PAUSE * 2_u32.pow(tries.min(TRIES))),
-            Look::NotYet => (tries, NOT_YET),
+            Look::Accepted => (tries + 1, ACCEPTED_BACKOFF * 2_u32.pow(tries.min(TRIES))),
+            Look::Refused => (tries + 1, REJECTED_BACKOFF * 2_u32.pow(tries.min(TRIES))),
+            Look::NotYet => (tries, RETRY_DELAY),
         };
         if tries < TRIES {
             self.0.entry(scl).or_insert((now + pause, tries));
@@ -94,23 +94,23 @@ impl Schedule {
 }
 
 /// Wakes the shard's devices until the future is dropped.
-pub(super) async fn run(shard: ShardHandle, desk: Desk, edges: Edges) {
+pub(super) async fn run(shard: ShardHandle, router: RequestRouter, edges: Edges) {
     let mut changes = shard.command_changes();
     changes.mark_changed();
     let mut schedule = Schedule::default();
     let mut running = JoinSet::new();
     loop {
-        let free = AT_ONCE - running.len();
+        let free = CONCURRENCY_MAX - running.len();
         for (scl, tries) in schedule.take_due(Instant::now(), free) {
             let shard = shard.clone();
-            let desk = desk.clone();
+            let router = router.clone();
             let edges = edges.clone();
             crate::task::spawn_in(&mut running, async move {
-                let look = look(&shard, &desk, &edges, &scl).await;
+                let look = look(&shard, &router, &edges, &scl).await;
                 (scl, tries, look)
             });
         }
-        let next = schedule.next().filter(|_| running.len() < AT_ONCE);
+        let next = schedule.next().filter(|_| running.len() < CONCURRENCY_MAX);
         tokio::select! {
             changed = changes.changed() => match changed {
                 Ok(()) => take(&shard, &mut schedule, &mut changes).await,
@@ -169,7 +169,7 @@ fn scl_of(command: &Path) -> Option<Path> {
 }
 
 /// Sends a connection request if the device has a pending command or parameter change.
-async fn look(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) -> Look {
+async fn look(shard: &ShardHandle, router: &RequestRouter, edges: &Edges, scl: &Path) -> Look {
     shard.group().wake().await;
     let mgmt_objs = scl.child("mgmtObjs");
     let state = match shard.device(&mgmt_objs) {
@@ -177,26 +177,26 @@ async fn look(shard: &ShardHandle, desk: &Desk, edges: &Edges, scl: &Path) -> Lo
         Err(ShardError::NotLeader { .. }) => return Look::Done,
         Err(_) => return Look::NotYet,
     };
-    if !waits(&state) && !desk.has_parameter_changes(&mgmt_objs) {
+    if !waits(&state) && !router.has_parameter_changes(&mgmt_objs) {
         return Look::Done;
     }
     // A new device has not reported its address yet.
     let Some(contact) = state.trigger_address else { return Look::Refused };
     let job = DeliveryJob {
         contact,
-        timeout_ms: u32::try_from(ANSWER_WITHIN.as_millis()).unwrap_or(u32::MAX),
+        timeout_ms: u32::try_from(RESPONSE_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
         what: Some(What::Wake(scl.to_string())),
         needs: EdgeAbility::ManagedDevices.into(),
         ..DeliveryJob::default()
     };
     let delivery = async {
         if job.contact.starts_with(DATAGRAMS) {
-            edges.deliver_by_all(&job, ANSWER_WITHIN).await
+            edges.deliver_by_all(&job, RESPONSE_TIMEOUT).await
         } else {
-            edges.deliver(&job, ANSWER_WITHIN).await
+            edges.deliver(&job, RESPONSE_TIMEOUT).await
         }
     };
-    let delivery = tokio::time::timeout(2 * ANSWER_WITHIN, delivery).await;
+    let delivery = tokio::time::timeout(2 * RESPONSE_TIMEOUT, delivery).await;
     match delivery {
         Ok(Some(result)) => {
             let outcome = convert::outcome(&result);

@@ -17,7 +17,7 @@
 //! reported either no cluster or the same one. So the entire first quorum has lost its disks, and the first cluster
 //! survives at most in members that joined later. Those members are contacted through `join` before anything is
 //! initialized. The node waits for an address in `join` that does not respond, or a name that does not resolve, because
-//! the other node may have been started at the same time; after [`SILENT_MAX`] it counts as absent. If all other
+//! the other node may have been started at the same time; after [`JOIN_WAIT_MAX`] it counts as absent. If all other
 //! members are down while every initial member starts with an empty disk, that cannot be distinguished from a first
 //! start.
 //!
@@ -52,11 +52,11 @@ const FOUNDED: &str = "directory/founded";
 /// Storage key of the members that this node knew when it joined.
 const JOINED: &str = "directory/joined";
 
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Number of rounds without a response after which a warning is logged.
 const ROUNDS_TO_WARN: u32 = 10;
 /// Time that initial members wait for an address or name in `join` that does not respond or resolve.
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(10);
+pub(super) const JOIN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Number and initial members of a cluster.
 type Founders = (u64, BTreeMap<NodeId, v1::NodeInfo>);
@@ -321,11 +321,11 @@ impl Directory {
             {
                 // An initial member that has already stored the cluster number has done this wait.
                 let is_begun = founders.values().any(|founder| founder.cluster == cluster);
-                if is_begun || !is_anybody_silent || start.elapsed() >= SILENT_MAX {
+                if is_begun || !is_anybody_silent || start.elapsed() >= JOIN_WAIT_MAX {
                     return Ok(ClusterChoice::Found(cluster, founders));
                 }
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         Err(FoundingError::NoCluster.into())
     }
@@ -334,9 +334,9 @@ impl Directory {
     async fn contact_nodes<N: Neighbours>(&self, neighbours: &N, is_late: bool) -> ReachableNodes {
         let config = &self.inner.config;
         let others = config.founders.iter().filter(|founder| **founder != config.address).cloned();
-        let (founders, (members, have_all)) = futures_util::join!(self.ask_all(neighbours, others), async {
+        let (founders, (members, have_all)) = futures_util::join!(self.identify_all(neighbours, others), async {
             let (addresses, have_all) = resolved(config, neighbours).await;
-            (self.ask_all(neighbours, addresses).await, have_all)
+            (self.identify_all(neighbours, addresses).await, have_all)
         });
         let is_anybody_silent = !have_all || members.iter().any(|(_, said)| said.is_err());
         let answers = |said: Vec<(String, Result<v1::NodeInfo, NeighbourError>)>| {
@@ -358,7 +358,7 @@ impl Directory {
     }
 
     /// Contacts these addresses concurrently.
-    async fn ask_all<N: Neighbours>(
+    async fn identify_all<N: Neighbours>(
         &self,
         neighbours: &N,
         addresses: impl IntoIterator<Item = String>,
@@ -457,7 +457,7 @@ impl Directory {
                 let command = v1::directory_command::Kind::Found(self.founding_state(&founders)?);
                 if let Err(error) = propose(group, command).await {
                     tracing::debug!(error = &error as &dyn std::error::Error, "failed to propose the initial cluster state");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 continue;
             }

@@ -31,11 +31,11 @@ use tokio::time::{Instant, sleep};
 
 /// Time without a response after which a marked member counts as gone. A process that restarts within this time is
 /// still marked.
-pub(super) const TAKEN_AWAY_AFTER: Duration = Duration::from_secs(10);
+pub(super) const GONE_AFTER: Duration = Duration::from_secs(10);
 /// Time that a starting node waits for all responding members to agree that it has left.
 const AGREE_WITHIN: Duration = Duration::from_secs(5);
 /// Delay before the members are queried again.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Returns true if the node that owns this store has left its cluster gracefully and can start again as a new node.
 /// Returns false if that is not certain, if the node has no cluster, or if it has no `join` setting.
@@ -77,7 +77,7 @@ pub async fn was_emptied<N: Neighbours>(
         if Instant::now() >= until {
             return Ok(false);
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 

@@ -36,11 +36,11 @@ mod tests;
 
 /// Interval between rounds, and the shorter interval while requests wait for a merge.
 const PERIOD: Duration = Duration::from_millis(500);
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time after which a stalled merge is canceled, so that the upper shard serves requests again.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
+const CANCEL_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of members queried concurrently.
-const ASKED_MAX: usize = 16;
+const CONCURRENT_QUERIES_MAX: usize = 16;
 
 /// The replicas of some members, by group. Members that did not respond are absent.
 type Reports = BTreeMap<NodeId, BTreeMap<u64, v1::ReplicaReport>>;
@@ -199,12 +199,12 @@ impl Directory {
                         && (shard.moving || !shard.former.is_empty())
                 };
                 if settled(shards, merge).is_some() {
-                    pause = LOOK;
+                    pause = POLL_INTERVAL;
                 } else if reports.len() == nodes.len() && shards.iter().any(is_moving) {
                     waits.remove(&merge.since);
                 }
                 let since = *waits.entry(merge.since).or_insert_with(Instant::now);
-                let is_overdue = since.elapsed() > GIVEN_UP_AFTER;
+                let is_overdue = since.elapsed() > CANCEL_AFTER;
                 let Some(command) = next_command(&view, merge, &reports, is_overdue) else { continue };
                 if let Err(error) = propose(group, command).await {
                     tracing::debug!(error = &error as &dyn Error, "failed to propose a merge step; will retry");
@@ -236,7 +236,7 @@ impl Directory {
                 }
             }
         };
-        let answers = stream::iter(nodes.iter().copied().map(ask)).buffer_unordered(ASKED_MAX);
+        let answers = stream::iter(nodes.iter().copied().map(ask)).buffer_unordered(CONCURRENT_QUERIES_MAX);
         let by_group = |replicas: Vec<v1::ReplicaReport>| {
             replicas.into_iter().map(|report| (report.group, report)).collect()
         };

@@ -9,7 +9,7 @@
 
 use super::{
     ClockOffsets, Directory, DirectoryError, Neighbours, Placement, View, clocks::ahead_of_mine,
-    features::PendingFeatures, founding::propose, leave::TAKEN_AWAY_AFTER, merge::is_merging, names, split,
+    features::PendingFeatures, founding::propose, leave::GONE_AFTER, merge::is_merging, names, split,
 };
 use crate::clock;
 use banyan_model::placement::{self, MoveLimits, NodeEligibility, NodeId, Shard, ShardId, ShardLeader};
@@ -41,7 +41,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Interval at other times, unless the metadata changes.
 const IDLE_PERIOD: Duration = Duration::from_secs(5);
 /// Maximum number of members queried concurrently.
-const ASKED_MAX: usize = 16;
+const CONCURRENT_QUERIES_MAX: usize = 16;
 /// Time after which a pending query stops counting toward that limit. If each query kept its permit until the timeout,
 /// a round would take a minute while a zone of 300 nodes is unresponsive.
 const SLOW_AFTER: Duration = Duration::from_millis(50);
@@ -85,7 +85,7 @@ impl Directory {
             let view = views.borrow_and_update().clone();
             let is_busy = view.as_ref().is_some_and(|view| view.is_changing());
             if let Some(view) = view {
-                self.ask_members(&view, neighbours, &mut reports).await;
+                self.poll_members(&view, neighbours, &mut reports).await;
                 if let Err(error) = self.place(group, &mut reports).await {
                     tracing::debug!(error = &error as &dyn Error, "failed to propose shard placements");
                 }
@@ -98,7 +98,7 @@ impl Directory {
                 {
                     tracing::debug!(error = &error as &dyn Error, "failed to propose enabling features");
                 }
-                self.tend_directory(&view, &self.directory_voters(group, &view, &reports)).await;
+                self.reconcile_metadata_group(&view, &self.directory_voters(group, &view, &reports)).await;
             }
             tokio::time::sleep(PERIOD).await;
             if !is_busy {
@@ -111,10 +111,10 @@ impl Directory {
     }
 
     /// Queries all members once.
-    async fn ask_members<N: Neighbours>(&self, view: &View, neighbours: &N, reports: &mut MemberReports) {
+    async fn poll_members<N: Neighbours>(&self, view: &View, neighbours: &N, reports: &mut MemberReports) {
         let me = self.node();
         let others = view.map.members.iter().filter(|(node, _)| **node != me);
-        let places = &Semaphore::new(ASKED_MAX);
+        let places = &Semaphore::new(CONCURRENT_QUERIES_MAX);
         let questions: FuturesUnordered<_> = others
             .map(|(node, member)| async move {
                 let place = places.acquire().await;
@@ -417,7 +417,7 @@ impl MemberReports {
 
     /// Returns true if a member has been unresponsive for so long that its machine counts as gone.
     fn is_away(&self, node: NodeId) -> bool {
-        let is_late = |last: &Instant| last.elapsed() >= TAKEN_AWAY_AFTER;
+        let is_late = |last: &Instant| last.elapsed() >= GONE_AFTER;
         !self.answers.contains_key(&node) && self.last.get(&node).is_some_and(is_late)
     }
 

@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout};
 /// Interval between rounds while the metadata does not change.
 const PERIOD: Duration = Duration::from_millis(500);
 /// Maximum number of groups reconciled concurrently.
-const TENDED_MAX: usize = 64;
+const CONCURRENT_GROUPS_MAX: usize = 64;
 /// Timeout for a membership change, which commits in milliseconds unless the other members are unreachable.
 const CHANGE_MAX: Duration = Duration::from_secs(5);
 /// A learner that lags by fewer entries has caught up: the missing entries are in flight.
@@ -47,7 +47,7 @@ type PreferredLeader = (NodeId, bool);
 
 impl Directory {
     /// Reconciles the groups that this node leads, in an endless loop.
-    pub(super) async fn tend_groups(&self) -> Result<Infallible, DirectoryError> {
+    pub(super) async fn reconcile_groups(&self) -> Result<Infallible, DirectoryError> {
         let mut views = self.views();
         let mut transfers = LeadershipTransfers::default();
         loop {
@@ -56,7 +56,7 @@ impl Directory {
             // All shards of the cluster are scanned only when the metadata changes.
             let local: Vec<&Shard> = view.iter().flat_map(|view| view.placed_on(self.node())).collect();
             loop {
-                self.tend_all(&local, used, &mut transfers).await;
+                self.reconcile_all(&local, used, &mut transfers).await;
                 if let Ok(changed) = timeout(PERIOD, views.changed()).await {
                     break changed.map_err(|_| DirectoryError::Stopped)?;
                 }
@@ -64,7 +64,7 @@ impl Directory {
         }
     }
 
-    async fn tend_all(&self, local: &[&Shard], used: &[v1::Feature], transfers: &mut LeadershipTransfers) {
+    async fn reconcile_all(&self, local: &[&Shard], used: &[v1::Feature], transfers: &mut LeadershipTransfers) {
         let led_shards: Vec<(&Shard, Group)> =
             local.iter().filter_map(|shard| Some((*shard, self.led(shard.id.0)?))).collect();
         let now = Instant::now();
@@ -72,8 +72,8 @@ impl Directory {
         let wait = self.inner.config.placement.leader_return;
         let due = transfers.due(led_shards.iter().map(|(shard, _)| *shard), self.node(), is_up, wait, now);
         let tended =
-            led_shards.iter().map(|(shard, group)| self.tend(shard, group, due.contains(&shard.id), used));
-        stream::iter(tended).for_each_concurrent(TENDED_MAX, |tended| tended).await;
+            led_shards.iter().map(|(shard, group)| self.reconcile_group(shard, group, due.contains(&shard.id), used));
+        stream::iter(tended).for_each_concurrent(CONCURRENT_GROUPS_MAX, |tended| tended).await;
     }
 
     /// Returns the group if this node leads it and has applied everything that was ever acknowledged.
@@ -81,7 +81,7 @@ impl Directory {
         self.inner.groups.get(GroupId(group)).filter(|group| group.leadership().borrow().ready)
     }
 
-    async fn tend(&self, shard: &Shard, group: &Group, due: bool, used: &[v1::Feature]) {
+    async fn reconcile_group(&self, shard: &Shard, group: &Group, due: bool, used: &[v1::Feature]) {
         let features = group.features();
         if used.iter().any(|feature| !has(&features, &feature.name)) {
             match timeout(CHANGE_MAX, group.enable(used.to_vec())).await {
@@ -102,7 +102,7 @@ impl Directory {
         let status = group.status();
         let members: BTreeSet<NodeId> = shard.replicas.iter().copied().collect();
         let to = shard.replicas.first().copied().filter(|_| due);
-        if self.bring_in_time(group, &status, &members, &members).await
+        if self.change_membership_with_timeout(group, &status, &members, &members).await
             && let Some(to) = to.filter(|to| self.can_lead(&status, *to))
         {
             let is_transferred = self.inner.groups.hand_over(group.id(), to, HAND_OVER_MAX).await;
@@ -117,7 +117,7 @@ impl Directory {
 
     /// Runs [`Directory::change_membership`] with a timeout; the next round resumes. Returns true if the membership is
     /// already as desired.
-    async fn bring_in_time(
+    async fn change_membership_with_timeout(
         &self,
         group: &Group,
         status: &GroupStatus,
@@ -170,7 +170,7 @@ impl Directory {
             return group.remove_learners(idle).await.map(|()| false);
         }
         let has_log = |node: &NodeId| {
-            status.voters.contains(node) || status.answering.contains(node) && is_level(status, *node)
+            status.voters.contains(node) || status.answering.contains(node) && is_caught_up(status, *node)
         };
         if !voters.iter().all(has_log) {
             return Ok(false);
@@ -208,16 +208,16 @@ impl Directory {
             && status.voters.contains(&node)
             && self.inner.groups.is_up(node)
             && status.answering.contains(&node)
-            && is_level(status, node)
+            && is_caught_up(status, node)
     }
 
     /// Changes the metadata group's own membership to match the member list: all members, some of them as voters.
-    pub(super) async fn tend_directory(&self, view: &View, voters: &BTreeSet<NodeId>) {
+    pub(super) async fn reconcile_metadata_group(&self, view: &View, voters: &BTreeSet<NodeId>) {
         let Some(group) = self.led(GROUP) else { return };
         // New members are being admitted: the next round sees the result.
         let Ok(_turn) = self.inner.changing_members.try_acquire() else { return };
         let members: BTreeSet<NodeId> = view.map.members.keys().copied().collect();
-        self.bring_in_time(&group, &group.status(), voters, &members).await;
+        self.change_membership_with_timeout(&group, &group.status(), voters, &members).await;
     }
 }
 
@@ -227,7 +227,7 @@ pub(super) fn missing_in(status: &GroupStatus, nodes: impl Iterator<Item = NodeI
 }
 
 /// Returns true if a member has all but the newest entries.
-fn is_level(status: &GroupStatus, node: NodeId) -> bool {
+fn is_caught_up(status: &GroupStatus, node: NodeId) -> bool {
     let last = status.last_index.unwrap_or_default();
     status.matched.get(&node).is_some_and(|matched| matched + BEHIND_MAX >= last)
 }

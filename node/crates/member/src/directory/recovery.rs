@@ -31,11 +31,11 @@ use tokio::time::{Instant, sleep, timeout};
 /// Storage key of the members that this node has declared lost.
 const GIVEN_UP: &str = "directory/given_up";
 /// Delay before a failed proposal is retried.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout for the votes: a survivor that has just started, or has just heard from a leader, does not vote yet.
-const VOTES_WITHIN: Duration = Duration::from_secs(5);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the election: a single-member group elects its leader at the next tick.
-const LEADS_WITHIN: Duration = Duration::from_secs(10);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reason why members cannot be declared lost, or why a group cannot continue with a single replica.
 #[derive(Debug, thiserror::Error)]
@@ -104,7 +104,7 @@ impl Directory {
         self.check_cluster(request.cluster)?;
         let before = inner.given_up.borrow().clone();
         let new: BTreeSet<u64> =
-            request.nodes.into_iter().filter(|node| !before.contains(node) && !self.is_off(*node)).collect();
+            request.nodes.into_iter().filter(|node| !before.contains(node) && !self.is_removed_in_metadata(*node)).collect();
         let Some(view) = self.views().borrow().clone() else {
             return Err(refused("this node has no cluster metadata yet"));
         };
@@ -162,7 +162,7 @@ impl Directory {
     }
 
     /// Returns true if a node has been removed from the member list.
-    fn is_off(&self, node: u64) -> bool {
+    fn is_removed_in_metadata(&self, node: u64) -> bool {
         self.views().borrow().as_ref().is_some_and(|view| view.state.removed.contains(&node))
     }
 
@@ -194,17 +194,17 @@ impl Directory {
         }
         let others = self.others(&view, request.group, &gone_nodes)?;
         let voters = survivors(neighbours, &others, (self.node(), &group, &mine), &gone_nodes).await?;
-        let until = Instant::now() + VOTES_WITHIN;
+        let until = Instant::now() + VOTE_TIMEOUT;
         let index = loop {
             match group.become_sole_member(&gone_nodes, &voters).await {
-                Err(SurvivorError::Refused { .. }) if Instant::now() < until => sleep(PAUSE).await,
+                Err(SurvivorError::Refused { .. }) if Instant::now() < until => sleep(RETRY_DELAY).await,
                 outcome => break outcome?,
             }
         };
         tracing::warn!(group = request.group, index, "group continues with this replica as its only member");
         let mut leadership = group.leadership();
         let leads = leadership.wait_for(|leadership| leadership.ready);
-        match timeout(LEADS_WITHIN, leads).await {
+        match timeout(ELECTION_TIMEOUT, leads).await {
             Ok(Ok(_)) => Ok(index),
             Ok(Err(_)) => Err(SurvivorError::Stopped.into()),
             Err(_) => Err(refused("the replica is now its group's only member, but has not become leader yet")),
@@ -223,7 +223,7 @@ impl Directory {
             Box::new(|_| true)
         } else {
             // Once the lost members are removed, this node knows every move that was ever completed.
-            if let Some(node) = self.inner.given_up.borrow().iter().find(|node| !self.is_off(**node)) {
+            if let Some(node) = self.inner.given_up.borrow().iter().find(|node| !self.is_removed_in_metadata(**node)) {
                 return Err(refused(format!(
                     "node {node:016x} has not been removed from the member list yet: recover the metadata group first"
                 )));
@@ -256,7 +256,7 @@ impl Directory {
                     Ok(_) => tracing::info!(epoch = view.state.epoch, "removed lost members from the member list"),
                     Err(error) => tracing::debug!(%error, "failed to remove lost members; will retry"),
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
                 continue;
             }
             tokio::select! {

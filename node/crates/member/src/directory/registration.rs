@@ -9,14 +9,14 @@ use std::{convert::Infallible, time::Duration};
 use tokio::time::{Instant, timeout};
 use v1::directory_command::Kind;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time without a leader after which this node suspects that there is one that does not communicate with it.
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// Timeout for a starting node's check of whether it is still a member.
-const ASKED_FIRST_MAX: Duration = Duration::from_secs(1);
+const MEMBERSHIP_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of unresponsive peers that a running node queries about its membership in one round; the others are
 /// queried in later rounds. Otherwise every node would query every node of a failed zone.
-const ASKED_MAX: usize = 8;
+const CONCURRENT_QUERIES_MAX: usize = 8;
 
 impl Directory {
     /// Returns the address of the leader, if it is another node.
@@ -104,7 +104,7 @@ impl Directory {
             let is_registered = views.borrow_and_update().as_ref().map(|view| self.is_known(&view.state));
             if is_registered == Some(false) {
                 self.register(group, neighbours).await?;
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             } else {
                 tokio::select! {
                     changed = views.changed() => changed.map_err(|_| DirectoryError::Stopped)?,
@@ -121,8 +121,8 @@ impl Directory {
 
     /// Asks the reachable nodes whether this node is still a member, before it takes part in any group. Otherwise it
     /// could form a quorum with other lost nodes and acknowledge writes that the rest of the cluster never sees.
-    pub(super) async fn ask_first<N: Neighbours>(&self, neighbours: &N) -> Result<(), DirectoryError> {
-        match timeout(ASKED_FIRST_MAX, self.check_membership(neighbours, &self.silent_peers())).await {
+    pub(super) async fn check_membership_at_start<N: Neighbours>(&self, neighbours: &N) -> Result<(), DirectoryError> {
+        match timeout(MEMBERSHIP_CHECK_TIMEOUT, self.check_membership(neighbours, &self.silent_peers())).await {
             Ok(checked) => checked,
             // A machine that is down does not respond, and must not prevent the others from starting.
             Err(_) => Ok(()),
@@ -198,7 +198,7 @@ impl Directory {
 fn next_after(mut silent: Vec<NodeId>, last: NodeId) -> Vec<NodeId> {
     let next = silent.partition_point(|node| *node <= last);
     silent.rotate_left(next);
-    silent.truncate(ASKED_MAX);
+    silent.truncate(CONCURRENT_QUERIES_MAX);
     silent
 }
 

@@ -28,7 +28,7 @@ use std::{
 /// Maximum number of replicas that open their logs concurrently.
 const STARTING_MAX: usize = 4;
 /// Delay before a failed proposal is retried.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Returns the initial entry of the key group.
 pub(super) fn keys_group<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> v1::ShardInfo {
@@ -57,13 +57,13 @@ impl Directory {
                 let predecessors =
                     if waiting.is_empty() { Predecessors::default() } else { Predecessors::of(&view) };
                 for shard in waiting {
-                    if self.meets_leftovers(shard, &view)? {
+                    if self.overlaps_leftovers(shard, &view)? {
                         // The map changes when the leftovers have been removed, which wakes this loop.
-                    } else if self.is_after_another(shard, &predecessors, &started) {
+                    } else if self.awaits_predecessor_start(shard, &predecessors, &started) {
                         looks_again = true;
                     } else if shard.parent.is_none()
                         || !shards.is_awaited(shard)
-                            && !self.lies_below_another(shard, &predecessors, view.state.epoch)?
+                            && !self.awaits_predecessor_removal(shard, &predecessors, view.state.epoch)?
                     {
                         new.push(shard);
                     }
@@ -120,7 +120,7 @@ impl Directory {
 
     /// Returns true if another shard, which held slots of this one before a split, has not been completely removed from
     /// this node.
-    fn lies_below_another(
+    fn awaits_predecessor_removal(
         &self,
         shard: &Shard,
         predecessors: &Predecessors<'_>,
@@ -136,7 +136,7 @@ impl Directory {
 
     /// Returns true if another replica on this node may still hold slots of this shard, but has not started and
     /// therefore cannot report that.
-    fn is_after_another(
+    fn awaits_predecessor_start(
         &self,
         shard: &Shard,
         predecessors: &Predecessors<'_>,
@@ -177,7 +177,7 @@ impl Directory {
         }
         let started = match id {
             KEYS_GROUP => shards.start_keys(shard).await,
-            _ => shards.start(&self.as_kept(shard, view, &predecessors.history)?, view).await,
+            _ => shards.start(&self.as_stored(shard, view, &predecessors.history)?, view).await,
         };
         let group = started.map_err(|source| DirectoryError::Shard { shard: id, source })?;
         if shard.is_unborn()
@@ -209,7 +209,7 @@ impl Directory {
 
     /// Returns a shard with the slots that this node's replica may hold: splits and merges that its log has not reached are
     /// not applied.
-    fn as_kept(&self, shard: &Shard, view: &View, history: &SplitHistory) -> Result<Shard, DirectoryError> {
+    fn as_stored(&self, shard: &Shard, view: &View, history: &SplitHistory) -> Result<Shard, DirectoryError> {
         if !self.inner.groups.has_state(GroupId(shard.id.0))? {
             return Ok(shard.clone());
         }
@@ -229,7 +229,7 @@ impl Directory {
         // After a crash, the metadata on disk must not be older than the removal that it demanded.
         self.make_durable(GROUP).await?;
         self.keep(shard.id, ReplicaRecord::Leaving).await?;
-        let ranges = shards.stop(&self.as_kept(shard, view, history)?).await;
+        let ranges = shards.stop(&self.as_stored(shard, view, history)?).await;
         self.inner.groups.forget(GroupId(shard.id.0), ranges).await?;
         self.keep(shard.id, ReplicaRecord::Unknown).await?;
         tracing::info!(shard = shard.id.0, "removed a replica");
@@ -272,7 +272,7 @@ impl Directory {
                 if let Err(error) = propose(group, Kind::FoundKeys(keys)).await {
                     tracing::debug!(error = &error as &dyn std::error::Error, "failed to propose the key group");
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
             if views.borrow().as_ref().is_some_and(|view| view.map.keys.is_some()) {

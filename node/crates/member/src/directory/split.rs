@@ -35,13 +35,13 @@ use tokio::time::{sleep, timeout};
 const PERIOD: Duration = Duration::from_millis(500);
 /// Maximum delay between two steps. The shard gets at least as much time for requests as the last step took, up to this
 /// limit.
-const BREATH_MAX: Duration = Duration::from_millis(50);
+const STEP_DELAY_MAX: Duration = Duration::from_millis(50);
 /// Time to wait for a lagging replica. Without that replica, the new shard starts with one replica fewer.
-const LEVEL_WITHIN: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A replica that lags by fewer entries will receive the copied records shortly.
 const BEHIND_MAX: u64 = 500;
 /// Interval of checks for the new shard's leader; interval and number of its first elections.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CAMPAIGN: Duration = Duration::from_millis(100);
 const CAMPAIGNS: u32 = 20;
 /// Age at which the size of a shard is measured again, and the interval of checks for that.
@@ -236,7 +236,7 @@ impl Directory {
                 // The new shard has no leader yet; the next round checks again.
                 return Ok(());
             }
-            sleep(if is_copying { start.elapsed().min(BREATH_MAX) } else { LOOK }).await;
+            sleep(if is_copying { start.elapsed().min(STEP_DELAY_MAX) } else { POLL_INTERVAL }).await;
         }
     }
 
@@ -293,26 +293,26 @@ impl Directory {
     }
 
     /// Records for the metadata leader that a shard is ready to split. The split is reported once all replicas have
-    /// caught up, or after `LEVEL_WITHIN`.
+    /// caught up, or after `CATCH_UP_TIMEOUT`.
     fn is_ready(&self, split: v1::PlannedSplit, status: &GroupStatus) {
-        let is_level = self.are_level(status);
+        let is_caught_up = self.all_caught_up(status);
         let mut splits = self.inner.splits.lock();
         let since = match splits.ready.get(&ShardId(split.shard)) {
             Some((before, since, _)) if *before == split => *since,
             _ => Instant::now(),
         };
-        splits.ready.insert(ShardId(split.shard), (split, since, is_level));
+        splits.ready.insert(ShardId(split.shard), (split, since, is_caught_up));
     }
 
     /// Returns true if all replicas of a group that this node leads respond and have nearly all entries.
-    pub(super) fn are_level(&self, status: &GroupStatus) -> bool {
+    pub(super) fn all_caught_up(&self, status: &GroupStatus) -> bool {
         let last = status.last_index.unwrap_or_default();
-        let is_level = |node: &NodeId| {
+        let is_caught_up = |node: &NodeId| {
             *node == self.node()
                 || status.answering.contains(node)
                     && status.matched.get(node).is_some_and(|matched| matched + BEHIND_MAX >= last)
         };
-        status.voters.iter().all(is_level)
+        status.voters.iter().all(is_caught_up)
     }
 
     /// Returns the size in bytes of a shard that this node leads, as last measured.
@@ -324,7 +324,7 @@ impl Directory {
     pub(super) fn split_report(&self, shard: u64) -> Report {
         let splits = self.inner.splits.lock();
         let is_due =
-            |(_, since, is_level): &&(_, Instant, bool)| *is_level || since.elapsed() >= LEVEL_WITHIN;
+            |(_, since, is_caught_up): &&(_, Instant, bool)| *is_caught_up || since.elapsed() >= CATCH_UP_TIMEOUT;
         Report {
             ready: splits.ready.get(&ShardId(shard)).filter(is_due).map(|(split, ..)| *split),
             size: splits.sizes.get(&ShardId(shard)).map(|(size, _)| *size),

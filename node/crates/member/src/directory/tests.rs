@@ -23,7 +23,7 @@ use std::{
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `Directory` instances by address.
 #[derive(Clone, Default)]
@@ -359,7 +359,7 @@ impl Cluster {
     }
 
     async fn copy(&self, group: u64) -> Arc<banyan_raft::Copy> {
-        eventually(PATIENCE, async || {
+        eventually(TIMEOUT, async || {
             for node in self.nodes.values() {
                 if let Some(group) = node.groups.get(GroupId(group))
                     && let Ok(copy) = group.copy().await
@@ -375,7 +375,7 @@ impl Cluster {
     /// Returns the error with which a node exited.
     async fn ended(&mut self, id: u64) -> DirectoryError {
         let node = self.nodes.remove(&id).unwrap();
-        let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
         node.groups.shutdown().await;
         self.net.nodes.lock().clear();
         drop((node.directory, node.links, node.groups));
@@ -461,7 +461,7 @@ async fn initial_members_with_different_lists_reject_each_other() {
     cluster.start(1, config("a:1", &["a:1", "b:1"])).await;
     cluster.start(2, config("b:1", &["a:1", "b:1", "c:1"])).await;
     for (_, node) in std::mem::take(&mut cluster.nodes) {
-        let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
         assert!(matches!(ended, DirectoryError::Founding(FoundingError::Differs { .. })), "{ended}");
         assert_eq!(node.directory.cluster(), 0, "no cluster was initialized");
     }
@@ -475,7 +475,7 @@ async fn an_initial_member_that_lost_its_data_does_not_initialize_again() {
     lost.groups.shutdown().await;
     cluster.start(4, config("c:1", &["a:1", "b:1", "c:1"])).await;
     let node = cluster.nodes.remove(&4).unwrap();
-    let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
     assert!(matches!(ended, DirectoryError::Founding(FoundingError::OtherCluster { .. })), "{ended}");
 }
 
@@ -489,7 +489,7 @@ async fn an_initial_member_that_lost_its_data_detects_the_cluster_despite_differ
     }
     cluster.start(4, config("c:1", &["a:1", "b:1", "c:1"])).await;
     let node = cluster.nodes.remove(&4).unwrap();
-    let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
     assert!(matches!(ended, DirectoryError::Founding(FoundingError::OtherCluster { .. })), "{ended}");
 }
 
@@ -535,7 +535,7 @@ async fn an_initial_member_must_be_in_its_own_list() {
     let mut cluster = Cluster::default();
     cluster.start(1, config("a:1", &["b:1", "c:1"])).await;
     let node = cluster.nodes.remove(&1).unwrap();
-    let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
     assert!(matches!(ended, DirectoryError::Config { setting: "initial_members", .. }), "{ended}");
 }
 
@@ -544,7 +544,7 @@ async fn a_node_without_a_cluster_needs_initial_members_or_join() {
     let mut cluster = Cluster::default();
     cluster.start(1, config("a:1", &[])).await;
     let node = cluster.nodes.remove(&1).unwrap();
-    let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
     assert!(matches!(ended, DirectoryError::Founding(FoundingError::NoCluster)), "{ended}");
 }
 
@@ -781,7 +781,7 @@ async fn features_wait_for_all_members_and_then_exclude_older_releases() {
     cluster.release = Some(older());
     cluster.join(4, "d:1").await;
     let refused =
-        tokio::time::timeout(PATIENCE, cluster.nodes.remove(&4).unwrap().run).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, cluster.nodes.remove(&4).unwrap().run).await.unwrap().unwrap();
     assert!(refused.to_string().contains(expected), "{refused}");
     cluster.stop_all().await;
     let store =
@@ -848,7 +848,7 @@ async fn initial_members_that_lost_their_disks_initialize_nothing_while_a_member
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(cluster.nodes.values().all(|node| node.directory.cluster() == 0), "no node initializes a cluster early");
     cluster.start(4, same_for_all("d:1")).await;
-    tokio::time::sleep(founding::SILENT_MAX).await;
+    tokio::time::sleep(founding::JOIN_WAIT_MAX).await;
     for (id, node) in &cluster.nodes {
         let expected = if *id == 4 { before } else { 0 };
         assert_eq!(node.directory.cluster(), expected, "node {id}");
@@ -915,7 +915,7 @@ async fn a_leaving_member_is_removed_once_it_is_gone_and_may_rejoin_as_a_new_nod
     // One of them is a voter of the metadata group.
     let begun = Instant::now();
     while leave(&cluster, &[3, 4]).await.unwrap() > 0 {
-        assert!(begun.elapsed() < PATIENCE, "the leaving members still have replicas");
+        assert!(begun.elapsed() < TIMEOUT, "the leaving members still have replicas");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let view = cluster.settled_on(&[1, 2, 5]).await;
@@ -1061,7 +1061,7 @@ async fn initial_members_with_and_without_a_backup_reject_each_other() {
     cluster.start(5, restoring("x:1", &founders)).await;
     cluster.start(6, Config { founding: FoundingSettings::default(), ..config("y:1", &founders) }).await;
     for (_, node) in std::mem::take(&mut cluster.nodes) {
-        let ended = tokio::time::timeout(PATIENCE, node.run).await.unwrap().unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, node.run).await.unwrap().unwrap();
         assert!(matches!(ended, DirectoryError::Founding(FoundingError::Differs { .. })), "{ended}");
     }
 }

@@ -40,7 +40,7 @@ impl Refusal {
     }
 
     /// Translates a rejection by the key group, which calls an identity an alias.
-    pub(super) fn by_keeper(why: &str) -> Refusal {
+    pub(super) fn from_key_group(why: &str) -> Refusal {
         match why.split_once(": ") {
             Some(("alias", why)) => Refusal::about("identity", why),
             Some(("scl_id", why)) => Refusal::about("scl_id", why),

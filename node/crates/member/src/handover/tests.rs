@@ -14,12 +14,12 @@ const IDENTITY: &str = "VGhlIG9wZXJhdG9y@bsf.operator.example.com";
 
 /// Returns prepared responses in turn.
 #[derive(Default)]
-struct MockKeeper {
+struct MockImporter {
     answers: Mutex<Vec<Result<&'static str, RequestError>>>,
     asked: Mutex<Vec<v1::ImportKeys>>,
 }
 
-impl Keeper for MockKeeper {
+impl KeyImporter for MockImporter {
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>> {
         self.asked.lock().push(keys);
         let answer = self.answers.lock().pop().expect("no import was expected");
@@ -27,11 +27,11 @@ impl Keeper for MockKeeper {
     }
 }
 
-async fn send(keeper: &Arc<MockKeeper>, request: String) -> String {
+async fn send(importer: &Arc<MockImporter>, request: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let server = Server { config: limits(), ..Server::default() };
-    let serving = server.serve(listener, Port { keeper: keeper.clone() }, std::future::pending());
+    let serving = server.serve(listener, Port { importer: importer.clone() }, std::future::pending());
     let mut answer = String::new();
     let asking = async {
         socket.write_all(request.as_bytes()).await.unwrap();
@@ -44,14 +44,14 @@ async fn send(keeper: &Arc<MockKeeper>, request: String) -> String {
     answer
 }
 
-async fn ask(keeper: &Arc<MockKeeper>, line: &str, body: &str) -> (u16, String) {
+async fn ask(importer: &Arc<MockImporter>, line: &str, body: &str) -> (u16, String) {
     let head = format!("{line} HTTP/1.1\r\nhost: h\r\nconnection: close\r\ncontent-length: {}", body.len());
-    let answer = send(keeper, format!("{head}\r\n\r\n{body}")).await;
+    let answer = send(importer, format!("{head}\r\n\r\n{body}")).await;
     (answer[9..12].parse().unwrap(), answer)
 }
 
-fn answers(answers: impl IntoIterator<Item = Result<&'static str, RequestError>>) -> Arc<MockKeeper> {
-    Arc::new(MockKeeper { answers: Mutex::new(answers.into_iter().collect()), ..MockKeeper::default() })
+fn answers(answers: impl IntoIterator<Item = Result<&'static str, RequestError>>) -> Arc<MockImporter> {
+    Arc::new(MockImporter { answers: Mutex::new(answers.into_iter().collect()), ..MockImporter::default() })
 }
 
 fn sound() -> serde_json::Value {
@@ -62,11 +62,11 @@ fn sound() -> serde_json::Value {
 
 #[tokio::test]
 async fn a_key_is_imported_with_its_names_and_lifetime() {
-    let keeper = answers([Ok("")]);
+    let importer = answers([Ok("")]);
     let begun = crate::clock::now().0;
-    let (status, answer) = ask(&keeper, "POST /keys", &sound().to_string()).await;
+    let (status, answer) = ask(&importer, "POST /keys", &sound().to_string()).await;
     assert_eq!(status, 201, "{answer}");
-    let asked = keeper.asked.lock().pop().unwrap();
+    let asked = importer.asked.lock().pop().unwrap();
     assert!(asked.source.starts_with("handover 127.0.0.1:"), "{}", asked.source);
     let [key] = asked.keys.as_slice() else { panic!("one key") };
     assert_eq!(
@@ -80,16 +80,16 @@ async fn a_key_is_imported_with_its_names_and_lifetime() {
 
 #[tokio::test]
 async fn names_and_lifetime_may_be_left_out() {
-    let keeper = answers([Ok("")]);
+    let importer = answers([Ok("")]);
     let body = serde_json::json!({ "node_id": NODE, "index": 1, "kmr": "2a".repeat(32) }).to_string();
-    assert_eq!(ask(&keeper, "POST /keys", &body).await.0, 201);
-    let key = keeper.asked.lock().pop().unwrap().keys.pop().unwrap();
+    assert_eq!(ask(&importer, "POST /keys", &body).await.0, 201);
+    let key = importer.asked.lock().pop().unwrap().keys.pop().unwrap();
     assert_eq!((key.expires_ms, key.scl_id, key.alias), (0, None, Vec::new()));
 }
 
 #[tokio::test]
 async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
-    let keeper = answers([]);
+    let importer = answers([]);
     let bad: [(&str, serde_json::Value); 14] = [
         ("node_id", "00".into()),
         ("node_id", 7.into()),
@@ -109,7 +109,7 @@ async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
     for (attribute, value) in bad {
         let mut body = sound();
         body[attribute] = value.clone();
-        let (status, answer) = ask(&keeper, "POST /keys", &body.to_string()).await;
+        let (status, answer) = ask(&importer, "POST /keys", &body.to_string()).await;
         assert_eq!(status, 400, "{attribute} {value}: {answer}");
         assert!(answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{value}: {answer}");
         assert!(!answer.contains("2a2a") && !answer.contains("2g2g"), "{answer}");
@@ -117,15 +117,15 @@ async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
     for attribute in ["node_id", "index", "kmr"] {
         let mut body = sound();
         body.as_object_mut().unwrap().remove(attribute);
-        let (status, answer) = ask(&keeper, "POST /keys", &body.to_string()).await;
+        let (status, answer) = ask(&importer, "POST /keys", &body.to_string()).await;
         assert!(status == 400 && answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{answer}");
     }
     let mut more = sound();
     more["colour"] = "red".into();
     for body in [more.to_string(), "[]".to_owned(), "{".to_owned(), String::new()] {
-        assert_eq!(ask(&keeper, "POST /keys", &body).await.0, 400, "{body}");
+        assert_eq!(ask(&importer, "POST /keys", &body).await.0, 400, "{body}");
     }
-    assert_eq!(keeper.asked.lock().len(), 0);
+    assert_eq!(importer.asked.lock().len(), 0);
 }
 
 #[tokio::test]
@@ -155,16 +155,16 @@ async fn key_group_results_map_to_http_statuses() {
 
 #[tokio::test]
 async fn other_requests_are_rejected_before_the_body_is_parsed() {
-    let keeper = answers([]);
-    assert_eq!(ask(&keeper, "POST /", "").await.0, 404);
-    assert_eq!(ask(&keeper, "GET /keys/1", "").await.0, 404);
-    let (status, answer) = ask(&keeper, "GET /keys", "").await;
+    let importer = answers([]);
+    assert_eq!(ask(&importer, "POST /", "").await.0, 404);
+    assert_eq!(ask(&importer, "GET /keys/1", "").await.0, 404);
+    let (status, answer) = ask(&importer, "GET /keys", "").await;
     assert!(status == 405 && answer.contains("Allow: POST\r\n"), "{answer}");
     let large = format!("{}{}", sound(), " ".repeat(BODY_MAX));
-    assert_eq!(ask(&keeper, "POST /keys", &large).await.0, 413);
+    assert_eq!(ask(&importer, "POST /keys", &large).await.0, 413);
     // The same body without a declared length.
     let head = "POST /keys HTTP/1.1\r\nhost: h\r\nconnection: close\r\ntransfer-encoding: chunked";
-    let answer = send(&keeper, format!("{head}\r\n\r\n{:x}\r\n{large}\r\n0\r\n\r\n", large.len())).await;
+    let answer = send(&importer, format!("{head}\r\n\r\n{:x}\r\n{large}\r\n0\r\n\r\n", large.len())).await;
     assert_eq!(&answer[9..12], "413", "{answer}");
-    assert_eq!(keeper.asked.lock().len(), 0);
+    assert_eq!(importer.asked.lock().len(), 0);
 }

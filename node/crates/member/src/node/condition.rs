@@ -1,10 +1,10 @@
-//! Node monitoring: readiness, status and metrics (`figures`).
+//! Node monitoring: readiness, status and metrics (`write_node_metrics`).
 
 use crate::{
     admin::Probe,
     delivery::{Counters, DeliveryFailures},
     directory::{Directory, is_wrong},
-    request::{Desk, RightsCache},
+    request::{RequestRouter, RightsCache},
     rpc::Operator,
     security::Keys,
     subtree::{Shards, SubscriptionBacklog},
@@ -47,7 +47,7 @@ pub(super) struct NodeMonitor {
     pub(super) edges: watch::Receiver<usize>,
     pub(super) draining: watch::Receiver<bool>,
     pub(super) disk: watch::Receiver<DiskHealth>,
-    pub(super) desk: Desk,
+    pub(super) router: RequestRouter,
     pub(super) rights: Arc<RightsCache>,
     pub(super) certificates: Certificates,
     /// Maximum number of groups with per-group metrics.
@@ -133,7 +133,7 @@ impl Probe for NodeMonitor {
     }
 
     fn write_metrics(&self, page: &mut Page<'_>) -> fmt::Result {
-        self.figures(page)
+        self.write_node_metrics(page)
     }
 }
 

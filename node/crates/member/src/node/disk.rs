@@ -15,12 +15,12 @@ use tokio::{
 /// Interval between checks.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Timeout for the free-space query, after which the disk counts as hung.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for transferring all leaderships.
-const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// While the disk is unhealthy: the interval and the timeout for transferring regained leaderships.
-const HAND_OVER_AGAIN: Duration = Duration::from_secs(10);
-const HAND_OVER_AGAIN_WITHIN: Duration = Duration::from_secs(1);
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const TRANSFER_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The remedy shown in the log.
 const MORE_SPACE: &str = "free disk space, or lower storage.free_bytes_min";
@@ -54,12 +54,12 @@ pub(super) async fn monitor(
             }
             // Transfer leaderships immediately; the metadata group does not move them back.
             if !directory.peers().borrow().is_empty() {
-                let groups_led = groups.step_down_all(HAND_OVER_WITHIN).await;
+                let groups_led = groups.step_down_all(TRANSFER_TIMEOUT).await;
                 tracing::info!(left = groups_led, "transferred leaderships because the disk is unhealthy");
             }
             handed_over = Instant::now();
-        } else if !is_well && handed_over.elapsed() >= HAND_OVER_AGAIN {
-            groups.hand_over_what_can(HAND_OVER_AGAIN_WITHIN).await;
+        } else if !is_well && handed_over.elapsed() >= TRANSFER_RETRY_INTERVAL {
+            groups.hand_over_what_can(TRANSFER_RETRY_TIMEOUT).await;
             handed_over = Instant::now();
         } else if is_well && !was_well {
             tracing::info!("the disk is healthy again");
@@ -71,7 +71,7 @@ pub(super) async fn monitor(
 async fn look(store: &Store) -> DiskHealth {
     let store = store.clone();
     // The task fails only if the runtime, and so the caller, is shutting down.
-    match timeout(ANSWER_WITHIN, spawn_blocking(move || store.disk())).await {
+    match timeout(CHECK_TIMEOUT, spawn_blocking(move || store.disk())).await {
         Ok(disk) => disk.unwrap_or(DiskHealth::Well),
         Err(_) => DiskHealth::Silent,
     }

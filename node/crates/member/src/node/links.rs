@@ -24,7 +24,7 @@ const PAGE: usize = 100;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
-enum EnterError {
+enum BackfillError {
     #[error("failed to list the shard's SCLs")]
     Shard(#[from] ShardError),
     #[error("failed to update the link index")]
@@ -32,7 +32,7 @@ enum EnterError {
 }
 
 /// Runs until `stopping` becomes true.
-pub(super) async fn enter_all(
+pub(super) async fn backfill_index(
     shards: Shards,
     client: Client,
     directory: Directory,
@@ -85,7 +85,7 @@ async fn serve(shard: &ShardHandle, client: &Client, directory: &Directory) {
     }
 }
 
-async fn enter(shard: &ShardHandle, client: &Client) -> Result<(), EnterError> {
+async fn enter(shard: &ShardHandle, client: &Client) -> Result<(), BackfillError> {
     let (scls, _) = shard.resources_of(ResourceType::Scl, None, 1)?;
     if scls.is_empty() {
         return Ok(());

@@ -30,7 +30,7 @@ const PER_GROUP: [PerGroup; 5] = [
 ];
 
 impl NodeMonitor {
-    pub(super) fn figures(&self, page: &mut Page<'_>) -> fmt::Result {
+    pub(super) fn write_node_metrics(&self, page: &mut Page<'_>) -> fmt::Result {
         page.gauge("ready", "1 if this node is ready to serve.", u64::from(self.not_ready().is_none()))?;
         self.of_groups(page)?;
         self.of_clocks(page)?;
@@ -92,7 +92,7 @@ impl NodeMonitor {
 
     fn of_requests(&self, page: &mut Page<'_>) -> fmt::Result {
         let shards = self.shards.metrics();
-        let desk = &self.desk;
+        let router = &self.router;
         page.histogram(
             "request_write_seconds",
             "Write latency, measured from arrival at this node.",
@@ -108,8 +108,8 @@ impl NodeMonitor {
             "Read latency, measured from arrival at this node.",
             &shards.reads,
         )?;
-        page.gauge("requests_waiting", "Requests awaiting a response at this node.", desk.waiting())?;
-        let refused = desk.refused().all().chain(shards.refused.all());
+        page.gauge("requests_waiting", "Requests awaiting a response at this node.", router.waiting())?;
+        let refused = router.refused().all().chain(shards.refused.all());
         let help = "Requests rejected because of overload, by the setting whose limit was reached.";
         page.counts("requests_refused", help, "limit", refused)?;
         let help =

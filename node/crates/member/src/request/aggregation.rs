@@ -7,7 +7,7 @@
 //! This module keeps no state. The aggregation's name is derived from the request, so that a retry finds the
 //! aggregation. The name also marks the members' subscriptions, which links them to the aggregation.
 
-use super::{Desk, OpenRequest, call::Location};
+use super::{RequestRouter, OpenRequest, call::Location};
 use crate::subtree::ShardHandle;
 use banyan_model::{
     Body, Method, Operation, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
@@ -37,8 +37,8 @@ pub(super) struct Contact {
 }
 
 impl Contact {
-    fn new(scl: &Scl, public_uri: Option<&str>, door: &Path) -> Contact {
-        let address = scl.address(door);
+    fn new(scl: &Scl, public_uri: Option<&str>, endpoint: &Path) -> Contact {
+        let address = scl.address(endpoint);
         let configured = public_uri.map(|uri| uri.trim_end_matches('/').to_owned());
         let origin = configured.or_else(|| Some(format!("http://{}", scl.authorities.first()?)));
         let uri = origin.map(|origin| format!("{origin}{address}"));
@@ -61,7 +61,7 @@ impl Aggregation {
     }
 }
 
-impl Desk {
+impl RequestRouter {
     /// Prepares aggregations before the request goes to the members.
     ///
     /// # Errors
@@ -133,7 +133,7 @@ impl Desk {
             Err(_) => return Err(unavailable()),
         }
         let Some(scl) = self.scl() else { return Err(unavailable()) };
-        let contact = Contact::new(&scl, self.inner.config.public_uri.as_deref(), &aggregation::door(&path));
+        let contact = Contact::new(&scl, self.inner.config.public_uri.as_deref(), &aggregation::endpoint(&path));
         Ok(Aggregation::Begun { path, contact })
     }
 

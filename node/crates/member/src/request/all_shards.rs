@@ -1,7 +1,7 @@
 //! Queries to all shards: how this node sends them, and how it responds for the shards that it leads
 //! (docs/decisions/0081-nodes-answer-for-their-sleeping-shards.md).
 
-use super::{Desk, Kind, ResponsibleShard, internal::routed, pending};
+use super::{RequestRouter, Kind, ResponsibleShard, internal::routed, pending};
 use crate::{
     directory::View,
     subtree::{ShardError, ShardHandle},
@@ -32,9 +32,9 @@ const DISCOVERED_MAX: usize = 1_000;
 /// as frozen.
 const DISCOVERY_TIME_MAX: Duration = Duration::from_millis(200);
 /// Time within which every node receives a shard map change.
-const HEARD_WITHIN: Duration = Duration::from_millis(300);
+const MAP_PROPAGATION_TIMEOUT: Duration = Duration::from_millis(300);
 
-impl Desk {
+impl RequestRouter {
     /// Sends a query to every shard. Retries if a shard was split in the meantime, because the result would be
     /// incomplete.
     pub(super) async fn of_all<T, A>(&self, ask: impl Fn(Vec<Extent>) -> A) -> Result<T, RequestError>
@@ -47,7 +47,7 @@ impl Desk {
             let answer = ask(shards.clone()).await;
             if answer.is_err() {
                 // The queried shard may have learned of the split before this node.
-                let _ = tokio::time::timeout(HEARD_WITHIN, views.changed()).await;
+                let _ = tokio::time::timeout(MAP_PROPAGATION_TIMEOUT, views.changed()).await;
             }
             if extents(&views.borrow()) == shards {
                 return answer;
@@ -100,9 +100,9 @@ impl Desk {
         let Some(ticket) = self.register(SubtreeRoot::SclBase.slot(), deadline, Kind::Read, answer) else {
             return;
         };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            let answers = desk.answer_shards(&question, shards, deadline).await;
+            let answers = router.answer_shards(&question, shards, deadline).await;
             let answers = answers.into_iter().map(|what| v1::Answer { correlation: 0, what: Some(what) });
             ticket.answer(What::ShardAnswers(v1::ShardAnswers { answers: answers.collect() }));
         });
@@ -222,7 +222,7 @@ pub(super) async fn discover_in(
 }
 
 /// Returns the error for a shard response that does not match the query.
-pub(super) fn unexpected_answer() -> RequestError {
+pub(super) fn unexpected_response() -> RequestError {
     RequestError::Answer(ConversionError::Unknown { what: "response", value: "does not match the query".to_owned() })
 }
 

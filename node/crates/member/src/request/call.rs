@@ -3,7 +3,7 @@
 //! Group members, accessRights of other SCLs, announcements and contacts inside the tree are all reached this way.
 //! Requests to this SCL go to the responsible shard; all others leave through an edge.
 
-use super::{Desk, rights::WayOut};
+use super::{RequestRouter, rights::OutboundClientCell};
 use banyan_model::{
     Method, Path, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, Uri,
     primitive::Listing,
@@ -28,14 +28,14 @@ pub trait OutboundClient: Send + Sync + 'static {
     fn exchange(&self, uri: String, request: RequestPrimitive, deadline: Instant) -> Exchange;
 }
 
-impl Desk {
+impl RequestRouter {
     /// Sets the client for outbound requests. Only the first call has an effect.
     pub fn connect(&self, outside: Arc<dyn OutboundClient>) {
         let _ = self.inner.outside.set(outside);
     }
 
     /// Returns the client for outbound requests, which may not be set yet.
-    pub(super) fn way_out(&self) -> WayOut {
+    pub(super) fn outbound_client(&self) -> OutboundClientCell {
         self.inner.outside.clone()
     }
 
@@ -50,7 +50,7 @@ impl Desk {
         self.call_as(uri, RequestId::default(), request, deadline).await
     }
 
-    /// Like [`Desk::call`], with a request id from the caller (all zero: none). Within this SCL, retries with the same
+    /// Like [`RequestRouter::call`], with a request id from the caller (all zero: none). Within this SCL, retries with the same
     /// id are deduplicated.
     pub async fn call_as(
         &self,

@@ -9,7 +9,7 @@
 //! Invariants: only the channel's owner can respond; responses to requests that are no longer pending are rejected;
 //! these requests count against the same limit as other requests.
 
-use super::{Desk, Kind, OpenRequest, pending, response_of};
+use super::{RequestRouter, Kind, OpenRequest, pending, response_of};
 use crate::subtree::{ShardHandle, Write};
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 /// Time reserved for reporting that the owner did not respond.
 const MARGIN: Duration = Duration::from_millis(40);
 
-impl Desk {
+impl RequestRouter {
     pub(super) fn through(
         &self,
         through: v1::Through,
@@ -91,12 +91,12 @@ impl Desk {
     }
 
     /// Accepts the channel owner's response to a request that it polled.
-    pub(super) fn take_answer(&self, open: OpenRequest) {
+    pub(super) fn accept_channel_response(&self, open: OpenRequest) {
         let OpenRequest { request, shard, responsible, deadline, ticket, .. } = open;
         crate::task::spawn(async move {
             ticket.answer(match shard.admit(&request, deadline).await {
                 Ok(Ok((admission, _))) => match admission.target {
-                    Target::Answer { channel } => response_of(&pass_answer(&shard, &channel, request)),
+                    Target::Answer { channel } => response_of(&deliver_channel_response(&shard, &channel, request)),
                     _ => response_of(&Refusal::not_found().into()),
                 },
                 Ok(Err(refusal)) => response_of(&refusal.into()),
@@ -106,7 +106,7 @@ impl Desk {
     }
 }
 
-fn pass_answer(shard: &ShardHandle, channel: &Path, request: RequestPrimitive) -> ResponsePrimitive {
+fn deliver_channel_response(shard: &ShardHandle, channel: &Path, request: RequestPrimitive) -> ResponsePrimitive {
     let answer = match request.body {
         Body::Message(message) if message.name == "ResponseNotify" => message,
         Body::Malformed(refusal) => return refusal.into(),

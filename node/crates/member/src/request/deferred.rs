@@ -5,7 +5,7 @@
 //! entry and is reported as accepted once the entry is committed. Its target is neither read nor authorized until the
 //! request is executed.
 
-use super::{Desk, Kind, RoutedRequest, fan_out::delayed, parameter_changes::may_change_device, response_of};
+use super::{RequestRouter, Kind, RoutedRequest, fan_out::delayed, parameter_changes::may_change_device, response_of};
 use crate::clock;
 use banyan_model::{
     Body, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, Value,
@@ -17,7 +17,7 @@ use banyan_model::{
 use banyan_proto::{convert, release::Feature, v1::answer::What};
 use std::time::Instant;
 
-impl Desk {
+impl RequestRouter {
     /// Stores a new request, or responds to a repeated one.
     pub(super) fn defer(&self, routed: RoutedRequest, correlation: Correlation) {
         let RoutedRequest { mut request, shard, responsible, deadline, answer, .. } = routed;
@@ -53,7 +53,7 @@ impl Desk {
         let Some(ticket) = self.register(place.slot(), deadline, Kind::Write, answer) else { return };
         name_child(&mut request);
         let now = clock::now();
-        let (lifetime_ms, keep_until) = self.remembers(&request, &correlation, now);
+        let (lifetime_ms, keep_until) = self.response_retention(&request, &correlation, now);
         delayed::fix_deadline(&mut request, now);
         let mut deferral = Deferral {
             place,
@@ -67,10 +67,10 @@ impl Desk {
             limits: self.inner.config.async_limits,
             request: convert::request_to_bytes(&request),
         };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             if let Some(uri) = saf::outward_uri(&request.target) {
-                match desk.storing(uri, &request, now, deadline).await {
+                match router.storing(uri, &request, now, deadline).await {
                     Ok(storing) => deferral.storing = Some(storing),
                     Err(why) => return ticket.answer(response_of(&why)),
                 }
@@ -83,7 +83,7 @@ impl Desk {
     /// Returns how long a response is retained once it no longer has to be sent, and the earliest time at which it may
     /// be deleted. An SCL that forwarded the request fetches the response itself, and stops polling after the delay
     /// that it specified.
-    fn remembers(
+    fn response_retention(
         &self,
         request: &RequestPrimitive,
         correlation: &Correlation,

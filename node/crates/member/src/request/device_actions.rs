@@ -3,7 +3,7 @@
 //! An action starts in the tree, and the resource above the action reports its status. The device then either receives
 //! an equivalent command, whose completion is reported in the same resource, or has its parameters changed immediately.
 
-use super::{Desk, RoutedRequest, response_of};
+use super::{RequestRouter, RoutedRequest, response_of};
 use crate::subtree::ShardHandle;
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestId, RequestPrimitive, StatusCode, command_values, execute,
@@ -13,7 +13,7 @@ use banyan_proto::{convert, v1::answer::What};
 use std::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-impl Desk {
+impl RequestRouter {
     /// Wraps the response callback of an EXECUTE so that the device executes the action once it has started in the
     /// tree.
     pub(super) fn with_device_action(&self, routed: RoutedRequest) -> RoutedRequest {
@@ -26,7 +26,7 @@ impl Desk {
             return routed;
         }
         let RoutedRequest { ref shard, id, deadline, answer, .. } = routed;
-        let desk = self.clone();
+        let router = self.clone();
         let shard = shard.clone();
         let answer = Box::new(move |what: What| {
             let has_begun = matches!(&what, What::Response(bytes)
@@ -35,7 +35,7 @@ impl Desk {
                 return answer(what);
             }
             crate::task::spawn(async move {
-                match desk.have_device_act(&shard, &action, id, deadline).await {
+                match router.have_device_act(&shard, &action, id, deadline).await {
                     Ok(()) => answer(what),
                     Err(refusal) => answer(response_of(&refusal.into())),
                 }

@@ -1,6 +1,6 @@
 //! Cluster-wide discovery: every shard returns its matches, filtered by the requestingEntity's permissions.
 
-use super::{Desk, all_shards::unexpected_answer};
+use super::{RequestRouter, all_shards::unexpected_response};
 use banyan_client::{RequestError, ShardPlace};
 use banyan_model::{
     Entity, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -19,7 +19,7 @@ const PAGE_MIN: usize = 16;
 /// Maximum offset of a search. Each request has to find all skipped matches again.
 const SKIPPED_MAX: usize = 10_000;
 
-impl Desk {
+impl RequestRouter {
     /// Completes sclBase's own response with the matches of all shards. Memory holds one page per node and the
     /// response, plus one extra address that shows whether the response is truncated.
     pub(super) async fn with_discovered(
@@ -123,7 +123,7 @@ impl Desk {
             for (shard, answer) in self.ask_shards(&question, places, deadline).await? {
                 let position = searches.binary_search_by_key(&shard.last, |search| search.shard.last);
                 let (Ok(position), What::Discovered(page)) = (position, answer) else {
-                    return Err(unexpected_answer());
+                    return Err(unexpected_response());
                 };
                 searches[position].addresses.extend(page.uris);
                 searches[position].next = page.next.map(|from| ShardPlace { shard, from: Some(from) });

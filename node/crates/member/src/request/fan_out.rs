@@ -13,7 +13,7 @@
 pub(super) mod delayed;
 
 use super::{
-    Desk, OpenRequest, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart, response_of,
+    RequestRouter, OpenRequest, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart, response_of,
 };
 use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
@@ -35,7 +35,7 @@ const IDENTIFIER_MAX: usize = 128;
 
 /// A fan-out in progress.
 struct FanOut<'a> {
-    desk: &'a Desk,
+    router: &'a RequestRouter,
     group: &'a Path,
     members: &'a [String],
     part: MemberRequest<'a>,
@@ -53,15 +53,15 @@ struct MemberRequest<'a> {
     format: Format,
 }
 
-impl Desk {
+impl RequestRouter {
     /// Executes a request that may be addressed to a group's members. If the tree shows that it is not, the request is
     /// handled normally.
     pub(super) fn fan_out(&self, mut open: OpenRequest) {
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let mutating = open.request.method != Method::Retrieve && open.id.session != 0;
             // A retry may arrive while the first request is in progress, or after its response was lost.
-            let running = match mutating.then(|| desk.inner.fan_outs.begin(open.id)) {
+            let running = match mutating.then(|| router.inner.fan_outs.begin(open.id)) {
                 Some(FanOutStart::Again(answer)) => {
                     if let Some(answer) = answer.wait().await {
                         open.ticket.answer(What::Response(answer));
@@ -80,9 +80,9 @@ impl Desk {
             let (Target::MembersContent { group, suffix }, Some(resource)) = (admission.target, resource)
             else {
                 drop(running);
-                return desk.carry_out_alone(open);
+                return router.execute_without_fan_out(open);
             };
-            let answer = desk.expand(&group, &resource.representation, &suffix, &mut open).await;
+            let answer = router.expand(&group, &resource.representation, &suffix, &mut open).await;
             let bytes = convert::response_to_bytes(&answer);
             if let Some(running) = running {
                 running.end(bytes.clone());
@@ -130,7 +130,7 @@ impl Desk {
         let has_names = request.onem2m.as_ref().is_some_and(|onem2m| !onem2m.names.is_empty());
         let deletes = request.method == Method::Delete && suffix.is_empty() && !has_names;
         let fan_out = FanOut {
-            desk: self,
+            router: self,
             group,
             members: group::members(representation),
             part: MemberRequest::new(request, suffix),
@@ -173,7 +173,7 @@ impl Desk {
 impl FanOut<'_> {
     /// Sends all requests and returns the responses in the order of the members.
     async fn ask_all(&self) -> Vec<ResponsePrimitive> {
-        let concurrency = self.desk.inner.config.fan_out_concurrency.max(1);
+        let concurrency = self.router.inner.config.fan_out_concurrency.max(1);
         let mut answers: Vec<(usize, ResponsePrimitive)> = stream::iter(0..self.members.len())
             .map(|at| async move { (at, self.ask(&self.members[at]).await) })
             .buffer_unordered(concurrency)
@@ -185,24 +185,24 @@ impl FanOut<'_> {
 
     async fn ask(&self, member: &str) -> ResponsePrimitive {
         let uri = self.part.uri(member);
-        if self.part.request.onem2m.is_some() && self.desk.local(&uri).is_none() {
+        if self.part.request.onem2m.is_some() && self.router.local(&uri).is_none() {
             return Refusal::new(StatusCode::NotImplemented, "a oneM2M request cannot be sent to members on other SCLs")
                 .into();
         }
         let exchange = async {
             // Requests that expand another group acquire no permit: they wait for subrequests that need one, which
             // could deadlock.
-            let expands = self.desk.local(&uri).is_some_and(|path| group::leads_to_members(&path));
-            let _room = if expands { None } else { self.desk.inner.fan_out_permits.acquire().await.ok() };
+            let expands = self.router.local(&uri).is_some_and(|path| group::leads_to_members(&path));
+            let _room = if expands { None } else { self.router.inner.fan_out_permits.acquire().await.ok() };
             let id = group::part_id(self.id, self.group, member);
             let mut request = self.part.request.clone();
-            self.aggregation.for_member(&mut request, &self.desk.reach(&uri));
-            self.desk.call_as(&uri, id, request, self.deadline).await
+            self.aggregation.for_member(&mut request, &self.router.reach(&uri));
+            self.router.call_as(&uri, id, request, self.deadline).await
         };
         match tokio::time::timeout_at(self.deadline.into(), exchange).await {
             Ok(answer) => answer,
             Err(_) => {
-                let status = match self.desk.reach(&uri) {
+                let status = match self.router.reach(&uri) {
                     Location::Here(_) => StatusCode::RequestTimeout,
                     Location::Elsewhere => StatusCode::GatewayTimeout,
                 };
@@ -212,7 +212,7 @@ impl FanOut<'_> {
     }
 
     fn aggregate(&self, answers: Vec<ResponsePrimitive>) -> ResponsePrimitive {
-        let mut room = self.desk.inner.config.fan_out_bytes_max;
+        let mut room = self.router.inner.config.fan_out_bytes_max;
         let statuses = self
             .members
             .iter()

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 /// Time for which a response is retained for retries, and an identifier beyond its request's deadline.
 const KEEP: Duration = Duration::from_secs(5);
 /// Maximum bytes of stored responses.
-const ANSWERS_BYTES_MAX: usize = 32 << 20;
+const RESPONSES_BYTES_MAX: usize = 32 << 20;
 
 pub(super) struct FanOutRegistry {
     max: usize,
@@ -151,7 +151,7 @@ impl RunningFanOut {
     /// Stores the response and passes it to waiting retries.
     pub(super) fn end(self, answer: Bytes) {
         let mut records = self.fanned.records.lock();
-        let fits = records.answers_bytes + answer.len() <= ANSWERS_BYTES_MAX
+        let fits = records.answers_bytes + answer.len() <= RESPONSES_BYTES_MAX
             && records.answers.len() <= self.fanned.max;
         if fits {
             records.answers_bytes += answer.len();

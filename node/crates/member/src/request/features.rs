@@ -4,7 +4,7 @@
 //! then such a request waits, as it does during an election. If the cluster itself lacks the feature, the request is
 //! rejected.
 
-use super::{Desk, RoutedRequest, response_of};
+use super::{RequestRouter, RoutedRequest, response_of};
 use banyan_model::{
     Method, RequestPrimitive, ResponsePrimitive, StatusCode,
     readings::{READINGS, ReadingsRequest},
@@ -14,7 +14,7 @@ use banyan_proto::{release::Feature, v1::answer::What};
 /// Retry-After for a request that must wait for an upgrade to finish.
 const RETRY_AFTER_MS: u32 = 5_000;
 
-impl Desk {
+impl RequestRouter {
     /// Returns the response to a request that its shard cannot execute yet; `None` if it can.
     pub(super) fn check_features(&self, routed: &RoutedRequest) -> Option<What> {
         let RoutedRequest { request, shard, responsible, .. } = routed;

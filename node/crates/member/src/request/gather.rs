@@ -3,7 +3,7 @@
 //! For each page, every shard is queried for its next members after the same name, and the page ends where the first of
 //! these batches ends. Only one page is in memory at a time, and leaders may change between pages.
 
-use super::{Desk, all_shards::unexpected_answer};
+use super::{RequestRouter, all_shards::unexpected_response};
 use banyan_client::RequestError;
 use banyan_model::{
     Body, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value,
@@ -21,7 +21,7 @@ use std::time::Instant;
 /// Minimum number of members requested from a shard, to limit the number of queries.
 const SHARE_MIN: usize = 16;
 
-impl Desk {
+impl RequestRouter {
     /// Completes the response of sclBase's own shard with the members of all shards.
     pub(super) async fn with_members(
         &self,
@@ -110,7 +110,7 @@ impl Desk {
             let answers = self.ask_shards(&question, places, deadline).await?;
             let parts = answers.into_iter().map(|(_, answer)| match answer {
                 What::Members(members) => Ok(convert::members(members)?),
-                _ => Err(unexpected_answer()),
+                _ => Err(unexpected_response()),
             });
             Ok(members::joined(parts.collect::<Result<_, _>>()?, share))
         };

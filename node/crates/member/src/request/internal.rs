@@ -1,7 +1,7 @@
 //! Queries between nodes that serve requests to the tree.
 
 use super::{
-    ClaimedShard, Desk, Kind,
+    ClaimedShard, RequestRouter, Kind,
     all_shards::{MEMBERS_MAX, discover_in},
     busy, pending, response_of,
 };
@@ -45,7 +45,7 @@ fn is_read(question: &v1::Internal) -> bool {
     matches!(question.kind, Some(internal::Kind::ListMembers(_) | internal::Kind::Discover(_)))
 }
 
-impl Desk {
+impl RequestRouter {
     pub(super) fn internal(
         &self,
         question: v1::Internal,
@@ -60,8 +60,8 @@ impl Desk {
             return self.answer_internal(question, claimed, id, deadline, answer);
         };
         let slot = SubtreeRoot::SclBase.slot();
-        self.confirm_leadership(shard, responsible, slot, deadline, answer, move |desk, answer| {
-            desk.answer_internal(question, claimed, id, deadline, answer);
+        self.confirm_leadership(shard, responsible, slot, deadline, answer, move |router, answer| {
+            router.answer_internal(question, claimed, id, deadline, answer);
         });
     }
 

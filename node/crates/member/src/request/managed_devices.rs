@@ -3,7 +3,7 @@
 //! Each step is idempotent and runs after the issuer's permissions are checked and before the write. The step of an
 //! acknowledged write has therefore run, whichever node fails in between.
 
-use super::{Desk, OpenRequest, busy, response_of};
+use super::{RequestRouter, OpenRequest, busy, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_client::RequestError;
 use banyan_model::{
@@ -54,13 +54,13 @@ fn preparation(request: &RequestPrimitive) -> Option<Preparation> {
     }
 }
 
-impl Desk {
+impl RequestRouter {
     /// Executes a write after its preparation step, if any.
     pub(super) fn prepare_and_write(&self, open: OpenRequest) {
         let Some(preparation) = preparation(&open.request) else { return open.write(None) };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            match desk.prepare(&open, preparation).await {
+            match router.prepare(&open, preparation).await {
                 Ok(None) => open.write(None),
                 Ok(Some(rejection)) => open.ticket.answer(rejection),
                 Err(error) => open.ticket.answer(open.responsible.encode(Err(error))),

@@ -5,7 +5,7 @@
 //! nothing. The results go into the log together with the write. A member may disappear at any time afterward: a group
 //! guarantees only the state at the time of writing.
 
-use super::{Desk, OpenRequest, call::Location, response_of};
+use super::{RequestRouter, OpenRequest, call::Location, response_of};
 use crate::subtree::Write;
 use banyan_codec::status_name;
 use banyan_model::{
@@ -51,17 +51,17 @@ struct RequestedGroup<'a> {
     max: Option<i64>,
 }
 
-impl Desk {
+impl RequestRouter {
     /// Checks the members and writes the group.
     pub(super) fn write_group(&self, open: OpenRequest) {
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let verified = match open.shard.knows(open.id) {
                 Ok(true) => None,
                 Ok(false) => match open.shard.admit(&open.request, open.deadline).await {
                     Ok(Ok((admission, stored))) => {
-                        match desk.verify(&open.request, &admission, stored.as_ref(), open.deadline).await {
-                            Ok(Some(Consistency::Abandon(member))) => return desk.abandon(open, member),
+                        match router.verify(&open.request, &admission, stored.as_ref(), open.deadline).await {
+                            Ok(Some(Consistency::Abandon(member))) => return router.abandon(open, member),
                             Ok(Some(Consistency::Keep(verified))) => Some(verified),
                             Ok(None) => None,
                             Err(refused) => return open.ticket.answer(response_of(&refused)),
@@ -126,12 +126,12 @@ impl Desk {
         let time_left = deadline.saturating_duration_since(Instant::now());
         let until = deadline - (time_left / 4).min(MARGIN_MAX);
         let group = membership.path.as_ref();
-        let desk = self;
+        let router = self;
         let checked_members = &members;
         let entity = &request.requesting_entity;
         let mut facts: Vec<(usize, MemberCheck)> = stream::iter(0..members.len())
             .map(|at| async move {
-                desk.fact(&checked_members[at], entity, group, until).await.map(|fact| (at, fact))
+                router.fact(&checked_members[at], entity, group, until).await.map(|fact| (at, fact))
             })
             .buffer_unordered(self.inner.config.fan_out_concurrency.max(1))
             .try_collect()
@@ -152,7 +152,7 @@ impl Desk {
     ) -> Result<MemberCheck, ResponsePrimitive> {
         let path = match self.reach(member) {
             Location::Here(path) => path,
-            Location::Elsewhere => return Ok(self.fact_elsewhere(member, entity, until).await),
+            Location::Elsewhere => return Ok(self.check_remote_member(member, entity, until).await),
         };
         let (holder, of) = holder(&path);
         let resource = self.stored(&holder, until).await?;
@@ -220,7 +220,7 @@ impl Desk {
 
     /// Queries another SCL on behalf of the issuer, which may have permissions there that this SCL lacks. The other SCL
     /// also returns NOT_FOUND to unauthorized entities, so that status does not show that the resource is missing.
-    async fn fact_elsewhere(&self, member: &str, entity: &Entity, until: Instant) -> MemberCheck {
+    async fn check_remote_member(&self, member: &str, entity: &Entity, until: Instant) -> MemberCheck {
         let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), entity.clone());
         let answered = tokio::time::timeout_at(until.into(), self.call(member, request, until)).await;
         let Ok(answer) = answered else { return MemberCheck::Unknown };

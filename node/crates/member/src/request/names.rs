@@ -5,7 +5,7 @@
 //! rejected create releases it immediately. If a leader fails in between, the next create of that name releases it
 //! after `claim::LAPSE_MS`.
 
-use super::{Desk, Kind, OpenRequest, RoutedRequest, response_of};
+use super::{RequestRouter, Kind, OpenRequest, RoutedRequest, response_of};
 use crate::{clock, subtree::Write};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive,
@@ -34,12 +34,12 @@ enum Holder {
     Absent { token: u64 },
 }
 
-impl Desk {
+impl RequestRouter {
     /// Looks up the resource that has a name; runs on the leader of the shard that stores the name's reservation. If
     /// the name is reserved but no resource has it, the eTag of the error response is the reservation's token.
     pub(super) fn answer_name(&self, routed: RoutedRequest) {
         let Some(open) = self.open(routed, Kind::Read) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let name = open.request.target.name().unwrap_or_default();
             let claim = match open.shard.claim(name) {
@@ -49,9 +49,9 @@ impl Desk {
             let claimed = claim.iter().map(|claim| claim.holder.clone());
             let others = COLLECTIONS
                 .map(|collection| Path::scl_base().child(collection).child(address::id_of(collection, name)));
-            let mut holder = desk.first_named(name, claimed, open.deadline).await;
+            let mut holder = router.first_named(name, claimed, open.deadline).await;
             if matches!(holder, Ok(None)) {
-                holder = desk.first_named(name, others, open.deadline).await;
+                holder = router.first_named(name, others, open.deadline).await;
             }
             let response = match (holder, claim) {
                 (Err(failure), _) => failure,
@@ -94,7 +94,7 @@ impl Desk {
     /// Creates a child of CSEBase after authorizing the issuer and reserving the name.
     pub(super) fn create_named(&self, routed: RoutedRequest) {
         let Some(mut open) = self.open(routed, Kind::Write) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let admission = match open.shard.knows(open.id) {
                 Ok(true) => return open.write(None),
@@ -111,12 +111,12 @@ impl Desk {
             let Body::Representation(child) = &mut open.request.body else { return open.write(None) };
             child.set(extra::CLAIM, Value::Long(token.cast_signed()));
             let name = address::name(&holder, child).to_owned();
-            let claim = match desk.refuse_second_registration(&holder, child, open.deadline).await {
-                Ok(()) => desk.claim(&name, &holder, token, open.deadline).await,
+            let claim = match router.reject_duplicate_registration(&holder, child, open.deadline).await {
+                Ok(()) => router.claim(&name, &holder, token, open.deadline).await,
                 Err(refusal) => Err(refusal),
             };
             match claim {
-                Ok(()) => desk.write_claimed(open, name, token),
+                Ok(()) => router.write_claimed(open, name, token),
                 // An earlier attempt of this request may have been applied meanwhile.
                 Err(refusal) => match open.shard.knows(open.id) {
                     Ok(true) => open.write(None),
@@ -127,7 +127,7 @@ impl Desk {
         });
     }
 
-    async fn refuse_second_registration(
+    async fn reject_duplicate_registration(
         &self,
         holder: &Path,
         child: &Representation,
@@ -188,7 +188,7 @@ impl Desk {
     /// Writes the resource, and releases its name if the write is rejected.
     fn write_claimed(&self, open: OpenRequest, name: String, token: u64) {
         let OpenRequest { subtree, request, id, shard, responsible, deadline, ticket } = open;
-        let desk = self.clone();
+        let router = self.clone();
         let runtime = tokio::runtime::Handle::current();
         let answer = Box::new(move |outcome: Result<bytes::Bytes, _>| {
             let response =
@@ -198,7 +198,7 @@ impl Desk {
             }
             runtime.spawn(async move {
                 let release = Operation::ReleaseName { name: name.clone(), token };
-                if let Err(failure) = desk.operate_on_name(&name, &release, deadline).await {
+                if let Err(failure) = router.operate_on_name(&name, &release, deadline).await {
                     tracing::debug!(name, why = failure.info, "failed to release a name; it stays reserved until the reservation expires");
                 }
                 ticket.answer(responsible.encode(outcome));

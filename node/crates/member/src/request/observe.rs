@@ -1,6 +1,6 @@
 //! Watches: the shard leader streams the new instances of containers to an edge (docs/decisions/0071).
 
-use super::{Desk, ResponsibleShard};
+use super::{RequestRouter, ResponsibleShard};
 use crate::subtree::{Arrived, FirstInstance, Observer, ShardError, ShardHandle};
 use banyan_model::{
     Entity, Path, Timestamp,
@@ -16,7 +16,7 @@ use futures_util::{Stream, future::Either, stream};
 #[error("too many watches at this node (request.observers_max)")]
 pub struct TooManyObservers;
 
-impl Desk {
+impl RequestRouter {
     /// Returns a stream of the new instances that an edge watches, produced as the edge consumes them. The last message
     /// reports that this node does not lead the shard.
     ///
@@ -57,12 +57,12 @@ impl Desk {
             }
             Ok(observer) => {
                 if let Some(watched) = watched {
-                    let desk = self.clone();
+                    let router = self.clone();
                     crate::task::spawn(async move {
                         // If this fails, a revoked permission still closes the watch at the next instance.
-                        if desk.depend_on_rights_over(&shard, [watched.clone()].into()).await.is_ok() {
+                        if router.depend_on_rights_over(&shard, [watched.clone()].into()).await.is_ok() {
                             // The permission may have been revoked earlier and still be cached until its lease expires.
-                            tokio::time::sleep(desk.inner.config.rights_lease).await;
+                            tokio::time::sleep(router.inner.config.rights_lease).await;
                             shard.check_observer(&watched);
                         }
                     });

@@ -1,7 +1,7 @@
 //! oneM2M requests: their names are resolved to a path, after which most are handled like any other request
 //! (docs/decisions/0080).
 
-use super::{Desk, Kind, RoutedRequest, response_of};
+use super::{RequestRouter, Kind, RoutedRequest, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
     Body, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -11,7 +11,7 @@ use banyan_model::{
 };
 use std::time::Instant;
 
-impl Desk {
+impl RequestRouter {
     /// Handles a oneM2M request that is not asynchronous.
     pub(super) fn enter_onem2m(&self, routed: RoutedRequest) {
         if !self.inner.config.majority_reads {
@@ -24,8 +24,8 @@ impl Desk {
             subtree.slot(),
             deadline,
             answer,
-            move |desk, answer| {
-                desk.resolve(RoutedRequest { subtree, request, id, shard, responsible, deadline, answer });
+            move |router, answer| {
+                router.resolve(RoutedRequest { subtree, request, id, shard, responsible, deadline, answer });
             },
         );
     }
@@ -72,9 +72,9 @@ impl Desk {
 
     fn search(&self, routed: RoutedRequest) {
         let Some(open) = self.open(routed, Kind::Read) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            open.ticket.answer(match desk.matches(&open.shard, &open.request, open.deadline).await {
+            open.ticket.answer(match router.matches(&open.shard, &open.request, open.deadline).await {
                 Ok(response) => response_of(&response),
                 Err(error) => open.responsible.encode(Err(error)),
             });

@@ -1,9 +1,9 @@
 //! Commands for this SCL itself, which a gateway executes (docs/gateway.md).
 
-use super::Desk;
+use super::RequestRouter;
 use banyan_model::{Operation, Path, ResponsePrimitive, query::DeviceState};
 
-impl Desk {
+impl RequestRouter {
     /// Returns the commands in a collection of management objects; `None` if this node does not currently lead its
     /// shard.
     pub fn own_commands(&self, mgmt_objs: &Path) -> Option<DeviceState> {

@@ -8,10 +8,10 @@
 //! as a pending request of this node, so their number is limited.
 
 use super::{
-    Desk, OpenRequest,
+    RequestRouter, OpenRequest,
     pending::{self, Kind},
     response_of,
-    waiting_changes::DeviceAnswer,
+    waiting_changes::DeviceOutcome,
 };
 use crate::subtree::ShardHandle;
 use banyan_model::{
@@ -38,10 +38,10 @@ pub(super) fn may_change_device(request: &RequestPrimitive) -> bool {
     }
 }
 
-impl Desk {
+impl RequestRouter {
     /// Sends the request's parameter changes, if any, to the device, and then writes to the tree.
     pub(super) fn write_after_device(&self, open: OpenRequest) {
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             if open.shard.knows(open.id).unwrap_or_default() {
                 return open.write(None);
@@ -57,7 +57,7 @@ impl Desk {
             let changed = match open.shard.parameter_changes(&open.request, &admission, &stored) {
                 Ok(Ok(None)) => Ok(()),
                 Ok(Ok(Some(change))) => {
-                    let changed = desk
+                    let changed = router
                         .changed_by_device(&open.shard, &stored.path, change, stored_id, open.deadline)
                         .await;
                     changed.map(drop)
@@ -89,10 +89,10 @@ impl Desk {
             return answer(responsible.encode(Err(error)));
         }
         let Some(ticket) = self.register(mgmt_objs.slot(), deadline, Kind::Read, answer) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         let change = ParameterChange { is_traced: question.is_traced, ..ParameterChange::default() };
         crate::task::spawn(async move {
-            let opened = desk.changed_by_device(&shard, &mgmt_objs, change, None, deadline).await;
+            let opened = router.changed_by_device(&shard, &mgmt_objs, change, None, deadline).await;
             ticket.answer(response_of(&match opened {
                 Ok(messages) => {
                     let content_type = "text/plain; charset=utf-8".to_owned();
@@ -121,11 +121,11 @@ impl Desk {
         let until = deadline.checked_sub(MARGIN).unwrap_or(deadline);
         let answered = tokio::time::timeout_at(until.into(), answered).await;
         match answered {
-            Ok(Ok(DeviceAnswer { fault: None, messages })) => Ok(messages),
-            Ok(Ok(DeviceAnswer { fault: Some(fault), .. })) => {
+            Ok(Ok(DeviceOutcome { fault: None, messages })) => Ok(messages),
+            Ok(Ok(DeviceOutcome { fault: Some(fault), .. })) => {
                 Err(Refusal::new(StatusCode::BadRequest, fault))
             }
-            Ok(Err(_)) | Err(_) => Err(match self.inner.parameter_changes.gave_up(&mgmt_objs, number) {
+            Ok(Err(_)) | Err(_) => Err(match self.inner.parameter_changes.abandon_attempt(&mgmt_objs, number) {
                 None => {
                     let info = "the change is queued until the device opens a session";
                     Refusal::new(StatusCode::RequestTimeout, info)
@@ -150,7 +150,7 @@ impl Desk {
         fault: Option<String>,
         messages: String,
     ) -> ResponsePrimitive {
-        let outcome = DeviceAnswer { fault, messages };
+        let outcome = DeviceOutcome { fault, messages };
         let is_wanted = self.inner.parameter_changes.set_outcome(mgmt_objs, number, outcome);
         ResponsePrimitive::status(if is_wanted { StatusCode::Ok } else { StatusCode::NotFound })
     }

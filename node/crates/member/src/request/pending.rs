@@ -59,7 +59,7 @@ impl PendingRequests {
         let limiter = AdmissionLimiter::new(Capacity::places(max));
         let pending =
             Arc::new(PendingRequests { waiting: Mutex::default(), limiter, arrival: Notify::new() });
-        crate::task::spawn(keep_deadlines(Arc::downgrade(&pending)));
+        crate::task::spawn(enforce_deadlines(Arc::downgrade(&pending)));
         pending
     }
 
@@ -102,7 +102,7 @@ impl PendingRequests {
                     Some(first) => first.remove(),
                 }
             };
-            (late.answer)(no_answer(late.kind, "the request did not complete before the deadline"));
+            (late.answer)(failure_response(late.kind, "the request did not complete before the deadline"));
         }
     }
 }
@@ -119,19 +119,19 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         if let Some(waiter) = self.pending.take(self.key) {
-            (waiter.answer)(no_answer(waiter.kind, "the request was dropped without a response"));
+            (waiter.answer)(failure_response(waiter.kind, "the request was dropped without a response"));
         }
     }
 }
 
-fn no_answer(kind: Kind, why: &str) -> What {
+fn failure_response(kind: Kind, why: &str) -> What {
     match kind {
         Kind::Read => super::busy(TICK, why),
         Kind::Write => What::OutcomeUnknown(why.to_owned()),
     }
 }
 
-async fn keep_deadlines(pending: Weak<PendingRequests>) {
+async fn enforce_deadlines(pending: Weak<PendingRequests>) {
     loop {
         let Some(this) = pending.upgrade() else { return };
         if this.expire(Instant::now()) {

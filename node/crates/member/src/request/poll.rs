@@ -3,9 +3,9 @@
 //!
 //! Polls do not count as requests: they have their own limit, wait as long as their edge specifies, and are repeated if
 //! no message arrives. A delivered message stays in the channel until the edge confirms that the poller has received it
-//! ([`Desk::confirm_message`]).
+//! ([`RequestRouter::confirm_message`]).
 
-use super::{Desk, Kind, pending, response_of};
+use super::{RequestRouter, Kind, pending, response_of};
 use crate::subtree::{PollResult, ShardError, ShardHandle};
 use banyan_model::{
     Body, Operation, Path, RequestPrimitive, ResponsePrimitive, StatusCode, channel, placement::ShardId,
@@ -24,7 +24,7 @@ const HOLD_MAX: Duration = Duration::from_secs(30);
 /// Time in milliseconds after which a poller may retry if there was no capacity.
 const RETRY_AFTER_MS: u32 = 1_000;
 
-impl Desk {
+impl RequestRouter {
     pub(super) fn poll(&self, poll: v1::Poll, claimed: ShardId, answer: pending::Answer) {
         let request = match convert::request_from_bytes(poll.request) {
             Ok(request) => request,
@@ -39,12 +39,12 @@ impl Desk {
         };
         let Some(permit) = self.take_share(&self.inner.polls, &request.requesting_entity) else {
             self.inner.refused.polls.inc();
-            return answer(no_room("too many polls at this node"));
+            return answer(overloaded_response("too many polls at this node"));
         };
         let hold = Duration::from_millis(poll.hold_ms.into()).min(HOLD_MAX);
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            let outcome = desk.hold(&shard, &channel, &request, Instant::now() + hold).await;
+            let outcome = router.hold(&shard, &channel, &request, Instant::now() + hold).await;
             drop(permit);
             answer(outcome.unwrap_or_else(|error| responsible.encode(Err(error))));
         });
@@ -61,7 +61,7 @@ impl Desk {
     ) -> Result<What, ShardError> {
         let config = &self.inner.config;
         let Some(waiting) = shard.wait_at(channel, config.polls_per_channel_max) else {
-            return Ok(no_room("too many polls at this channel"));
+            return Ok(overloaded_response("too many polls at this channel"));
         };
         loop {
             let mut changed = pin!(waiting.changed());
@@ -120,7 +120,7 @@ impl Desk {
 
 /// Returns a response for the poller itself. `Busy` would make the edge's client retry immediately, but the poller
 /// should back off.
-fn no_room(why: &str) -> What {
+fn overloaded_response(why: &str) -> What {
     response_of(&ResponsePrimitive {
         info: why.to_owned(),
         retry_after_ms: Some(RETRY_AFTER_MS),

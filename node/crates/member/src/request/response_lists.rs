@@ -3,11 +3,11 @@
 //! `apply` lists no members, so that its cost depends only on the change. If the schema allows it, the response omits
 //! the list, too; otherwise (a few parameters of a management object) the members are read here after the write.
 
-use super::{Desk, RoutedRequest, response_of};
+use super::{RequestRouter, RoutedRequest, response_of};
 use banyan_model::{Body, Entity, Method, RequestPrimitive, ResponsePrimitive, StatusCode, query::members};
 use banyan_proto::{convert, v1::answer::What};
 
-impl Desk {
+impl RequestRouter {
     /// Wraps the response callback of a write so that the response includes its mandatory lists.
     pub(super) fn with_mandatory_lists(&self, routed: RoutedRequest) -> RoutedRequest {
         let (Method::Update, Body::Representation(sent)) = (routed.request.method, &routed.request.body)

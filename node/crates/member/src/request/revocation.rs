@@ -4,7 +4,7 @@
 //! resources, and of the groups and SCLs that those accessRights list as holders. From then on, their shards notify it
 //! of every change (docs/decisions/0073), so no change is missed between two checks.
 
-use super::{ClaimedShard, Desk, Kind, busy, pending};
+use super::{ClaimedShard, RequestRouter, Kind, busy, pending};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_client::RequestError;
 use banyan_model::{
@@ -19,18 +19,18 @@ use std::{collections::BTreeSet, error::Error, num::NonZeroUsize, time::Instant}
 /// Number of subscriptions read per page.
 const PAGE: usize = 64;
 /// Number of subscriptions checked concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// Capacity of the LRU cache of dependencies. After an eviction, the dependency is registered again when needed.
 const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the capacity is not zero");
 
 /// AccessRights for which this node's shards are registered as dependents.
-pub(super) struct KnownRights {
+pub(super) struct DependencyCache {
     rights: Mutex<LruCache<(ShardId, Path), ()>>,
 }
 
-impl Default for KnownRights {
-    fn default() -> KnownRights {
-        KnownRights { rights: Mutex::new(LruCache::sparse(KNOWN_MAX)) }
+impl Default for DependencyCache {
+    fn default() -> DependencyCache {
+        DependencyCache { rights: Mutex::new(LruCache::sparse(KNOWN_MAX)) }
     }
 }
 
@@ -43,7 +43,7 @@ pub struct CheckedPage {
     pub is_complete: bool,
 }
 
-impl Desk {
+impl RequestRouter {
     /// Checks a page of a shard's subscriptions: those on resources that `right` governs, or all. Wakes the shard if there are
     /// any.
     ///
@@ -78,7 +78,7 @@ impl Desk {
             // retries.
             shard.rights_over(&watched(&[subscription])).is_ok_and(|rights| rights.is_empty())
         });
-        let all = checks.buffer_unordered(AT_ONCE).fold(is_told, |all, one| async move { all && one });
+        let all = checks.buffer_unordered(CONCURRENCY).fold(is_told, |all, one| async move { all && one });
         Ok(all.await)
     }
 
@@ -163,14 +163,14 @@ impl Desk {
             self.inner.known_rights.rights.lock().pop(&(shard.id(), right.clone()));
             shard.check_observers();
         }
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            ticket.answer(match desk.check_subscriptions(&shard, Some(&right), after.as_deref()).await {
+            ticket.answer(match router.check_subscriptions(&shard, Some(&right), after.as_deref()).await {
                 Ok(_) if !shard.reaches(claimed.last) => responsible.not_leader(None),
                 Ok(CheckedPage { next, is_complete: true }) => {
                     What::CheckProgress(v1::CheckProgress { next: next.map(Into::into) })
                 }
-                Ok(_) => busy(desk.inner.config.retry_after, "not all subscriptions could be checked"),
+                Ok(_) => busy(router.inner.config.retry_after, "not all subscriptions could be checked"),
                 Err(error) => responsible.encode(Err(error)),
             });
         });

@@ -11,7 +11,7 @@
 //! edge can send the query. A subscription is not deleted because its accessRight is unavailable; its notifications
 //! wait.
 
-use super::{Config, Desk, OutboundClient};
+use super::{Config, RequestRouter, OutboundClient};
 use crate::subtree::{Lease, LeaseFuture, Rights, RightsError, Shards, Source, WeakShards};
 use banyan_client::{Client, RequestError};
 use banyan_metrics::counters;
@@ -34,7 +34,7 @@ const REGISTERED_MAX: usize = 1_000;
 /// Number of accessRight changes by which a listener may lag; beyond that, the listener rechecks everything.
 const CHANGES_MAX: usize = 1_024;
 /// Maximum number of concurrent queries for the links of registered SCLs.
-const ASKED_AT_ONCE: usize = 8;
+const LINK_QUERY_CONCURRENCY: usize = 8;
 
 /// The accessRight cache; cheap to clone. It is created before the shards that use it, and sends no queries until it is
 /// connected.
@@ -50,7 +50,7 @@ struct Inner {
     /// Half of the maximum number of entries: see `LeaseCache`.
     generation_max: usize,
     sources: OnceLock<(WeakShards, Client)>,
-    outside: OnceLock<WayOut>,
+    outside: OnceLock<OutboundClientCell>,
     leases: Mutex<LeaseCache>,
     looked_up: LookupCounters,
     changes: broadcast::Sender<Path>,
@@ -67,7 +67,7 @@ counters! {
 }
 
 /// The client for outbound requests; set once edges can send requests out of the cluster.
-pub(super) type WayOut = Arc<OnceLock<Arc<dyn OutboundClient>>>;
+pub(super) type OutboundClientCell = Arc<OnceLock<Arc<dyn OutboundClient>>>;
 
 /// Two generations: when `young` is full, it replaces `old`. Entries that are used in time move back to `young`.
 #[derive(Default)]
@@ -109,8 +109,8 @@ impl RightsCache {
     }
 
     /// Enables queries to other SCLs through the router's outbound client. Only the first call has an effect.
-    pub fn reach_out(&self, desk: &Desk) {
-        let _ = self.inner.outside.set(desk.way_out());
+    pub fn reach_out(&self, router: &RequestRouter) {
+        let _ = self.inner.outside.set(router.outbound_client());
     }
 }
 
@@ -277,7 +277,7 @@ async fn registered(
         // The SCL may have been deleted since.
         Ok::<_, RequestError>(link.map(|uri| NamedReference { id: member.id, uri }))
     });
-    let linked: Vec<_> = linked.buffered(ASKED_AT_ONCE).try_collect().await?;
+    let linked: Vec<_> = linked.buffered(LINK_QUERY_CONCURRENCY).try_collect().await?;
     Ok(announce::registered(linked.into_iter().flatten().collect()))
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Invariants: the target cache is bounded; no decision is made while the policies cannot be read.
 
-use super::Desk;
+use super::RequestRouter;
 use crate::clock;
 use banyan_model::{
     Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
@@ -31,8 +31,8 @@ const LEASE: Duration = Duration::from_secs(1);
 /// Maximum number of cached SCLs.
 const TARGETS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("the capacity is not zero");
 /// Minimum and maximum interval for polling the next SCL for a pending response.
-const ASK_MIN: Duration = Duration::from_millis(20);
-const ASK_MAX: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Policies and failures of other SCLs, by [`saf::next_scl`].
 pub(super) struct Targets(Mutex<LruCache<String, Target>>);
@@ -63,7 +63,7 @@ pub enum ForwardOutcome {
     Wait(Duration),
 }
 
-impl Desk {
+impl RequestRouter {
     /// Returns the policy data to store with a request for another SCL, including the limits for its category.
     pub(super) async fn storing(
         &self,
@@ -136,7 +136,7 @@ impl Desk {
 
     /// Sends a request, and repeats it while the other SCL only reports it as accepted.
     async fn ask_until(&self, uri: &str, request: RequestPrimitive, deadline: Instant) -> ResponsePrimitive {
-        let mut pause = ASK_MIN;
+        let mut pause = POLL_INTERVAL_MIN;
         loop {
             let answer = self.call_outside(uri, request.clone(), deadline).await;
             let next_try = Instant::now() + pause;
@@ -144,7 +144,7 @@ impl Desk {
                 return answer;
             }
             tokio::time::sleep_until(next_try.into()).await;
-            pause = (pause * 2).min(ASK_MAX);
+            pause = (pause * 2).min(POLL_INTERVAL_MAX);
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 const DEADLINE_MS: u32 = 10_000;
 
 pub(crate) struct Node {
-    pub(crate) desk: Desk,
+    pub(crate) router: RequestRouter,
     pub(crate) shards: Shards,
     rights: RightsCache,
     pub(crate) groups: Arc<Groups>,
@@ -83,15 +83,15 @@ impl Node {
         let nowhere = banyan_client::Config { nodes: vec!["127.0.0.1:9".to_owned()], ..Default::default() };
         let client = Client::new(nowhere).unwrap();
         rights.connect(&shards, client.clone());
-        let desk = Desk::new(of_desk, shards.clone(), seen, client);
-        rights.reach_out(&desk);
-        Node { desk, shards, rights, groups, store, views, _dir: dir }
+        let router = RequestRouter::new(of_desk, shards.clone(), seen, client);
+        rights.reach_out(&router);
+        Node { router, shards, rights, groups, store, views, _dir: dir }
     }
 
     fn submit(&self, submission: v1::Submission, internal: bool) -> oneshot::Receiver<What> {
         let (tell, told) = oneshot::channel();
         let correlation = submission.correlation;
-        self.desk.submit(submission, internal, move |answer| {
+        self.router.submit(submission, internal, move |answer| {
             assert_eq!(answer.correlation, correlation);
             tell.send(answer.what.unwrap()).ok();
         });
@@ -328,7 +328,7 @@ async fn a_shard_limits_its_number_of_actors() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_access_right_from_another_shard_is_cached_until_its_lease_expires() {
-    let node = Node::leading(2, |_, desk| desk.rights_lease = Duration::from_millis(80)).await;
+    let node = Node::leading(2, |_, router| router.rights_lease = Duration::from_millis(80)).await;
     let collection = Source::Here(path_of("/applications"));
     assert!(node.rights.cached(&collection).is_none());
     let asked = Instant::now();
@@ -361,7 +361,7 @@ async fn announced_to(node: &Node, container: &str, scl: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_scl_that_registered_after_it_was_found_missing_is_announced_to_immediately() {
-    let node = Node::leading(4, |_, desk| desk.rights_lease = Duration::from_secs(3600)).await;
+    let node = Node::leading(4, |_, router| router.rights_lease = Duration::from_secs(3600)).await;
     let address = "/m2m/scls/gw";
     let scl = path_of("/scls/gw");
     let of_scl = node.shard_of("/scls/gw").id();
@@ -526,12 +526,12 @@ async fn a_subscriber_is_notified_only_while_it_may_read() {
     let created = node.ask(&by_device(subscribe)).await;
     assert_eq!(created.status, StatusCode::Created, "{}", created.info);
     let path = path_of("/containers/c/subscriptions/s");
-    assert_eq!(node.desk.may_notify(&path).await, Ok(true));
+    assert_eq!(node.router.may_notify(&path).await, Ok(true));
 
     let gone = node.ask(&request(Method::Delete, &right, Body::None)).await;
     assert_eq!(gone.status, StatusCode::Ok, "{}", gone.info);
-    assert_eq!(node.desk.may_notify(&path).await, Ok(false));
-    assert_eq!(node.desk.may_notify(&path_of("/containers/c/subscriptions/none")).await, Ok(true));
+    assert_eq!(node.router.may_notify(&path).await, Ok(false));
+    assert_eq!(node.router.may_notify(&path_of("/containers/c/subscriptions/none")).await, Ok(true));
 }
 
 #[tokio::test]
@@ -649,7 +649,7 @@ async fn an_explanation_predicts_the_status_of_a_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_root_collection_lists_the_members_of_all_shards_in_the_order_of_their_names() {
-    let node = Node::leading(4, |_, desk| desk.members_max = 12).await;
+    let node = Node::leading(4, |_, router| router.members_max = 12).await;
     let names: Vec<String> = (0..12).map(|n| format!("c{n:02}")).collect();
     for name in names.iter().rev() {
         node.create_container(name).await;
@@ -762,7 +762,7 @@ async fn discover(node: &Node, entity: &str, string: &str, max_size: Option<i64>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn discovery_finds_the_permitted_resources_in_all_shards() {
-    let node = Node::leading(4, |_, desk| desk.discovered_max = 20).await;
+    let node = Node::leading(4, |_, router| router.discovered_max = 20).await;
     for (name, flag) in [("seen", "DISCOVER"), ("known", "WRITE")] {
         assert_eq!(node.ask(&create_right(name, flag)).await.status, StatusCode::Created);
     }

@@ -12,9 +12,9 @@ use std::{
 use tokio::sync::oneshot;
 
 /// Time after which a change is dropped if its request is not retried.
-const KEPT_FOR: Duration = Duration::from_secs(300);
+const RETENTION: Duration = Duration::from_secs(300);
 /// Maximum number of changes that stay queued between retries.
-const KEPT_MAX: usize = 10_000;
+const RETAINED_MAX: usize = 10_000;
 
 /// Queued changes, keyed by each device's collection of management objects.
 #[derive(Default)]
@@ -27,15 +27,15 @@ pub(super) struct WaitingChange {
     /// The request's id, if the change stays queued between retries.
     request: Option<RequestId>,
     /// Response channel of the latest attempt, until the outcome is sent.
-    answer: Option<oneshot::Sender<DeviceAnswer>>,
+    answer: Option<oneshot::Sender<DeviceOutcome>>,
     /// An outcome that arrived between two attempts.
-    outcome: Option<DeviceAnswer>,
+    outcome: Option<DeviceOutcome>,
     asked_at: Instant,
 }
 
 /// The outcome of a change.
 #[derive(Default)]
-pub(super) struct DeviceAnswer {
+pub(super) struct DeviceOutcome {
     /// The reason why the device rejected the change.
     pub(super) fault: Option<String>,
     /// The session's messages, if tracing was requested.
@@ -50,7 +50,7 @@ impl WaitingChanges {
         mgmt_objs: &Path,
         change: ParameterChange,
         request: Option<RequestId>,
-    ) -> (u64, oneshot::Receiver<DeviceAnswer>) {
+    ) -> (u64, oneshot::Receiver<DeviceOutcome>) {
         let (answer, answered) = oneshot::channel();
         let mut waiting = self.0.lock();
         let is_same = |known: &WaitingChange| request.is_some() && known.request == request;
@@ -70,7 +70,7 @@ impl WaitingChanges {
             }
             return (number, answered);
         }
-        let request = request.filter(|_| waiting.values().map(Vec::len).sum::<usize>() < KEPT_MAX);
+        let request = request.filter(|_| waiting.values().map(Vec::len).sum::<usize>() < RETAINED_MAX);
         // The number is random because a session may report to a new leader, which must not mistake it for one of its
         // own.
         let change = ParameterChange { number: rand::random(), ..change };
@@ -95,7 +95,7 @@ impl WaitingChanges {
     }
 
     /// Records the outcome of a change. Returns false if the change is no longer queued.
-    pub(super) fn set_outcome(&self, mgmt_objs: &Path, number: u64, outcome: DeviceAnswer) -> bool {
+    pub(super) fn set_outcome(&self, mgmt_objs: &Path, number: u64, outcome: DeviceOutcome) -> bool {
         let mut waiting = self.0.lock();
         let changes = waiting.get_mut(mgmt_objs).into_iter().flatten();
         let Some(change) = changes.into_iter().find(|waiting| waiting.change.number == number) else {
@@ -114,10 +114,10 @@ impl WaitingChanges {
     }
 
     /// Abandons an attempt. Returns `None` if the change stays queued; otherwise, whether a session has received it.
-    pub(super) fn gave_up(&self, mgmt_objs: &Path, number: u64) -> Option<bool> {
+    pub(super) fn abandon_attempt(&self, mgmt_objs: &Path, number: u64) -> Option<bool> {
         let mut waiting = self.0.lock();
         for changes in waiting.values_mut() {
-            changes.retain(|change| change.request.is_none() || change.asked_at.elapsed() < KEPT_FOR);
+            changes.retain(|change| change.request.is_none() || change.asked_at.elapsed() < RETENTION);
         }
         waiting.retain(|_, changes| !changes.is_empty());
         let changes = waiting.get_mut(mgmt_objs).into_iter().flatten();
@@ -165,9 +165,9 @@ mod tests {
         let request = Some(RequestId { session: 7, sequence: 1, acked_below: 0 });
         let (number, answered) = changes.add(&at, ParameterChange::default(), request);
         drop(answered);
-        assert_eq!(changes.gave_up(&at, number), None, "the change stays queued");
+        assert_eq!(changes.abandon_attempt(&at, number), None, "the change stays queued");
         assert_eq!(changes.take(&at).len(), 1, "the device connects between two attempts");
-        assert!(changes.set_outcome(&at, number, DeviceAnswer::default()));
+        assert!(changes.set_outcome(&at, number, DeviceOutcome::default()));
         assert!(!changes.has(&at) && changes.take(&at).is_empty());
         let (again, mut answered) = changes.add(&at, ParameterChange::default(), request);
         assert_eq!(again, number);
@@ -185,8 +185,8 @@ mod tests {
             if is_taken {
                 changes.take(&at);
             }
-            assert_eq!(changes.gave_up(&at, number), Some(is_taken));
-            assert!(!changes.has(&at) && !changes.set_outcome(&at, number, DeviceAnswer::default()));
+            assert_eq!(changes.abandon_attempt(&at, number), Some(is_taken));
+            assert!(!changes.has(&at) && !changes.set_outcome(&at, number, DeviceOutcome::default()));
         }
     }
 }

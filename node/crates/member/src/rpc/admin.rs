@@ -39,9 +39,9 @@ pub trait Operator: Send + Sync + 'static {
 }
 
 /// Timeout for an explanation, which may first have to find a leader and retrieve accessRights from other SCLs.
-const EXPLAINED_WITHIN: Duration = Duration::from_secs(10);
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for key requests; importing many keys is slow.
-const KEYS_WITHIN: Duration = Duration::from_secs(60);
+const KEYS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Service {
     pub(super) operator: Arc<dyn Operator>,
@@ -119,7 +119,7 @@ impl Admin for Service {
     async fn keys(&self, request: Request<v1::KeysQuestion>) -> Result<Response<v1::KeysAnswer>, Status> {
         self.guard.node(&request)?;
         let kind = request.into_inner().kind.ok_or_else(|| Status::invalid_argument("the key request is empty"))?;
-        match self.client.operate_keys(kind, tokio::time::Instant::now() + KEYS_WITHIN).await {
+        match self.client.operate_keys(kind, tokio::time::Instant::now() + KEYS_TIMEOUT).await {
             Ok(answer) => Ok(Response::new(answer)),
             Err(RequestError::Refused(why)) => Err(Status::failed_precondition(why)),
             Err(error) => Err(Status::unavailable(error.to_string())),
@@ -136,7 +136,7 @@ impl Admin for Service {
         let method = convert::method(method).map_err(unknown)?;
         let target = target.ok_or_else(|| unknown(ConversionError::Missing("target")))?;
         let primitive = RequestPrimitive::new(method, target.into(), Entity(requesting_entity));
-        match self.client.explain(&primitive, tokio::time::Instant::now() + EXPLAINED_WITHIN).await {
+        match self.client.explain(&primitive, tokio::time::Instant::now() + EXPLAIN_TIMEOUT).await {
             Ok(explanation) => Ok(Response::new(explanation)),
             Err(RequestError::Refused(why)) => Err(Status::failed_precondition(why)),
             Err(error) => Err(Status::unavailable(error.to_string())),

@@ -22,7 +22,7 @@ pub(super) struct Service {
 }
 
 /// A node or edge that watches the cluster metadata.
-struct Follower {
+struct MetadataWatcher {
     directory: Directory,
     views: watch::Receiver<Option<Arc<View>>>,
     /// The epoch that the watcher has once it has received all `parts`.
@@ -31,7 +31,7 @@ struct Follower {
     parts: Box<dyn Iterator<Item = v1::DirectoryState> + Send>,
 }
 
-impl Follower {
+impl MetadataWatcher {
     /// Waits for the next message; `None` when the node stops.
     async fn next(&mut self) -> Option<v1::DirectoryState> {
         loop {
@@ -64,7 +64,7 @@ impl directory_server::Directory for Service {
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (Role::Node | Role::Edge) = self.guard.role(&request)?;
         let v1::WatchRequest { after_epoch, takes_changes } = request.into_inner();
-        let follower = Follower {
+        let follower = MetadataWatcher {
             directory: self.directory.clone(),
             views: self.directory.views(),
             epoch: after_epoch,

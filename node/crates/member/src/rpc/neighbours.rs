@@ -23,7 +23,7 @@ pub struct Remote {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum AskError {
+enum RpcError {
     #[error("not reachable")]
     Transport(#[from] TransportError),
     #[error("{}: {}", .0.code(), .0.message())]
@@ -32,9 +32,9 @@ enum AskError {
     Timeout,
 }
 
-impl From<Status> for AskError {
-    fn from(status: Status) -> AskError {
-        AskError::Status(Box::new(status))
+impl From<Status> for RpcError {
+    fn from(status: Status) -> RpcError {
+        RpcError::Status(Box::new(status))
     }
 }
 
@@ -55,11 +55,11 @@ impl Remote {
     ) -> Result<T, NeighbourError> {
         let exchange = async {
             let channel = banyan_client::connect(address, self.tls.as_ref()).await?;
-            Ok::<_, AskError>(question(client(channel)).await?)
+            Ok::<_, RpcError>(question(client(channel)).await?)
         };
         let answer = match timeout(TIMEOUT, exchange).await {
             Ok(answer) => answer,
-            Err(_) => Err(AskError::Timeout),
+            Err(_) => Err(RpcError::Timeout),
         };
         answer.map_err(|error| NeighbourError { address: address.to_owned(), why: with_causes(&error) })
     }

@@ -16,11 +16,11 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum reconnect delay; short, so that a returning peer can take part in an election.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// Duration after which a connection counts as stable, which resets the backoff.
-const SOUND_AFTER: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Connects to every cluster member with a higher ID, and reconnects for as long as the future is polled.
 pub async fn keep_linked(directory: Directory, links: Arc<Links>, tls: Option<Tls>) {
@@ -52,7 +52,7 @@ pub async fn keep_linked(directory: Directory, links: Arc<Links>, tls: Option<Tl
 }
 
 /// Number of consecutive failures after which a warning is logged, once.
-const SILENT_TO_TELL: u32 = 3;
+const FAILURES_BEFORE_WARNING: u32 = 3;
 
 struct Dial {
     directory: Directory,
@@ -87,21 +87,21 @@ impl From<Status> for DialError {
 
 impl Dial {
     async fn keep(self, node: NodeId, address: String) {
-        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut was_refused = false;
         let mut silent = 0_u32;
         loop {
             let start = Instant::now();
             match self.link(node, &address).await {
                 // `link` has already logged the disconnect.
-                Ok(()) => (was_refused, silent) = (false, SILENT_TO_TELL),
+                Ok(()) => (was_refused, silent) = (false, FAILURES_BEFORE_WARNING),
                 Err(error) => {
                     let refused = matches!(error, DialError::Refused(_));
                     let error = &error as &dyn std::error::Error;
                     silent = silent.saturating_add(1);
                     if refused && !was_refused {
                         tracing::warn!(peer = %node, address, error, "peer rejected the connection");
-                    } else if silent == SILENT_TO_TELL {
+                    } else if silent == FAILURES_BEFORE_WARNING {
                         tracing::warn!(peer = %node, address, error, "peer is not reachable");
                     } else {
                         tracing::debug!(peer = %node, address, error, "failed to connect to peer");
@@ -109,7 +109,7 @@ impl Dial {
                     was_refused = refused;
                 }
             }
-            if start.elapsed() >= SOUND_AFTER {
+            if start.elapsed() >= STABLE_AFTER {
                 backoff.succeeded();
             }
             sleep(backoff.failed(rand::random())).await;
@@ -130,7 +130,7 @@ impl Dial {
             Ok::<_, Status>((peer, frames))
         };
         let (peer, frames) =
-            timeout(raft_peer::GREETING_TIMEOUT, greeted).await.map_err(|_| DialError::Timeout)??;
+            timeout(raft_peer::HELLO_TIMEOUT, greeted).await.map_err(|_| DialError::Timeout)??;
         if peer != node {
             return Err(DialError::Another(peer.0));
         }

@@ -10,7 +10,7 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::timeout};
 use tonic::{Request, Response, Status, Streaming};
 
-pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Service {
     pub(super) directory: Directory,
@@ -65,7 +65,7 @@ pub(super) async fn greeted(
     directory: &Directory,
     frames: &mut Streaming<v1::RaftFrame>,
 ) -> Result<NodeId, Status> {
-    let first = timeout(GREETING_TIMEOUT, frames.message())
+    let first = timeout(HELLO_TIMEOUT, frames.message())
         .await
         .map_err(|_| Status::deadline_exceeded("timed out waiting for the Hello frame"))??;
     let hello = first.and_then(|frame| frame.hello).ok_or(Status::invalid_argument("the first frame must be Hello"))?;

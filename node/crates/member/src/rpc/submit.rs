@@ -4,7 +4,7 @@ use super::{
     role::{Guard, Role},
     stopped,
 };
-use crate::request::Desk;
+use crate::request::RequestRouter;
 use banyan_proto::v1::{self, answer, internal, keys_question, submission, submit_server::Submit};
 use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
 use prost::Message;
@@ -20,13 +20,13 @@ const POLLS_MAX: usize = 16_384;
 const FRAME_BYTES: usize = 1 << 20;
 
 pub(super) struct Service {
-    pub(super) desk: Desk,
+    pub(super) router: RequestRouter,
     pub(super) guard: Guard,
     pub(super) stopping: watch::Receiver<bool>,
 }
 
 /// A response to be sent, and its permit among the submissions in flight.
-type OutgoingAnswer = (v1::Answer, OwnedSemaphorePermit);
+type OutgoingResponse = (v1::Answer, OwnedSemaphorePermit);
 
 #[tonic::async_trait]
 impl Submit for Service {
@@ -41,7 +41,7 @@ impl Submit for Service {
         let (answers, answered) = mpsc::channel(IN_FLIGHT_MAX + POLLS_MAX);
         crate::task::spawn(read(
             request.into_inner(),
-            self.desk.clone(),
+            self.router.clone(),
             internal,
             answers,
             self.stopping.clone(),
@@ -53,9 +53,9 @@ impl Submit for Service {
 /// Forwards submissions until the stream closes or the node stops.
 async fn read(
     mut frames: Streaming<v1::SubmitFrame>,
-    desk: Desk,
+    router: RequestRouter,
     internal: bool,
-    answers: mpsc::Sender<OutgoingAnswer>,
+    answers: mpsc::Sender<OutgoingResponse>,
     stopping: watch::Receiver<bool>,
 ) {
     let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
@@ -83,7 +83,7 @@ async fn read(
             };
             let Ok(permit) = permit else { return };
             let answers = answers.clone();
-            desk.submit(submission, internal, move |answer| {
+            router.submit(submission, internal, move |answer| {
                 // The peer may have disconnected; it then retries on another connection with the same id.
                 let _ = answers.try_send((answer, permit));
             });
@@ -106,7 +106,7 @@ fn is_poll(submission: &v1::Submission) -> bool {
 }
 
 /// Batches responses into a frame whenever the transport polls for one, so frames grow while the transport is busy.
-fn frames(answered: mpsc::Receiver<OutgoingAnswer>) -> impl Stream<Item = v1::AnswerFrame> + Send + 'static {
+fn frames(answered: mpsc::Receiver<OutgoingResponse>) -> impl Stream<Item = v1::AnswerFrame> + Send + 'static {
     stream::unfold(answered, |mut answered| async move {
         let mut next = Some(answered.recv().await?);
         // Yield once so that other tasks can add their responses; this cuts the number of frames to a third.

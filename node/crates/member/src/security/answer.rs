@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout_at;
 
 /// Maximum number of attempts to pick an unused number.
-const DRAWS: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 /// Time after which an unused bootstrapped key is deleted (docs/standard/security.md 3.1; our own limit).
 pub(super) const PENDING_MS: i64 = 24 * 3_600_000;
 /// Maximum duration of a long poll.
@@ -265,7 +265,7 @@ impl Inner {
             named if named <= now => return Err(KeysError::Refused("the key has already expired".to_owned())),
             named => named,
         };
-        for _ in 0..DRAWS {
+        for _ in 0..ATTEMPTS_MAX {
             let of_node: v1::NodeRecord = self.find(&storage_keys::node(node))?.unwrap_or_default();
             let next = of_node.last_index.checked_add(1);
             let new_index = index.or(next).ok_or(KeysError::Refused("the node has used up all key indexes".to_owned()))?;
@@ -331,7 +331,7 @@ impl Inner {
         };
         let data_key = self.data_key()?;
         let now = clock::now().0;
-        for _ in 0..DRAWS {
+        for _ in 0..ATTEMPTS_MAX {
             let connection = rand::random::<u64>();
             let index = 1;
             let name = KeyRef::Kmc { connection, index };

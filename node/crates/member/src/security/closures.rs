@@ -14,25 +14,25 @@ const ANSWERED_MAX: usize = 1_024;
 pub(super) const NONE_YET: u64 = 1;
 
 /// The most recent revocations.
-pub(super) struct ClosureHistory {
-    recent: Mutex<RecentClosures>,
+pub(super) struct RevocationHistory {
+    recent: Mutex<RecentRevocations>,
     newest: watch::Sender<u64>,
 }
 
 #[derive(Default)]
-struct RecentClosures {
+struct RecentRevocations {
     /// Number of the oldest revocation in memory.
     first: u64,
     closed: VecDeque<v1::Closed>,
 }
 
-impl Default for ClosureHistory {
-    fn default() -> ClosureHistory {
-        ClosureHistory { recent: Mutex::default(), newest: watch::Sender::new(0) }
+impl Default for RevocationHistory {
+    fn default() -> RevocationHistory {
+        RevocationHistory { recent: Mutex::default(), newest: watch::Sender::new(0) }
     }
 }
 
-impl ClosureHistory {
+impl RevocationHistory {
     /// Appends revocations, numbered from `first`.
     pub(super) fn add(&self, first: u64, closed: Vec<v1::Closed>) {
         let newest = first + closed.len() as u64 - 1;
@@ -40,7 +40,7 @@ impl ClosureHistory {
             let mut recent = self.recent.lock();
             if recent.first + recent.closed.len() as u64 != first {
                 // Nothing is in memory yet, or a snapshot has skipped some revocations.
-                *recent = RecentClosures { first, closed: VecDeque::new() };
+                *recent = RecentRevocations { first, closed: VecDeque::new() };
             }
             recent.closed.extend(closed);
             while recent.closed.len() > REMEMBERED {
@@ -53,7 +53,7 @@ impl ClosureHistory {
 
     /// Clears the history, because a snapshot has replaced the state.
     pub(super) fn forget(&self) {
-        *self.recent.lock() = RecentClosures::default();
+        *self.recent.lock() = RecentRevocations::default();
     }
 
     /// Returns a channel with the number of the newest revocation.
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_polling_edge_receives_each_revocation_once() {
-        let ring = ClosureHistory::default();
+        let ring = RevocationHistory::default();
         assert_eq!(ring.after(0, 1).map(|found| found.number), Some(1));
         assert_eq!(ring.after(1, 1), None);
         ring.add(2, vec![closed(1), closed(2)]);
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_gap_in_the_history_makes_the_edge_check_everything() {
-        let ring = ClosureHistory::default();
+        let ring = RevocationHistory::default();
         ring.add(10, vec![closed(1)]);
         assert!(ring.after(5, 10).expect("newer").everything, "6 to 9 are not known");
         assert_eq!(nodes(&ring.after(9, 10).expect("newer")), [1]);

@@ -86,10 +86,10 @@ struct Ledger<'a, R> {
     closed: Vec<v1::Closed>,
 }
 
-use keys_outcome::Kind as Said;
+use keys_outcome::Kind as OutcomeKind;
 
-fn refused(why: impl Into<String>) -> Said {
-    Said::Refused(why.into())
+fn refused(why: impl Into<String>) -> OutcomeKind {
+    OutcomeKind::Refused(why.into())
 }
 
 impl<R: Records> Ledger<'_, R> {
@@ -97,14 +97,14 @@ impl<R: Records> Ledger<'_, R> {
         self.records.put(key, message.encode_to_vec().into());
     }
 
-    fn put_data_key(&mut self, key: &v1::DataKey) -> Result<Said, ConversionError> {
+    fn put_data_key(&mut self, key: &v1::DataKey) -> Result<OutcomeKind, ConversionError> {
         if self.records.get(&storage_keys::data_key())?.is_none() {
             self.put(storage_keys::data_key(), key);
         }
-        Ok(Said::Done(0))
+        Ok(OutcomeKind::Done(0))
     }
 
-    fn rewrap(&mut self, rewrap: v1::RewrapDataKey) -> Result<Said, ConversionError> {
+    fn rewrap(&mut self, rewrap: v1::RewrapDataKey) -> Result<OutcomeKind, ConversionError> {
         let stored: Option<v1::DataKey> = find(self.records, &storage_keys::data_key())?;
         match (stored, rewrap.to) {
             // The previous leader may have done it already.
@@ -113,18 +113,18 @@ impl<R: Records> Ledger<'_, R> {
             }
             _ => {}
         }
-        Ok(Said::Done(0))
+        Ok(OutcomeKind::Done(0))
     }
 
     /// Sets the names of a node.
-    fn bind(&mut self, bind: &v1::BindNode) -> Result<Said, ConversionError> {
+    fn bind(&mut self, bind: &v1::BindNode) -> Result<OutcomeKind, ConversionError> {
         let node = node_id(&bind.node)?;
         let record: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
         Ok(match self.named(node, record, Some(bind))? {
             Ok(mut record) => {
                 record.barred = false;
                 self.put(storage_keys::node(node), &record);
-                Said::Done(0)
+                OutcomeKind::Done(0)
             }
             Err(why) => refused(why),
         })
@@ -189,7 +189,7 @@ impl<R: Records> Ledger<'_, R> {
         Ok(Ok(record))
     }
 
-    fn add_kmr(&mut self, add: v1::AddKmr) -> Result<Said, ConversionError> {
+    fn add_kmr(&mut self, add: v1::AddKmr) -> Result<OutcomeKind, ConversionError> {
         let record = add.record.ok_or(ConversionError::Missing("record"))?;
         let node = node_id(&record.node)?;
         let mut of_node: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
@@ -206,17 +206,17 @@ impl<R: Records> Ledger<'_, R> {
             };
             return Ok(match add.bind {
                 Some(bind) => match self.bind(&bind)? {
-                    Said::Done(_) => Said::Kmr(stored_record.index),
+                    OutcomeKind::Done(_) => OutcomeKind::Kmr(stored_record.index),
                     refused => refused,
                 },
-                None => Said::Kmr(stored_record.index),
+                None => OutcomeKind::Kmr(stored_record.index),
             });
         }
         // An index always refers to the same key, even after its record has been deleted.
         if record.index <= of_node.last_index {
-            return Ok(Said::Taken(true));
+            return Ok(OutcomeKind::Taken(true));
         }
-        if !self.room(node)? {
+        if !self.make_room(node)? {
             return Ok(refused(format!("the node already has the maximum of {KMRS_MAX} active root keys: revoke one")));
         }
         of_node = match self.named(node, of_node, add.bind.as_ref())? {
@@ -226,25 +226,25 @@ impl<R: Records> Ledger<'_, R> {
         (of_node.last_index, of_node.barred) = (of_node.last_index.max(record.index), false);
         self.put(storage_keys::node(node), &of_node);
         self.store_kmr(node, &record);
-        Ok(Said::Kmr(record.index))
+        Ok(OutcomeKind::Kmr(record.index))
     }
 
     fn store_kmr(&mut self, node: M2mNodeId, record: &v1::KmrRecord) {
         let key = storage_keys::kmr(node, record.index);
         self.records.put(storage_keys::fingerprint(&record.fingerprint), key.clone().into());
-        self.records.put(storage_keys::due(dies(record), &key), Bytes::new());
+        self.records.put(storage_keys::due(deletable_at(record), &key), Bytes::new());
         self.put(key, record);
     }
 
     fn remove_kmr(&mut self, key: Vec<u8>, record: &v1::KmrRecord) {
         self.records.delete(storage_keys::fingerprint(&record.fingerprint));
-        self.records.delete(storage_keys::due(dies(record), &key));
+        self.records.delete(storage_keys::due(deletable_at(record), &key));
         self.records.delete(key);
     }
 
     /// Returns true if there is capacity for another root key. If necessary, evicts a key that is no longer valid, or
     /// else one that has never been used.
-    fn room(&mut self, node: M2mNodeId) -> Result<bool, ConversionError> {
+    fn make_room(&mut self, node: M2mNodeId) -> Result<bool, ConversionError> {
         let keys = self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)?;
         if keys.len() < KMRS_MAX {
             return Ok(true);
@@ -265,7 +265,7 @@ impl<R: Records> Ledger<'_, R> {
         Ok(true)
     }
 
-    fn add_connection(&mut self, add: v1::AddConnection) -> Result<Said, ConversionError> {
+    fn add_connection(&mut self, add: v1::AddConnection) -> Result<OutcomeKind, ConversionError> {
         let mut record = add.record.ok_or(ConversionError::Missing("record"))?;
         let node = node_id(&record.node)?;
         let of_node: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
@@ -275,13 +275,13 @@ impl<R: Records> Ledger<'_, R> {
         if let Some(key) = self.records.get(&storage_keys::fingerprint(&record.fingerprint))? {
             return Ok(match find::<_, v1::ConnectionRecord>(self.records, &key)? {
                 Some(known) if known.node == record.node && known.expires_ms > self.now => {
-                    Said::Connection(known)
+                    OutcomeKind::Connection(known)
                 }
                 _ => refused("this key already belongs to another record"),
             });
         }
         if self.records.get(&storage_keys::connection(record.connection))?.is_some() {
-            return Ok(Said::Taken(true));
+            return Ok(OutcomeKind::Taken(true));
         }
         if let Some(index) = record.kmr_index {
             let kmr: Option<v1::KmrRecord> = find(self.records, &storage_keys::kmr(node, index))?;
@@ -305,7 +305,7 @@ impl<R: Records> Ledger<'_, R> {
         let of_its_node = storage_keys::connection_of(node, record.created_ms, record.connection);
         self.records.put(of_its_node, Bytes::new());
         self.put(key, &record);
-        Ok(Said::Connection(record))
+        Ok(OutcomeKind::Connection(record))
     }
 
     /// Activates a pending root key at its first use, and retires the earlier ones.
@@ -319,14 +319,14 @@ impl<R: Records> Ledger<'_, R> {
             }
         }
         let key = storage_keys::kmr(node, used.index);
-        self.records.delete(storage_keys::due(dies(&used), &key));
+        self.records.delete(storage_keys::due(deletable_at(&used), &key));
         let active = v1::KmrRecord { state: KmrState::Active.into(), pending_until_ms: 0, ..used };
-        self.records.put(storage_keys::due(dies(&active), &key), Bytes::new());
+        self.records.put(storage_keys::due(deletable_at(&active), &key), Bytes::new());
         self.put(key, &active);
         Ok(())
     }
 
-    fn revoke(&mut self, revoke: &v1::Revoke) -> Result<Said, ConversionError> {
+    fn revoke(&mut self, revoke: &v1::Revoke) -> Result<OutcomeKind, ConversionError> {
         let node = node_id(&revoke.node)?;
         let Some(mut of_node) = find::<_, v1::NodeRecord>(self.records, &storage_keys::node(node))? else {
             return Ok(refused("the node is unknown"));
@@ -361,10 +361,10 @@ impl<R: Records> Ledger<'_, R> {
                 self.close_node(node);
             }
         }
-        Ok(Said::Done(revoked))
+        Ok(OutcomeKind::Done(revoked))
     }
 
-    fn sweep(&mut self) -> Result<Said, ConversionError> {
+    fn sweep(&mut self) -> Result<OutcomeKind, ConversionError> {
         let mut swept = 0;
         for due in self.records.keys(storage_keys::due_by(self.now), SWEEP_MAX)? {
             let key = storage_keys::record_of(&due).to_vec();
@@ -388,7 +388,7 @@ impl<R: Records> Ledger<'_, R> {
             }
             swept += 1;
         }
-        Ok(Said::Done(swept))
+        Ok(OutcomeKind::Done(swept))
     }
 
     /// Closes everything that depends on a root key that is no longer valid.
@@ -431,7 +431,7 @@ impl<R: Records> Ledger<'_, R> {
 
 /// Returns the time at which a root key's record may be deleted: at its expiry, or earlier if a pending key was never
 /// used.
-fn dies(record: &v1::KmrRecord) -> i64 {
+fn deletable_at(record: &v1::KmrRecord) -> i64 {
     match record.pending_until_ms {
         0 => record.expires_ms,
         pending => pending.min(record.expires_ms),
@@ -440,7 +440,7 @@ fn dies(record: &v1::KmrRecord) -> i64 {
 
 /// Returns true if a root key is revoked, retired or expired.
 pub(super) fn has_ended(record: &v1::KmrRecord, now: i64) -> bool {
-    !matches!(record.state(), KmrState::Pending | KmrState::Active) || dies(record) <= now
+    !matches!(record.state(), KmrState::Pending | KmrState::Active) || deletable_at(record) <= now
 }
 
 mod tokens;

@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::sleep};
 /// Interval between sweeps for expired records.
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
 /// Delay before a failed step is retried.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leadership>) {
     let mut is_told = false;
@@ -24,12 +24,12 @@ pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leade
             if inner.config.kek.is_none() && !std::mem::replace(&mut is_told, true) {
                 tracing::info!("keys.kek is not set: this cluster cannot store keys of M2M nodes");
             }
-            match inner.tend().await {
+            match inner.maintain().await {
                 Ok(()) => SWEEP_EVERY,
-                Err(KeysError::NotLeader { .. }) => AGAIN,
+                Err(KeysError::NotLeader { .. }) => RETRY_DELAY,
                 Err(error) => {
                     tracing::warn!(error = &error as &dyn std::error::Error, "key maintenance failed");
-                    AGAIN
+                    RETRY_DELAY
                 }
             }
         };
@@ -45,7 +45,7 @@ pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leade
 }
 
 impl Inner {
-    async fn tend(&self) -> Result<(), KeysError> {
+    async fn maintain(&self) -> Result<(), KeysError> {
         self.leading()?;
         if let Some(kek) = &self.config.kek {
             let stored: Option<v1::DataKey> = self.find(&storage_keys::data_key())?;

@@ -1,7 +1,7 @@
 //! The replica of the key group: applies commands record by record and keeps the newest revocations in memory.
 
 use super::{
-    closures::{ClosureHistory, NONE_YET},
+    closures::{RevocationHistory, NONE_YET},
     ledger::{self, Records, find},
     storage_keys,
 };
@@ -15,13 +15,13 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 pub(super) struct KeysReplica {
     state: GroupState,
-    ring: Arc<ClosureHistory>,
+    ring: Arc<RevocationHistory>,
     /// Revocations of the last batch, held until the batch is visible, with the number of the first.
     closed: Mutex<Option<(u64, Vec<v1::Closed>)>>,
 }
 
 impl KeysReplica {
-    pub(super) fn new(state: GroupState, ring: Arc<ClosureHistory>) -> KeysReplica {
+    pub(super) fn new(state: GroupState, ring: Arc<RevocationHistory>) -> KeysReplica {
         KeysReplica { state, ring, closed: Mutex::default() }
     }
 

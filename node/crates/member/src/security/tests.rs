@@ -117,11 +117,11 @@ impl Bench {
 }
 
 /// Returns true if a byte string occurs in any file below a directory.
-fn stands_in(folder: &Path, octets: &[u8]) -> bool {
+fn occurs_in(folder: &Path, octets: &[u8]) -> bool {
     fs::read_dir(folder).unwrap().any(|entry| {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            stands_in(&path, octets)
+            occurs_in(&path, octets)
         } else {
             fs::read(&path).unwrap().windows(octets.len()).any(|window| window == octets)
         }
@@ -167,11 +167,11 @@ async fn a_key_lives_from_its_bootstrap_to_its_revocation() {
     }
     let folder = bench.stop().await;
     for secret in [&KMR, &KMC] {
-        assert!(!stands_in(folder.path(), secret));
+        assert!(!occurs_in(folder.path(), secret));
         let hex: String = secret.iter().map(|octet| format!("{octet:02x}")).collect();
-        assert!(!stands_in(folder.path(), hex.as_bytes()));
+        assert!(!occurs_in(folder.path(), hex.as_bytes()));
     }
-    assert!(stands_in(folder.path(), NODE.0.as_slice()), "the files were looked at");
+    assert!(occurs_in(folder.path(), NODE.0.as_slice()), "the files were looked at");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use super::{
     Config, Rights, ShardError, Write,
     metrics::Metrics,
     queues::signals::Signals,
-    requests::{registry::Registry, write::Job},
+    requests::{registry::SubtreeRegistry, write::WriteJob},
     state::{
         read_cache::ReadCache,
         split_state::ELSEWHERE,
@@ -46,7 +46,7 @@ pub(super) struct Inner {
     pub(super) read_cache: Arc<ReadCache>,
     pub(super) signals: Arc<Signals>,
     pub(super) rights: Arc<dyn Rights>,
-    pub(super) subtrees: Registry,
+    pub(super) subtrees: SubtreeRegistry,
     /// `listings` and `metrics` are shared by all shards of the node.
     pub(super) listings: Arc<Semaphore>,
     pub(super) metrics: Arc<Metrics>,
@@ -106,7 +106,7 @@ impl ShardHandle {
 
     /// Passes a write to its subtree without waiting. The response callback may run before this method returns.
     pub fn write(&self, write: Write) {
-        self.inner.subtrees.send(&self.inner, Job::new(&self.inner, write));
+        self.inner.subtrees.send(&self.inner, WriteJob::new(&self.inner, write));
     }
 
     /// Applies an operation that originates from the leader itself. The operation must be idempotent, because it has no

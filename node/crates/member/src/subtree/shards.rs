@@ -5,7 +5,7 @@ use super::{
     handle::Inner,
     metrics::Metrics,
     queues::signals::Signals,
-    requests::registry::Registry,
+    requests::registry::SubtreeRegistry,
     state::{
         read_cache::ReadCache,
         replica::ShardReplica,
@@ -13,7 +13,7 @@ use super::{
         territory::{OwnedSlots, Territory},
         view::{self, ViewError},
     },
-    supervisor::{self, STOP_MAX, Supervisor},
+    supervisor::{self, STOP_TIMEOUT, Supervisor},
 };
 use banyan_model::{
     Path, Scl,
@@ -39,7 +39,7 @@ use tokio::{
 };
 
 /// Polling interval for newly started shards.
-const LOOK: Duration = Duration::from_millis(200);
+const NEW_SHARD_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// All shards of this node; cheap to clone.
 #[derive(Clone)]
@@ -123,7 +123,7 @@ impl Shards {
             read_cache,
             signals,
             rights: node.rights.clone(),
-            subtrees: Registry::new(&node.config),
+            subtrees: SubtreeRegistry::new(&node.config),
             listings: node.listings.clone(),
             metrics: node.metrics.clone(),
             failed: OnceLock::new(),
@@ -251,7 +251,7 @@ impl Shards {
     ) {
         let mut tasks = JoinSet::new();
         let mut served: BTreeSet<ShardId> = BTreeSet::new();
-        let mut interval = tokio::time::interval(LOOK);
+        let mut interval = tokio::time::interval(NEW_SHARD_POLL_INTERVAL);
         loop {
             tokio::select! {
                 _ = interval.tick() => {}
@@ -284,8 +284,8 @@ impl Shards {
         self.node.stopping.store(true, Ordering::Release);
         if let Some(supervisor) = self.node.supervisor.get() {
             // First the shards, which close their subtrees, then the root.
-            supervisor.get_cell().stop_children_and_wait(None, Some(STOP_MAX)).await;
-            if let Err(error) = supervisor.get_cell().stop_and_wait(None, Some(STOP_MAX)).await {
+            supervisor.get_cell().stop_children_and_wait(None, Some(STOP_TIMEOUT)).await;
+            if let Err(error) = supervisor.get_cell().stop_and_wait(None, Some(STOP_TIMEOUT)).await {
                 tracing::warn!(%error, "cannot stop the root actor");
             }
         }

@@ -9,7 +9,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// Timeout for stopping an actor. An actor stops between two messages, and its handlers never wait.
-pub(super) const STOP_MAX: Duration = Duration::from_secs(5);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Supervisor;
 
@@ -45,7 +45,7 @@ impl Actor for Supervisor {
             Message::Stop(shard, reply) => {
                 if let Some((actor, _)) = state.shards.remove(&shard) {
                     // Requests in the subtrees' mailboxes get an error response when they are dropped.
-                    actor.stop_and_wait(None, Some(STOP_MAX)).await?;
+                    actor.stop_and_wait(None, Some(STOP_TIMEOUT)).await?;
                 }
                 let _ = reply.send(());
             }

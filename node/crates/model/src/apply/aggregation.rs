@@ -1,7 +1,7 @@
 //! Group aggregations: creating them, and queuing the notifications that arrive at their endpoint
 //! (docs/standard/procedures.md 8.7).
 
-use super::{Answer, queue, writer::Writer};
+use super::{Answer, queue, writer::CommandContext};
 use crate::{
     Entity, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, TreeView,
     aggregation::{self, AGGREGATIONS},
@@ -18,7 +18,7 @@ const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
 /// Creates an aggregation. Idempotent.
 pub(super) fn begin<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     representation: &Representation,
     creator: &Entity,
@@ -34,7 +34,7 @@ pub(super) fn begin<V: TreeView>(
     }
     if writer.tree().resource(path)?.is_none() {
         let representation = representation.clone();
-        writer.rearm(path, None, representation.datetime("expirationTime"));
+        writer.reschedule_expiry(path, None, representation.datetime("expirationTime"));
         let path = path.clone();
         let creator = creator.0.clone();
         writer.count_resources(&path, 1)?;
@@ -53,7 +53,7 @@ pub(super) fn begin<V: TreeView>(
 /// Queues a member's notification for forwarding. A notification that does not fit is rejected, so the member keeps it
 /// and retries. An empty aggregation accepts a notification of any size.
 pub(super) fn collect<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     message: &Struct,
     limits: QueueLimits,
@@ -62,7 +62,7 @@ pub(super) fn collect<V: TreeView>(
     if subscription.representation.resource_type != ResourceType::Subscription {
         return Ok(Err(Refusal::not_found()));
     }
-    let notifies = aggregation::filled_in(message, &subscription);
+    let notifies = aggregation::with_subscription_defaults(message, &subscription);
     let octets: u64 = notifies.iter().map(channel::octets).sum();
     let waiting = aggregation::waiting(&writer.staged, path)?;
     let entries = waiting.entries.saturating_add(notifies.len() as u64);

@@ -7,7 +7,7 @@
 use super::{
     Answer, queue,
     subscription::{self, ResourceChange},
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView, Value,
@@ -24,7 +24,7 @@ use crate::{
 
 /// Handles the creation or a change of a resource. SCLs that are new in announceTo are added to the record.
 pub(super) fn handle_change<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     before: Option<&Resource>,
     after: &Resource,
 ) -> Result<(), V::Error> {
@@ -55,7 +55,7 @@ pub(super) fn handle_change<V: TreeView>(
 
 /// Handles the deletion of a resource. An announcement that has expired with it needs no DELETE.
 pub(super) fn handle_deletion<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     resource: &Resource,
 ) -> Result<(), V::Error> {
     if !resource.representation.resource_type.def().announceable {
@@ -74,7 +74,7 @@ pub(super) fn handle_deletion<V: TreeView>(
 
 /// Records the result of a step (AnnouncementDone). Idempotent.
 pub(super) fn handle_outcome<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     sequence: u64,
     scl: &str,
@@ -104,7 +104,7 @@ pub(super) fn handle_outcome<V: TreeView>(
     Ok(Ok(ok))
 }
 
-fn is_to_be_announced<V: TreeView>(writer: &Writer<'_, V>, path: &Path, scl: &str) -> Result<bool, V::Error> {
+fn is_to_be_announced<V: TreeView>(writer: &CommandContext<'_, V>, path: &Path, scl: &str) -> Result<bool, V::Error> {
     let resource = writer.tree().resource(path)?;
     Ok(resource.is_some_and(|resource| wish(writer.scl, &resource.representation).iter().any(|id| id == scl)))
 }
@@ -112,7 +112,7 @@ fn is_to_be_announced<V: TreeView>(writer: &Writer<'_, V>, path: &Path, scl: &st
 /// Adds an SCL to sclList or removes it, so that sclList shows the actual announcements. Returns true if there is an
 /// original that may be announced.
 fn relist<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     scl: &str,
     is_listed: bool,
@@ -150,7 +150,7 @@ fn relist<V: TreeView>(
 
 /// Writes the record, or deletes it if it is empty.
 fn put<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     announced: AnnouncementRecord,
 ) -> Result<(), V::Error> {
@@ -165,7 +165,7 @@ fn put<V: TreeView>(
 
 /// Queues an entry for the dispatcher. The entry replaces any pending one, so that an acknowledgment of the older entry
 /// cannot remove the newer one.
-fn enqueue_step<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Result<(), V::Error> {
+fn enqueue_step<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Result<(), V::Error> {
     queue::remove_until(writer, path, u64::MAX)?;
     queue::enqueue(writer, path, Message::Announce, None)
 }

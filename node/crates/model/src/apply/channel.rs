@@ -1,7 +1,7 @@
 //! The queue of a polled channel: notifications arrive at the contact and are fetched by polls
 //! (docs/standard/procedures.md 14).
 
-use super::{Answer, Effect, queue, writer::Writer};
+use super::{Answer, Effect, queue, writer::CommandContext};
 use crate::{
     Path, Refusal, ResponsePrimitive, StatusCode, TreeView, channel,
     command::QueueLimits,
@@ -15,7 +15,7 @@ const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
 /// Appends a message. A full queue rejects it; an empty queue accepts a message of any size.
 pub(super) fn enqueue<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     message: &Struct,
     limits: QueueLimits,
@@ -53,7 +53,7 @@ pub(super) fn enqueue<V: TreeView>(
 
 /// Removes a message that the owner has received. Idempotent.
 pub(super) fn remove_message<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     sequence: u64,
 ) -> Answer<V> {

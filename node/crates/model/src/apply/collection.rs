@@ -3,7 +3,7 @@
 use super::{
     Answer, Effect, queue,
     subscription::{self, ResourceChange, event},
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
@@ -19,7 +19,7 @@ use crate::{
 /// Handles the creation (`is_created`) or deletion of a named child: updates this shard's listing and sends a message to
 /// sclBase's subtree.
 pub(super) fn member_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &'static str,
     member: &Resource,
     is_created: bool,
@@ -58,7 +58,7 @@ pub(super) fn member_changed<V: TreeView>(
 /// Handles the message in sclBase's subtree. Subscribers get the collection without its members, because the members
 /// are spread over all shards and a notification must not wait for every shard.
 pub(super) fn collection_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &str,
     shard: ShardId,
     sequence: u64,
@@ -83,7 +83,7 @@ pub(super) fn collection_changed<V: TreeView>(
 
 /// Queues child events for the oneM2M subscriptions to CSEBase, and records the change to the children's collection.
 pub(super) fn members_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &str,
     shard: ShardId,
     changes: &[MemberChange],
@@ -91,7 +91,7 @@ pub(super) fn members_changed<V: TreeView>(
     let newest = writer.tree().pointer(&Key::changed(collection, shard))?.unwrap_or(0);
     for MemberChange { is_created, member, .. } in changes.iter().filter(|change| change.sequence > newest) {
         let kind = if *is_created { EventKind::ChildCreated } else { EventKind::ChildDeleted };
-        event::tell_all(writer, &Path::scl_base(), kind, member, &[])?;
+        event::notify_all(writer, &Path::scl_base(), kind, member, &[])?;
     }
     let sequence = changes.last().map_or(newest, |last| last.sequence);
     collection_changed(writer, collection, shard, sequence, writer.at)

@@ -4,7 +4,7 @@ use super::{
     Answer, Effect, announcement, collection, dependent, name, online,
     subscription::{self, ResourceChange, event},
     update,
-    writer::{Writer, conflict, set_time},
+    writer::{CommandContext, conflict, set_time},
 };
 use crate::{
     Body, Entity, Path, Refusal, Representation, ResourceType, StatusCode, SubtreeRoot, TreeView, Value,
@@ -18,7 +18,7 @@ use crate::{
 /// Writes the resource with its child collections, and notifies the subscribers of the collection that it is created
 /// in.
 pub(super) fn create<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     path: &Path,
     representation: &Representation,
@@ -80,7 +80,7 @@ pub(super) fn create<V: TreeView>(
     set_time(&mut resource.representation, "creationTime", writer.at);
     set_time(&mut resource.representation, "lastModifiedTime", writer.at);
     update::count_members(&mut resource.representation, None);
-    writer.rearm(path, None, resource.representation.datetime("expirationTime"));
+    writer.reschedule_expiry(path, None, resource.representation.datetime("expirationTime"));
     writer.put_resource(resource.clone())?;
     put_children(writer, &resource, path, resource_type)?;
     writer.count_resources(path, 1)?;
@@ -90,7 +90,7 @@ pub(super) fn create<V: TreeView>(
         _ => {}
     }
 
-    dependent::tell_all(writer, None, Some(&resource))?;
+    dependent::notify_all(writer, None, Some(&resource))?;
     announcement::handle_change(writer, None, &resource)?;
     let mut response = writer.response_with(StatusCode::Created, &resource);
     response.resource_uri = Some(writer.scl.address(path));
@@ -110,7 +110,7 @@ pub(super) fn create<V: TreeView>(
 
 /// Updates a collection of the same subtree after one of its children was created or deleted.
 pub(super) fn member_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &Path,
 ) -> Result<(), V::Error> {
     if let Some(mut parent) = writer.tree().resource(collection)? {
@@ -124,7 +124,7 @@ pub(super) fn member_changed<V: TreeView>(
 /// Recursively creates the child collections of a resource. They inherit its accessRightID (docs/standard/sources.md
 /// D-3).
 fn put_children<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     resource: &Resource,
     below: &Path,
     of: ResourceType,

@@ -7,7 +7,7 @@ use super::{
     instances::{self, Limits},
     measured, name,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, Writer, conflict},
+    writer::{INSTANCES, CommandContext, conflict},
 };
 use crate::{
     Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value, forwarded,
@@ -32,7 +32,7 @@ pub(super) enum InstanceName<'a> {
 
 /// Creates one instance, unless it duplicates a stored instance.
 pub(super) fn create_instance<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     id: Option<&str>,
     representation: &Representation,
@@ -68,7 +68,7 @@ pub(super) fn is_reserved(id: &str) -> bool {
 /// Adds an instance under an unused id, evicts the oldest instances until the container is within its limits, and
 /// notifies the subscribers. `sent_time` is the instance's creationTime in its source container.
 pub(super) fn add<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     instance_name: InstanceName<'_>,
     sent_time: Option<Timestamp>,
@@ -150,14 +150,14 @@ pub(super) fn add<V: TreeView>(
     state.change(writer.at.max(arrived));
     instances::evict(writer, container, &mut state, &limits, usize::MAX)?;
     let due_after = instances::due(writer, container, &state, &limits)?;
-    instances::rearm(writer, container, due_before, due_after);
+    instances::reschedule_expiry(writer, container, due_before, due_after);
     writer.put_instances(container, state);
 
     if let Some(instance) = notified_instance {
         subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Instance(&instance))?;
     }
     if let Some(view) = event_view {
-        event::tell_all(writer, container, EventKind::ChildCreated, &view, &[])?;
+        event::notify_all(writer, container, EventKind::ChildCreated, &view, &[])?;
     }
     Ok(Ok(answer))
 }

@@ -8,13 +8,13 @@
 //! Log entries without the mark of [`Operation::order_instances`](crate::Operation::order_instances) follow the rule of
 //! the releases that wrote them, under which several instances may have the same time.
 
-use super::writer::Writer;
+use super::writer::CommandContext;
 use crate::{Path, Representation, Timestamp, TreeView, command::is_ordered, record::InstancesState};
 
 /// Returns the creationTime. `sent_time` is the instance's time in its source container; it is capped at the current
 /// time, and otherwise kept where possible.
 pub(super) fn creation_time<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     container: &Path,
     state: &InstancesState,
     instance: &Representation,

@@ -1,6 +1,6 @@
 //! Asynchronous requests: accepting them, storing their responses, and expiring those (docs/standard/procedures.md 17).
 
-use super::{Answer, Effect, queue, writer::Writer};
+use super::{Answer, Effect, queue, writer::CommandContext};
 use crate::{
     Entity, Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
     command::QueueLimits,
@@ -17,7 +17,7 @@ const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
 /// Accepts a request for later execution. A duplicate of an accepted request is not queued again.
 pub(super) fn defer<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     deferral: &Deferral,
 ) -> Answer<V> {
@@ -75,7 +75,7 @@ pub(super) fn defer<V: TreeView>(
 
 /// Replaces the request with its response. An existing response is not changed.
 pub(super) fn handle_answer<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     place: &Path,
     sequence: u64,
     answer: &Bytes,
@@ -111,25 +111,25 @@ pub(super) fn handle_answer<V: TreeView>(
 }
 
 /// Handles a response that was delivered or is permanently undeliverable: keeps it for retries of the request.
-pub(super) fn handle_delivery<V: TreeView>(writer: &mut Writer<'_, V>, place: &Path) -> Result<(), V::Error> {
+pub(super) fn handle_delivery<V: TreeView>(writer: &mut CommandContext<'_, V>, place: &Path) -> Result<(), V::Error> {
     if let Some(record) = deferred::find(&writer.staged, place)?.filter(|record| record.expires.is_none()) {
         keep(writer, place, record);
     }
     Ok(())
 }
 
-fn keep<V: TreeView>(writer: &mut Writer<'_, V>, place: &Path, mut record: DeferredRequest) {
+fn keep<V: TreeView>(writer: &mut CommandContext<'_, V>, place: &Path, mut record: DeferredRequest) {
     let lifetime = i64::try_from(record.lifetime_ms).unwrap_or(i64::MAX);
     let expires = Timestamp(writer.at.0.saturating_add(lifetime));
     let expires = expires.max(record.keep_until.unwrap_or(expires));
     record.expires = Some(expires);
     writer.staged.put(Key::deferred(place), Record::Deferred(record));
-    writer.rearm(place, None, Some(expires));
+    writer.reschedule_expiry(place, None, Some(expires));
 }
 
 /// Deletes an expired response.
 pub(super) fn forget<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     at: Timestamp,
     place: &Path,
 ) -> Result<(), V::Error> {
@@ -169,7 +169,7 @@ fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -
 
 /// Updates the totals of a category. `entries` and `octets` are pairs of (added, removed).
 fn update_category_totals<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     place: &Path,
     rcat: Rcat,
     entries: (u64, u64),
@@ -200,7 +200,7 @@ struct Totals {
 }
 
 impl Totals {
-    fn read<V: TreeView>(writer: &Writer<'_, V>, place: &Path) -> Result<Totals, V::Error> {
+    fn read<V: TreeView>(writer: &CommandContext<'_, V>, place: &Path) -> Result<Totals, V::Error> {
         let first = RequestTotals { next: queue::first_sequence(writer.at), ..RequestTotals::default() };
         Ok(Totals {
             of_entity: deferred::kept(&writer.staged, &Key::kept_of_entity(place))?.unwrap_or_default(),
@@ -211,7 +211,7 @@ impl Totals {
     /// Writes the updated totals. `entries` and `octets` are pairs of (added, removed).
     fn write_updated<V: TreeView>(
         self,
-        writer: &mut Writer<'_, V>,
+        writer: &mut CommandContext<'_, V>,
         place: &Path,
         entries: (u64, u64),
         octets: (u64, u64),

@@ -5,7 +5,7 @@ use super::{
     instances::{self, Limits},
     online,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, Writer, expiry, instances_of},
+    writer::{INSTANCES, CommandContext, expiry, instances_of},
 };
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, channel, conditions,
@@ -21,7 +21,7 @@ use std::ops::ControlFlow;
 
 /// Deletes a resource or one contentInstance.
 pub(super) fn delete<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     conditions: &Conditions,
 ) -> Answer<V> {
@@ -49,7 +49,7 @@ pub(super) fn delete<V: TreeView>(
 }
 
 pub(super) fn delete_instance<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     id: &str,
     conditions: &Conditions,
@@ -69,20 +69,20 @@ pub(super) fn delete_instance<V: TreeView>(
     let due_before = instances::due(writer, container, &state, &limits)?;
     instances::take(writer, container, &mut state, &instance)?;
     let due_after = instances::due(writer, container, &state, &limits)?;
-    instances::rearm(writer, container, due_before, due_after);
+    instances::reschedule_expiry(writer, container, due_before, due_after);
     state.change(writer.at);
     writer.put_instances(container, state);
     subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Changed)?;
     if resource.subscriptions > 0 {
         let view = view::of_instance(writer.scl, container, &instance);
-        event::tell_all(writer, container, EventKind::ChildDeleted, &view, &[])?;
+        event::notify_all(writer, container, EventKind::ChildDeleted, &view, &[])?;
     }
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
 /// Removes a resource other than a subscription, with everything below it. Subscribers there are notified with
 /// STATUS_DELETED; the queues outlive their subscriptions until they are acknowledged.
-pub(super) fn remove<V: TreeView>(writer: &mut Writer<'_, V>, resource: &Resource) -> Result<(), V::Error> {
+pub(super) fn remove<V: TreeView>(writer: &mut CommandContext<'_, V>, resource: &Resource) -> Result<(), V::Error> {
     let path = &resource.path;
     event::child(writer, EventKind::ChildDeleted, resource)?;
     let mut keys = Vec::new();
@@ -116,18 +116,18 @@ pub(super) fn remove<V: TreeView>(writer: &mut Writer<'_, V>, resource: &Resourc
         return Err(corrupt);
     }
     for below in &resources {
-        writer.rearm(&below.path, below.representation.datetime("expirationTime"), None);
+        writer.reschedule_expiry(&below.path, below.representation.datetime("expirationTime"), None);
         match below.representation.resource_type {
-            ResourceType::Subscription => subscription::farewell(writer, below, StatusCode::Deleted)?,
+            ResourceType::Subscription => subscription::enqueue_final(writer, below, StatusCode::Deleted)?,
             ResourceType::AccessRight => writer.effect(Effect::AccessRightChanged(below.path.clone())),
             of if channel::is_channel(of) => writer.effect(Effect::ChannelChanged(below.path.clone())),
             _ => {}
         }
-        dependent::tell_all(writer, Some(below), None)?;
+        dependent::notify_all(writer, Some(below), None)?;
         announcement::handle_deletion(writer, below)?;
         if let Some(state) = writer.tree().instances(&below.path)? {
             let due = instances::due(writer, &below.path, &state, &Limits::of(&below.representation))?;
-            instances::rearm(writer, &below.path, due, None);
+            instances::reschedule_expiry(writer, &below.path, due, None);
             writer.effect(Effect::ContainerDeleted(below.path.clone()));
         }
     }

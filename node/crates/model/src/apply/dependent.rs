@@ -1,7 +1,7 @@
 //! Dependent shards of accessRights and permission holders, which recheck their subscriptions after a change
 //! (docs/standard/procedures.md 8.5).
 
-use super::{Answer, queue, writer::Writer};
+use super::{Answer, queue, writer::CommandContext};
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, TreeView,
     dependent::{self, Dependent},
@@ -14,17 +14,17 @@ use std::ops::ControlFlow;
 
 /// Records a dependent and notifies it immediately, because the resource may have changed since its shard read it.
 /// Idempotent.
-pub(super) fn add<V: TreeView>(writer: &mut Writer<'_, V>, dependent: &Dependent) -> Answer<V> {
+pub(super) fn add<V: TreeView>(writer: &mut CommandContext<'_, V>, dependent: &Dependent) -> Answer<V> {
     let queue = dependent.queue();
     if writer.tree().pointer(&Key::outbox_next(&queue))?.is_none() {
-        tell(writer, &queue)?;
+        notify_one(writer, &queue)?;
     }
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
 /// Notifies the dependents of a resource that was created, updated or deleted, unless the change cannot affect them.
-pub(super) fn tell_all<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+pub(super) fn notify_all<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     before: Option<&Resource>,
     after: Option<&Resource>,
 ) -> Result<(), V::Error> {
@@ -55,7 +55,7 @@ pub(super) fn tell_all<V: TreeView>(
     if let Some(corrupt) = corrupt {
         return Err(corrupt);
     }
-    queues.iter().try_for_each(|queue| tell(writer, queue))
+    queues.iter().try_for_each(|queue| notify_one(writer, queue))
 }
 
 /// Returns the attributes that determine who may read the resources that an accessRight governs.
@@ -70,7 +70,7 @@ fn decisive_attributes(of: ResourceType) -> &'static [&'static str] {
 
 /// Queues an entry for the dispatcher. The entry replaces any pending one, so that an acknowledgment of the older entry
 /// cannot remove the newer one.
-fn tell<V: TreeView>(writer: &mut Writer<'_, V>, queue: &Path) -> Result<(), V::Error> {
+fn notify_one<V: TreeView>(writer: &mut CommandContext<'_, V>, queue: &Path) -> Result<(), V::Error> {
     queue::remove_until(writer, queue, u64::MAX)?;
     queue::enqueue(writer, queue, Message::RightChanged, None)
 }

@@ -3,7 +3,7 @@
 use super::{
     Answer, create,
     subscription::{self, ResourceChange},
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Entity, Execution, Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, TreeView, Value,
@@ -14,7 +14,7 @@ use crate::{
 };
 
 pub(super) fn execute<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     execution: &Execution,
 ) -> Answer<V> {
@@ -30,7 +30,7 @@ pub(super) fn execute<V: TreeView>(
 }
 
 /// Cancels a running execInstance; a finished one cannot be canceled.
-fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
+fn cancel<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Answer<V> {
     let mut instance = match writer.tree().resource(path)? {
         Some(found) if found.representation.resource_type == ResourceType::ExecInstance => found,
         _ => return Ok(Err(Refusal::not_found())),
@@ -49,7 +49,7 @@ fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
 }
 
 /// Starts an action. The parent resource reports the action, with a progress of 0.
-fn begin<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path, attribute: &'static str) -> Answer<V> {
+fn begin<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path, attribute: &'static str) -> Answer<V> {
     if writer.tree().resource(path)?.is_none() {
         return Ok(Err(Refusal::not_found()));
     }
@@ -67,7 +67,7 @@ fn begin<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path, attribute: &'stat
     Ok(Ok(ResponsePrimitive { body: Body::None, ..response }))
 }
 
-fn write<V: TreeView>(writer: &mut Writer<'_, V>, resource: &mut Resource) -> Result<(), V::Error> {
+fn write<V: TreeView>(writer: &mut CommandContext<'_, V>, resource: &mut Resource) -> Result<(), V::Error> {
     writer.touch(resource);
     writer.put_resource(resource.clone())?;
     subscription::notify(writer, &resource.path, ResourceChange::Changed)

@@ -6,7 +6,7 @@ use super::{
     instances::{self, Limits},
     reply, subscription,
     subscription::ResourceChange,
-    writer::{SubscriptionTarget, Writer},
+    writer::{SubscriptionTarget, CommandContext},
 };
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView,
@@ -28,7 +28,7 @@ const LATE_MS: i64 = 60_000;
 
 /// Deletes expired resources, evicts old instances and expires idle sessions. `Effect::Due` gives the time of the next
 /// `Expire`, which is due immediately if work remains.
-pub(super) fn expire<V: TreeView>(writer: &mut Writer<'_, V>) -> Answer<V> {
+pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<V> {
     let mut due = Vec::new();
     let mut corrupt = None;
     writer.staged.scan(&Range::due_until(writer.at), false, &mut |key, record| {
@@ -75,7 +75,7 @@ pub fn next_due<V: TreeView>(view: &V) -> Result<Option<Timestamp>, V::Error> {
     Ok(next.into_iter().chain(forgotten).min())
 }
 
-fn expire_one<V: TreeView>(writer: &mut Writer<'_, V>, at: Timestamp, path: &Path) -> Result<(), V::Error> {
+fn expire_one<V: TreeView>(writer: &mut CommandContext<'_, V>, at: Timestamp, path: &Path) -> Result<(), V::Error> {
     if crate::deferred::is_place(path) {
         return deferred::forget(writer, at, path);
     }
@@ -93,7 +93,7 @@ fn expire_one<V: TreeView>(writer: &mut Writer<'_, V>, at: Timestamp, path: &Pat
                 subscription::notify(writer, path, ResourceChange::Changed)?;
             }
             let after = instances::due(writer, &container, &state, &limits)?;
-            instances::rearm(writer, &container, Some(at), after);
+            instances::reschedule_expiry(writer, &container, Some(at), after);
             Ok(())
         }
         Some(SubscriptionTarget::Resource(resource))
@@ -121,7 +121,7 @@ fn expire_one<V: TreeView>(writer: &mut Writer<'_, V>, at: Timestamp, path: &Pat
 /// A session that is long overdue has not really been idle for that long: a leader with a fast clock took over, and
 /// clients are retrying requests to which the former leader did not respond. The idle time of such a session restarts
 /// now.
-fn forget_sessions<V: TreeView>(writer: &mut Writer<'_, V>) -> Result<(), V::Error> {
+fn forget_sessions<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Result<(), V::Error> {
     for (session, forgotten_at) in sessions(&writer.staged)? {
         if forgotten_at > writer.at {
             continue;
@@ -130,7 +130,7 @@ fn forget_sessions<V: TreeView>(writer: &mut Writer<'_, V>) -> Result<(), V::Err
             break;
         }
         if writer.at.0.saturating_sub(forgotten_at.0) > LATE_MS {
-            reply::begin_silence(writer, session)?;
+            reply::restart_idle_time(writer, session)?;
             continue;
         }
         if reply::forget(writer, session, 0, u64::MAX)? == u64::MAX {

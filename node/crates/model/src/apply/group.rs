@@ -1,6 +1,6 @@
 //! Changes to individual group members; an UPDATE of the whole group is in `update` (docs/standard/procedures.md 9).
 
-use super::{Answer, update, writer::Writer};
+use super::{Answer, update, writer::CommandContext};
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, TreeView, Value,
     group::{self, VerifiedMembers},
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Replaces the members and responds with the resulting list.
 pub(super) fn update_members<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     verification: &VerifiedMembers,
     conditions: &Conditions,
@@ -32,7 +32,7 @@ pub(super) fn update_members<V: TreeView>(
 
 /// Returns the group whose members are to be changed.
 fn addressed_group<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     path: &Path,
     conditions: &Conditions,
 ) -> Result<Result<Resource, Refusal>, V::Error> {
@@ -53,7 +53,7 @@ pub(super) struct NewMember<'a> {
 
 /// Adds a member and responds with the address of the entry. The group's members may have changed since validation.
 pub(super) fn add_member<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     new_member: &NewMember<'_>,
     conditions: &Conditions,
@@ -83,7 +83,7 @@ pub(super) fn add_member<V: TreeView>(
 
 /// Removes members. Idempotent. Responds with STATUS_NOT_FOUND if the group no longer exists.
 pub(super) fn remove_members<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     removed_members: &[String],
 ) -> Answer<V> {

@@ -1,6 +1,6 @@
 //! The instances of one container: limits, eviction, and the references to the oldest and latest instance.
 
-use super::writer::{INSTANCES, InstanceRemoval, Writer};
+use super::writer::{INSTANCES, InstanceRemoval, CommandContext};
 use crate::{
     Path, Representation, Timestamp, TreeView, Value,
     key::{Key, Range},
@@ -39,7 +39,7 @@ impl Limits {
 
 /// Returns when the oldest instance expires. This is the container's only entry in the expiry index.
 pub(super) fn due<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     container: &Path,
     state: &InstancesState,
     limits: &Limits,
@@ -52,21 +52,21 @@ pub(super) fn due<V: TreeView>(
 }
 
 /// Moves the container's entry in the expiry index.
-pub(super) fn rearm<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+pub(super) fn reschedule_expiry<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     before: Option<Timestamp>,
     after: Option<Timestamp>,
 ) {
     if before != after {
-        writer.rearm(&container.child(INSTANCES), before, after);
+        writer.reschedule_expiry(&container.child(INSTANCES), before, after);
     }
 }
 
 /// Evicts the oldest instances, at most `evictions_max`, until the container is within its limits; returns their number. Reads
 /// only the evicted instances and the one after them, however many the container holds.
 pub(super) fn evict<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     state: &mut InstancesState,
     limits: &Limits,
@@ -103,7 +103,7 @@ pub(super) fn evict<V: TreeView>(
 
 /// Removes one instance, at any position.
 pub(super) fn take<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     state: &mut InstancesState,
     instance: &Instance,
@@ -124,7 +124,7 @@ pub(super) fn take<V: TreeView>(
 }
 
 /// Returns the sequence number of the first instance in a range.
-fn first<V: TreeView>(writer: &Writer<'_, V>, range: &Range, reverse: bool) -> Result<Option<u64>, V::Error> {
+fn first<V: TreeView>(writer: &CommandContext<'_, V>, range: &Range, reverse: bool) -> Result<Option<u64>, V::Error> {
     let mut sequence = None;
     writer.staged.scan(range, reverse, &mut |key, _| {
         sequence = Key::number(key);
@@ -135,7 +135,7 @@ fn first<V: TreeView>(writer: &Writer<'_, V>, range: &Range, reverse: bool) -> R
 
 /// Returns the instance with this id.
 pub(super) fn find<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     container: &Path,
     id: &str,
 ) -> Result<Option<Instance>, V::Error> {

@@ -1,6 +1,6 @@
 //! oneM2M resource names, which are unique among siblings of all types (docs/standard/onem2m/requests.md 1).
 
-use super::{Answer, writer::Writer};
+use super::{Answer, writer::CommandContext};
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, TreeView,
     key::Key,
@@ -10,7 +10,7 @@ use crate::{
 
 /// Reserves a name below CSEBase. Idempotent for the same token.
 pub(super) fn claim<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     name: &str,
     holder: &Path,
     token: u64,
@@ -27,7 +27,7 @@ pub(super) fn claim<V: TreeView>(
 }
 
 /// Releases a name, unless another reservation now holds it.
-pub(super) fn release<V: TreeView>(writer: &mut Writer<'_, V>, name: &str, token: u64) -> Answer<V> {
+pub(super) fn release<V: TreeView>(writer: &mut CommandContext<'_, V>, name: &str, token: u64) -> Answer<V> {
     if claim::find(&writer.staged, name)?.is_some_and(|claim| claim.token == token) {
         writer.staged.delete(Key::claim(&claim::place(name)));
     }
@@ -36,7 +36,7 @@ pub(super) fn release<V: TreeView>(writer: &mut Writer<'_, V>, name: &str, token
 
 /// Rejects a new oneM2M resource if a sibling in the same subtree has its name, or if it is a second polling channel.
 pub(super) fn check_siblings<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     path: &Path,
 ) -> Result<Result<(), Refusal>, V::Error> {
     let tree = writer.tree();

@@ -1,6 +1,6 @@
 //! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
-use super::{Answer, subscription::event, update, writer::Writer};
+use super::{Answer, subscription::event, update, writer::CommandContext};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
     onem2m::{self, extra, view},
@@ -10,7 +10,7 @@ use crate::{
 
 /// Sets the attributes, and removes those whose value is [`Value::Empty`]. Responds with the view of the resource.
 pub(super) fn patch<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     changes: &Representation,
 ) -> Answer<V> {
@@ -36,7 +36,7 @@ pub(super) fn patch<V: TreeView>(
 /// Copies a resource's new policies to its collections. The collections are invisible to oneM2M, but determine who may
 /// create a child.
 fn govern_collections<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     resource: &Resource,
     governed: &Representation,
 ) -> Result<(), V::Error> {

@@ -1,6 +1,6 @@
 //! Outbox queues: adding, replacing and removing entries.
 
-use super::{Effect, writer::Writer};
+use super::{Effect, writer::CommandContext};
 use crate::{
     Path, Timestamp, TreeView,
     key::Key,
@@ -18,7 +18,7 @@ pub(super) fn first_sequence(at: Timestamp) -> u64 {
 
 /// Adds an entry. `by`: see `Effect::Deliver`.
 pub(super) fn enqueue<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     queue: &Path,
     message: Message,
     by: Option<Timestamp>,
@@ -35,7 +35,7 @@ pub(super) fn enqueue<V: TreeView>(
 }
 
 /// Writes an entry under the next sequence number, which has never been used.
-fn append<V: TreeView>(writer: &mut Writer<'_, V>, entry: OutboxEntry) {
+fn append<V: TreeView>(writer: &mut CommandContext<'_, V>, entry: OutboxEntry) {
     writer.staged.put(Key::outbox_next(&entry.queue), Record::Pointer(entry.sequence + 1));
     writer.staged.put_new(Key::outbox(&entry.queue, entry.sequence), Record::Outbox(entry));
 }
@@ -43,7 +43,7 @@ fn append<V: TreeView>(writer: &mut Writer<'_, V>, entry: OutboxEntry) {
 /// Replaces the message of the newest entry and keeps the entry's age. If the newest entry is also the head, it may be
 /// in flight, so the message gets a new sequence number that the acknowledgment of the old message does not cover.
 pub(super) fn replace<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     last: OutboxEntry,
     message: Message,
     by: Option<Timestamp>,
@@ -63,7 +63,7 @@ pub(super) fn replace<V: TreeView>(
 
 /// Removes the entries up to and including a sequence number; returns true if any are left.
 pub(super) fn remove_until<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     queue: &Path,
     up_to: u64,
 ) -> Result<bool, V::Error> {
@@ -76,7 +76,7 @@ pub(super) fn remove_until<V: TreeView>(
 }
 
 /// Removes a queue with its counter.
-pub(super) fn drop_queue<V: TreeView>(writer: &mut Writer<'_, V>, queue: &Path) -> Result<(), V::Error> {
+pub(super) fn drop_queue<V: TreeView>(writer: &mut CommandContext<'_, V>, queue: &Path) -> Result<(), V::Error> {
     remove_until(writer, queue, u64::MAX)?;
     let counter = Key::outbox_next(queue);
     if writer.tree().pointer(&counter)?.is_some() {

@@ -4,7 +4,7 @@
 //! that arrives out of order changes neither `highest` nor `acked_below`, and updates `last_used` only if that is a
 //! minute old. A session may therefore expire up to a minute late, but never early.
 
-use super::{Effect, writer::Writer};
+use super::{Effect, writer::CommandContext};
 use crate::{
     RequestId, Timestamp, TreeView,
     key::{Key, Range},
@@ -14,14 +14,14 @@ use bytes::Bytes;
 use std::ops::ControlFlow;
 
 /// Time for which an idle session is kept, in milliseconds.
-const SILENCE_MS: i64 = 15 * 60_000;
+const SESSION_IDLE_MS: i64 = 15 * 60_000;
 /// Age at which a session's `last_used` is refreshed, in milliseconds.
 const STALE_MS: i64 = 60_000;
 /// Maximum number of replies that one command deletes. The recorded watermark advances only as far as replies were
 /// deleted.
 const FORGET_MAX: usize = 256;
 /// Up to this number, replies are deleted without checking that they exist.
-const UNSEEN_MAX: u64 = 4_096;
+const BLIND_DELETE_MAX: u64 = 4_096;
 
 /// The state of a request id.
 pub(super) enum ReplyLookup {
@@ -66,7 +66,7 @@ pub fn recorded<V: TreeView>(view: &V, id: RequestId) -> Result<Option<Bytes>, V
 /// Keeps the session alive and deletes the replies that its client has acknowledged. Returns the key under which to
 /// store the new reply.
 pub(super) fn remember<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     id: RequestId,
 ) -> Result<Option<Key>, V::Error> {
     if id.session == 0 {
@@ -95,7 +95,7 @@ pub(super) fn remember<V: TreeView>(
 }
 
 /// Restarts a session's idle time.
-pub(super) fn begin_silence<V: TreeView>(writer: &mut Writer<'_, V>, id: u64) -> Result<(), V::Error> {
+pub(super) fn restart_idle_time<V: TreeView>(writer: &mut CommandContext<'_, V>, id: u64) -> Result<(), V::Error> {
     if let Some(SessionRecord { acked_below, highest, .. }) = session(&writer.staged, id)? {
         let record = Record::Session { last_used: writer.at, acked_below, highest };
         writer.staged.put(Key::session(id), record);
@@ -105,20 +105,20 @@ pub(super) fn begin_silence<V: TreeView>(writer: &mut Writer<'_, V>, id: u64) ->
 
 /// Returns the expiration time of a session that was last used at this time.
 pub(super) fn forgotten_at(last_used: Timestamp) -> Timestamp {
-    Timestamp(last_used.0.saturating_add(SILENCE_MS + STALE_MS))
+    Timestamp(last_used.0.saturating_add(SESSION_IDLE_MS + STALE_MS))
 }
 
 /// Deletes the replies `from <= sequence < to`, oldest first, up to `FORGET_MAX`. Returns the sequence number below
 /// which no reply is left.
 pub(super) fn forget<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     session: u64,
     from: u64,
     to: u64,
 ) -> Result<u64, V::Error> {
     // Under steady load nearly all of these replies exist. They are deleted without being read, because a scan costs
     // more than deleting a missing key.
-    if to - from <= UNSEEN_MAX {
+    if to - from <= BLIND_DELETE_MAX {
         let reached = to.min(from + FORGET_MAX as u64);
         for sequence in from..reached {
             writer.staged.delete(Key::reply(session, sequence));

@@ -4,7 +4,7 @@
 //! With an attributeAccessor, a notification carries only the selected part, and is sent only if the command changed
 //! that part. If the accessor no longer selects anything, the subscription is terminated.
 
-use super::writer::{SubscriptionTarget, Writer};
+use super::writer::{SubscriptionTarget, CommandContext};
 use crate::{
     Body, Representation, Scl, StatusCode, Timestamp, TreeView, Value, conditions,
     filter::FilterCriteria,
@@ -36,7 +36,7 @@ pub(super) enum NotifyDecision {
 
 /// Returns the effect of a change on a subscription. The tree must already include the change.
 pub(super) fn notify_decision<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     watched: &SubscriptionTarget,
     subscription: &Resource,
     news: ResourceChange<'_>,

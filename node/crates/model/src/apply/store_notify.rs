@@ -19,7 +19,7 @@ use super::{
     Answer,
     create_instance::{InstanceName, add, is_reserved},
     instances,
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value, forwarded,
@@ -28,11 +28,11 @@ use crate::{
 
 /// Only sequence numbers below this limit are adopted, so that the container never runs out of numbers for its own
 /// instances.
-const KEPT_BELOW: u64 = 1 << 48;
+const ADOPTED_SEQUENCE_LIMIT: u64 = 1 << 48;
 
 /// Stores the instances of a notification. The response is a plain acknowledgment and reports no created resource.
 pub(super) fn store_notify<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     instances: &[Representation],
 ) -> Answer<V> {
@@ -66,7 +66,7 @@ pub(super) fn store_notify<V: TreeView>(
 
 fn name<'a>(id: &'a str, state: &InstancesState) -> InstanceName<'a> {
     match instance_sequence(id) {
-        Some(sequence) if (state.next..KEPT_BELOW).contains(&sequence) => InstanceName::At(sequence),
+        Some(sequence) if (state.next..ADOPTED_SEQUENCE_LIMIT).contains(&sequence) => InstanceName::At(sequence),
         Some(_) => InstanceName::ByContainer,
         None if is_reserved(id) => InstanceName::ByContainer,
         None => InstanceName::Chosen(id),

@@ -15,7 +15,7 @@ pub(super) mod event;
 use super::{
     Answer, Effect, queue,
     resource_change::{NotifyDecision, notify_decision},
-    writer::{EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget, Writer},
+    writer::{EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget, CommandContext},
 };
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView, admit, aggregation,
@@ -32,7 +32,7 @@ pub(super) use super::resource_change::ResourceChange;
 /// Queues a notification for every subscription on this path whose criteria select the change. The tree must already
 /// include the change. Without subscriptions this costs one read.
 pub(super) fn notify<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     news: ResourceChange<'_>,
 ) -> Result<(), V::Error> {
@@ -45,14 +45,14 @@ pub(super) fn notify<V: TreeView>(
         return Ok(());
     }
     for subscription in writer.tree().children(&path.child(SUBSCRIPTIONS))? {
-        tell(writer, &watched, &subscription, news)?;
+        notify_one(writer, &watched, &subscription, news)?;
     }
     Ok(())
 }
 
 /// Counts a new subscription and queues its first notification, unless its criteria exclude the current state.
 pub(super) fn begin<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
 ) -> Result<(), V::Error> {
     let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
@@ -62,7 +62,7 @@ pub(super) fn begin<V: TreeView>(
         writer.effect(Effect::SubscriptionGoverned(subscription.path.clone()));
     }
     match writer.subscription_target(&path)? {
-        Some(watched) => tell(writer, &watched, subscription, ResourceChange::First),
+        Some(watched) => notify_one(writer, &watched, subscription, ResourceChange::First),
         None => Ok(()),
     }
 }
@@ -70,12 +70,12 @@ pub(super) fn begin<V: TreeView>(
 /// Removes a subscription. With a status, a final notification is queued; without one, the queue is removed and the
 /// subscriber is not notified.
 pub(super) fn end<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     last: Option<StatusCode>,
 ) -> Result<(), V::Error> {
     let path = &subscription.path;
-    writer.rearm(path, subscription.representation.datetime("expirationTime"), None);
+    writer.reschedule_expiry(path, subscription.representation.datetime("expirationTime"), None);
     writer.delete_resource(subscription);
     writer.count_resources(path, -1)?;
     if let Some(parent) = path.parent()
@@ -94,23 +94,23 @@ pub(super) fn end<V: TreeView>(
     }
     match last {
         _ if is_subscription(&subscription.representation) => {
-            forget_right(writer, path)?;
-            event::farewell(writer, subscription, last)
+            unindex_subscription(writer, path)?;
+            event::enqueue_final(writer, subscription, last)
         }
         // The subscriber is no longer allowed to read the pending notifications.
         Some(status @ StatusCode::PermissionDenied) => {
             queue::remove_until(writer, path, u64::MAX)?;
-            farewell(writer, subscription, status)
+            enqueue_final(writer, subscription, status)
         }
-        Some(status) => farewell(writer, subscription, status),
+        Some(status) => enqueue_final(writer, subscription, status),
         None => {
-            forget_right(writer, path)?;
+            unindex_subscription(writer, path)?;
             queue::drop_queue(writer, path)
         }
     }
 }
 
-fn forget_right<V: TreeView>(writer: &mut Writer<'_, V>, subscription: &Path) -> Result<(), V::Error> {
+fn unindex_subscription<V: TreeView>(writer: &mut CommandContext<'_, V>, subscription: &Path) -> Result<(), V::Error> {
     for keys in [
         right_entries(&writer.before(), subscription)?,
         // The subscription may have been created by this very command.
@@ -123,7 +123,7 @@ fn forget_right<V: TreeView>(writer: &mut Writer<'_, V>, subscription: &Path) ->
 
 /// Updates the index after a change of the accessRight that governs the resource at this path and those of its
 /// collections that have no accessRightID.
-pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Result<(), V::Error> {
+pub(super) fn reindex_subscriptions<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Result<(), V::Error> {
     for watched in [path.clone(), path.child(INSTANCES), path.child(EXEC_INSTANCES)] {
         let count = match writer.subscription_target(&watched)? {
             Some(SubscriptionTarget::Resource(resource)) => resource.subscriptions,
@@ -134,7 +134,7 @@ pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path
             continue;
         }
         for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
-            forget_right(writer, &subscription.path)?;
+            unindex_subscription(writer, &subscription.path)?;
             for key in right_entries(&writer.tree(), &subscription.path)? {
                 writer.staged.put(key, Record::Pointer(0));
             }
@@ -156,14 +156,14 @@ fn right_entries<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result
 
 /// Queues the final notification. The queue allows one entry above `ENTRIES_MAX`; if subscriptions are repeatedly
 /// created and deleted while the queue is not drained, no further entries are added.
-pub(super) fn farewell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+pub(super) fn enqueue_final<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     status: StatusCode,
 ) -> Result<(), V::Error> {
-    forget_right(writer, &subscription.path)?;
+    unindex_subscription(writer, &subscription.path)?;
     if is_subscription(&subscription.representation) {
-        return event::farewell(writer, subscription, Some(status));
+        return event::enqueue_final(writer, subscription, Some(status));
     }
     if waiting::has(&writer.staged, &subscription.path, ENTRIES_MAX + 1)? {
         return Ok(());
@@ -179,7 +179,7 @@ pub(super) fn farewell<V: TreeView>(
 /// EndSubscription: terminates a subscription because its contact permanently rejects notifications or its creator has
 /// lost read permission. Idempotent.
 pub(super) fn end_subscription<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     last: Option<StatusCode>,
 ) -> Answer<V> {
@@ -193,8 +193,8 @@ pub(super) fn end_subscription<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-fn tell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn notify_one<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     watched: &SubscriptionTarget,
     subscription: &Resource,
     news: ResourceChange<'_>,
@@ -205,13 +205,13 @@ fn tell<V: TreeView>(
     match notify_decision(writer, watched, subscription, news)? {
         NotifyDecision::Nothing => Ok(()),
         NotifyDecision::Over(status) => end(writer, subscription, Some(status)),
-        NotifyDecision::This(notification) => promise(writer, subscription, notification),
+        NotifyDecision::This(notification) => enqueue_or_coalesce(writer, subscription, notification),
     }
 }
 
 /// Queues a notification, or replaces the newest pending one if the new one supersedes it.
-fn promise<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn enqueue_or_coalesce<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     notification: Notification,
 ) -> Result<(), V::Error> {
@@ -225,7 +225,7 @@ fn promise<V: TreeView>(
         writer.effect(Effect::SubscriptionEnded(path.clone()));
         return end(writer, subscription, Some(StatusCode::ServiceUnavailable));
     }
-    if !is_long && !waits(subscription) {
+    if !is_long && !is_coalescing(subscription) {
         return enqueue(writer, subscription, notification);
     }
     let mut notification = if is_copied { notification } else { notification.by_reference() };
@@ -240,7 +240,7 @@ fn promise<V: TreeView>(
 }
 
 /// Returns true if notifications may be delayed and coalesced.
-fn waits(subscription: &Resource) -> bool {
+fn is_coalescing(subscription: &Resource) -> bool {
     let least = subscription.representation.long("minimalTimeBetweenNotifications");
     least.is_some_and(|ms| ms > 0) || tolerance(subscription).is_some()
 }
@@ -250,7 +250,7 @@ fn tolerance(subscription: &Resource) -> Option<Timestamp> {
 }
 
 fn enqueue<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     notification: Notification,
 ) -> Result<(), V::Error> {

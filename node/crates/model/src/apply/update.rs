@@ -5,7 +5,7 @@ use super::{
     instances::{self, Limits},
     online,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, Writer},
+    writer::{INSTANCES, CommandContext},
 };
 use crate::{
     Path, Refusal, Representation, ResourceType, ResponsePrimitive, TreeView, Value, conditions,
@@ -25,7 +25,7 @@ use crate::{
 /// The response omits the member lists, because only a RETRIEVE should pay for reading them. An empty list would mean
 /// that there are no members.
 pub(super) fn update<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     representation: &Representation,
     conditions: &Conditions,
@@ -62,7 +62,7 @@ pub(super) fn update<V: TreeView>(
 
 /// Replaces one attribute and responds with its value, which may have been negotiated.
 pub(super) fn update_attribute<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     attribute: &'static str,
     value: &Value,
@@ -110,7 +110,7 @@ pub(super) fn count_members(group: &mut Representation, before: Option<(&Represe
 
 /// Changes one attribute at an accessor. If an entry is added, the response contains its address.
 pub(super) fn edit_attribute<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     attribute: &'static str,
     at: &[String],
@@ -159,7 +159,7 @@ fn is_writable(update: Mode) -> bool {
 }
 
 pub(super) fn addressed_resource<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     path: &Path,
     conditions: &Conditions,
 ) -> Result<Result<Resource, Refusal>, V::Error> {
@@ -184,7 +184,7 @@ const DETAILS: [(&str, &[&str]); 5] = [
 
 /// Writes a resource that an ETSI M2M request changed. A changed attribute discards its oneM2M-only counterparts.
 pub(super) fn write<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     before: &Resource,
     after: &mut Resource,
 ) -> Result<(), V::Error> {
@@ -198,7 +198,7 @@ pub(super) fn write<V: TreeView>(
 
 /// Writes the changed resource and applies the side effects of the change. `named`: see [`event::updated`].
 pub(super) fn write_named<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     before: &Resource,
     after: &mut Resource,
     named: &[&str],
@@ -206,27 +206,27 @@ pub(super) fn write_named<V: TreeView>(
     let path = &before.path;
     writer.touch(after);
     let expiration = |resource: &Resource| resource.representation.datetime("expirationTime");
-    writer.rearm(path, expiration(before), expiration(after));
+    writer.reschedule_expiry(path, expiration(before), expiration(after));
     writer.put_resource(after.clone())?;
     match after.representation.resource_type {
         ResourceType::AccessRight => writer.effect(Effect::AccessRightChanged(path.clone())),
         ResourceType::M2mPoc => online::refresh(writer, &path.parent().unwrap_or_default())?,
-        of if of.is_container() => keep_limits(writer, before, after)?,
+        of if of.is_container() => enforce_limits(writer, before, after)?,
         _ => {}
     }
-    dependent::tell_all(writer, Some(before), Some(after))?;
+    dependent::notify_all(writer, Some(before), Some(after))?;
     announcement::handle_change(writer, Some(before), after)?;
     let is_changed = |name: &str| before.representation.get(name) != after.representation.get(name);
     if is_changed("accessRightID") || is_changed(extra::POLICIES) {
-        subscription::governed_anew(writer, path)?;
+        subscription::reindex_subscriptions(writer, path)?;
     }
     subscription::notify(writer, path, ResourceChange::Changed)?;
     event::updated(writer, (before, after), named)
 }
 
 /// Evicts the instances that exceed a container's new limits.
-fn keep_limits<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn enforce_limits<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     before: &Resource,
     after: &Resource,
 ) -> Result<(), V::Error> {
@@ -236,7 +236,7 @@ fn keep_limits<V: TreeView>(
     let due_before = instances::due(writer, path, &state, &Limits::of(&before.representation))?;
     let evicted = instances::evict(writer, path, &mut state, &limits, usize::MAX)?;
     let due_after = instances::due(writer, path, &state, &limits)?;
-    instances::rearm(writer, path, due_before, due_after);
+    instances::reschedule_expiry(writer, path, due_before, due_after);
     if evicted > 0 {
         state.change(writer.at);
         writer.put_instances(path, state);

@@ -15,7 +15,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// The context of one command.
-pub(super) struct Writer<'a, V> {
+pub(super) struct CommandContext<'a, V> {
     pub(super) scl: &'a Scl,
     /// The entry's time.
     pub(super) at: Timestamp,
@@ -80,10 +80,10 @@ impl InstanceRemoval {
     }
 }
 
-impl<'a, V: TreeView> Writer<'a, V> {
-    pub(super) fn new(view: &'a V, scl: &'a Scl, at: Timestamp, command: &Command) -> Writer<'a, V> {
+impl<'a, V: TreeView> CommandContext<'a, V> {
+    pub(super) fn new(view: &'a V, scl: &'a Scl, at: Timestamp, command: &Command) -> CommandContext<'a, V> {
         let Command { hops, trace, .. } = *command;
-        Writer {
+        CommandContext {
             scl,
             at,
             hops,
@@ -134,7 +134,7 @@ impl<'a, V: TreeView> Writer<'a, V> {
             self.staged.put_new(key, record);
         }
         if let Some((at, path)) = expiry(container, &instance) {
-            self.rearm(&path, None, Some(at));
+            self.reschedule_expiry(&path, None, Some(at));
         }
         self.staged.put_new(Key::instance(container, instance.sequence), Record::Instance(instance));
     }
@@ -171,7 +171,7 @@ impl<'a, V: TreeView> Writer<'a, V> {
     }
 
     /// Moves an entry of the expiry index.
-    pub(super) fn rearm(&mut self, path: &Path, before: Option<Timestamp>, after: Option<Timestamp>) {
+    pub(super) fn reschedule_expiry(&mut self, path: &Path, before: Option<Timestamp>, after: Option<Timestamp>) {
         if before == after {
             return;
         }

@@ -430,7 +430,7 @@ impl<E> RightsCheck<'_, E> {
                 break;
             }
             for holder in holder_refs(permission) {
-                if self.leads_to(holder)? {
+                if self.holder_includes(holder)? {
                     let because = DecisionReason::Permission(permission, Holder::Ref(holder));
                     if gives {
                         return Ok(Decision::granted(because));
@@ -447,7 +447,7 @@ impl<E> RightsCheck<'_, E> {
 
     /// Returns true if a holderRef names a group that has the entity as a member, or the entity's SCL by another of its
     /// names. Groups within groups are not followed.
-    fn leads_to(&mut self, holder: &str) -> Result<bool, E> {
+    fn holder_includes(&mut self, holder: &str) -> Result<bool, E> {
         match collection_of(holder) {
             Some("groups") => {
                 let resource = self.look_up(holder)?;
@@ -455,7 +455,7 @@ impl<E> RightsCheck<'_, E> {
                 Ok(group.is_some_and(|group| {
                     let mut members = group::members(&group).iter();
                     members
-                        .any(|member| canonical(self.scl, &meant_at(self.scl, holder, member)) == self.entity)
+                        .any(|member| canonical(self.scl, &resolve_reference(self.scl, holder, member)) == self.entity)
                 }))
             }
             Some("scls") => Ok(match self.link(holder)? {
@@ -504,7 +504,7 @@ impl<E> RightsCheck<'_, E> {
 }
 
 /// Resolves a reference found in a resource: in a resource of another SCL, a path is relative to that SCL.
-fn meant_at<'a>(scl: &Scl, resource: &str, reference: &'a str) -> Cow<'a, str> {
+fn resolve_reference<'a>(scl: &Scl, resource: &str, reference: &'a str) -> Cow<'a, str> {
     let is_of_other_scl = reference.starts_with('/') && scl.local_path(resource).is_none();
     match Uri::parse(resource).filter(|_| is_of_other_scl) {
         Some(Uri { origin, .. }) => Cow::Owned(format!("{origin}{reference}")),

@@ -587,25 +587,25 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
                     let target = Target::MembersContent { group: stored, suffix: rest.to_vec() };
                     Some(TargetMethods { target, methods: Methods::Every })
                 }
-                Some((door, [])) if channel::is_channel(resource_type) && door == channel::CONTACT => {
+                Some((endpoint, [])) if channel::is_channel(resource_type) && endpoint == channel::CONTACT => {
                     Some(TargetMethods {
                         target: Target::Contact { channel: stored },
                         methods: Methods::NotifyOnly,
                     })
                 }
-                Some((door, []))
-                    if resource_type == ResourceType::CommunicationChannel && door == channel::ANSWER =>
+                Some((endpoint, []))
+                    if resource_type == ResourceType::CommunicationChannel && endpoint == channel::ANSWER =>
                 {
                     let target = Target::Answer { channel: stored };
                     Some(TargetMethods { target, methods: Methods::NotifyOnly })
                 }
-                Some((door, [])) if aggregation::is_aggregation(&stored) && door == aggregation::DOOR => {
+                Some((endpoint, [])) if aggregation::is_aggregation(&stored) && endpoint == aggregation::ENDPOINT => {
                     Some(TargetMethods {
                         target: Target::Contact { channel: stored },
                         methods: Methods::NotifyOnly,
                     })
                 }
-                Some((door, [])) if channel::is_channel(resource_type) && door == channel::POLL => {
+                Some((endpoint, [])) if channel::is_channel(resource_type) && endpoint == channel::POLL => {
                     Some(TargetMethods {
                         target: Target::Poll { channel: stored },
                         methods: Methods::RetrieveOnly,

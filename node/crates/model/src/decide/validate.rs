@@ -382,10 +382,10 @@ impl Write<'_> {
             });
         }
 
-        let name = id.unwrap_or_else(|| self.drawn_name());
+        let name = id.unwrap_or_else(|| self.generated_name());
         let path = collection.child(name);
-        name::has_room(&path, resource_type)?;
-        self.admit_one_more(resource_type)?;
+        name::check_depth(&path, resource_type)?;
+        self.check_quotas(resource_type)?;
         for name in ["creationTime", "lastModifiedTime"] {
             if let Some(attribute) = resource_type.attribute(name) {
                 representation.set(attribute.field.name, Value::Datetime(self.at));
@@ -398,14 +398,14 @@ impl Write<'_> {
         rules::check(self.scl, self.policy, &representation)?;
         rules::criteria(self.stored.parent, &representation)?;
         if resource_type == ResourceType::Subscription && request.onem2m.is_none() {
-            rules::no_echo(self.scl, collection, &representation)?;
+            rules::check_no_loop(self.scl, collection, &representation)?;
         }
         assigned::at_create(self.scl, self.policy, &path, &request, &mut representation);
         Ok(Operation::Create { path, representation, notify_media: request.notify_media })
     }
 
     /// Checks the quotas that depend on the existing resources.
-    fn admit_one_more(&self, resource_type: ResourceType) -> Result<(), Refusal> {
+    fn check_quotas(&self, resource_type: ResourceType) -> Result<(), Refusal> {
         quota::resources(self.policy, self.stored.resources)?;
         match resource_type {
             ResourceType::Subscription => quota::subscriptions(self.policy, self.stored.subscriptions),
@@ -414,7 +414,7 @@ impl Write<'_> {
         }
     }
 
-    fn drawn_name(&self) -> String {
+    fn generated_name(&self) -> String {
         format!("{:016x}", self.policy.name_seed)
     }
 

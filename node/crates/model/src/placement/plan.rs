@@ -66,11 +66,11 @@ pub fn plan(
     leader: impl Fn(&Shard) -> Option<ShardLeader>,
 ) -> Vec<Shard> {
     let mut plan = Plan::new(shards, nodes, limits, leader);
-    plan.lead_elsewhere();
+    plan.evacuate_leaders();
     plan.repair();
     plan.spread_zones();
-    plan.level_leaders();
-    plan.level();
+    plan.balance_leaders();
+    plan.balance_replicas();
     plan.shards
 }
 
@@ -107,7 +107,7 @@ impl Plan {
 
     /// Transfers leadership away from nodes that cannot keep their replicas, before those replicas move. Also transfers
     /// it away from nodes that should not lead, if another replica can.
-    fn lead_elsewhere(&mut self) {
+    fn evacuate_leaders(&mut self) {
         for at in 0..self.shards.len() {
             let members = &self.members;
             let replicas = &self.shards[at].replicas;
@@ -128,7 +128,7 @@ impl Plan {
         let replicas_wanted = self.members.keepers().min(self.factor);
         for at in 0..self.shards.len() {
             let shard = &self.shards[at];
-            let is_open = shard.moving && !self.history.is_splitting(shard.id) || self.may_begin(at);
+            let is_open = shard.moving && !self.history.is_splitting(shard.id) || self.can_start_move(at);
             // If no replica is left, no node can send the state to a new replica.
             if !is_open || shard.replicas.is_empty() {
                 continue;
@@ -149,7 +149,7 @@ impl Plan {
     /// Moves one of two replicas that share a zone to a zone with fewer replicas of the shard.
     fn spread_zones(&mut self) {
         for at in 0..self.shards.len() {
-            if !self.members.is_crowded(&self.shards[at]) || !self.may_begin(at) {
+            if !self.members.is_crowded(&self.shards[at]) || !self.can_start_move(at) {
                 continue;
             }
             let members = &self.members;
@@ -170,7 +170,7 @@ impl Plan {
 
     /// Moves replicas away from nodes that have at least two more than another node, starting with the most loaded
     /// node.
-    fn level(&mut self) {
+    fn balance_replicas(&mut self) {
         let mut shards = self.shards_by_node();
         let mut nodes: BTreeSet<(Reverse<usize>, NodeId)> =
             shards.keys().map(|node| (Reverse(self.members.replicas(*node)), *node)).collect();
@@ -178,8 +178,8 @@ impl Plan {
             && self.members.fewest_replicas().is_some_and(|fewest| replicas >= fewest + 2)
         {
             while let Some(at) = shards.get_mut(&from).and_then(Vec::pop) {
-                if self.may_begin(at)
-                    && let Some((fewer, to)) = self.members.relief(&self.shards[at], from)
+                if self.can_start_move(at)
+                    && let Some((fewer, to)) = self.members.rebalance_target(&self.shards[at], from)
                     && replicas >= fewer + 2
                 {
                     self.change(at, |shard| replace(shard, from, to));
@@ -195,7 +195,7 @@ impl Plan {
     fn shards_by_node(&self) -> BTreeMap<NodeId, Vec<usize>> {
         let mut shards = BTreeMap::<NodeId, Vec<usize>>::new();
         for leads in [true, false] {
-            for at in (0..self.shards.len()).rev().filter(|at| self.may_begin(*at)) {
+            for at in (0..self.shards.len()).rev().filter(|at| self.can_start_move(*at)) {
                 let replicas = &self.shards[at].replicas;
                 let nodes = replicas.iter().filter(|node| (replicas[0] == **node) == leads);
                 for node in nodes.filter(|node| self.members.keeps(**node)) {
@@ -207,12 +207,12 @@ impl Plan {
     }
 
     /// Changes a shard's preferred leader if that node leads at least two more shards than the node of another replica.
-    fn level_leaders(&mut self) {
+    fn balance_leaders(&mut self) {
         for at in 0..self.shards.len() {
             let members = &self.members;
             let shard = &self.shards[at];
             let Some(first) = shard.replicas.first().copied() else { continue };
-            if shard.pinned || !self.is_standing(at) {
+            if shard.pinned || !self.is_stable(at) {
                 continue;
             }
             let others = shard.replicas.iter().copied();
@@ -227,15 +227,15 @@ impl Plan {
     }
 
     /// Returns true if the shard has a leader and is neither moving nor being split.
-    fn is_standing(&self, at: usize) -> bool {
+    fn is_stable(&self, at: usize) -> bool {
         let shard = &self.shards[at];
         self.leaders[at].is_some() && !shard.moving && !self.history.is_splitting(shard.id)
     }
 
     /// Returns true if a move of the shard can start now.
-    fn may_begin(&self, at: usize) -> bool {
+    fn can_start_move(&self, at: usize) -> bool {
         let may_send = |leader| self.members.may_send(leader);
-        self.moves_left > 0 && self.is_standing(at) && self.leaders[at].is_some_and(may_send)
+        self.moves_left > 0 && self.is_stable(at) && self.leaders[at].is_some_and(may_send)
     }
 
     /// Applies a change to a shard if it has a leader to execute the change.

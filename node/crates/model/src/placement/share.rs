@@ -4,7 +4,7 @@ use crate::path::Slot;
 use std::sync::{Arc, OnceLock};
 
 /// Number of histogram buckets.
-const PARTS: usize = 1_024;
+const BUCKETS: usize = 1_024;
 
 /// A histogram of a shard's slots. It has a fixed number of equal buckets, so its size is bounded.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ struct Counts {
 impl SlotHistogram {
     /// Creates an empty histogram for a shard with these slots.
     pub fn new(first: Slot, last: Slot) -> SlotHistogram {
-        let counts = Counts { parts: vec![0; PARTS], total: 0, middle: OnceLock::new() };
+        let counts = Counts { parts: vec![0; BUCKETS], total: 0, middle: OnceLock::new() };
         SlotHistogram { first, last, counts: Arc::new(counts) }
     }
 
@@ -37,9 +37,9 @@ impl SlotHistogram {
     /// Adds an amount to a slot. Slots of other shards are ignored.
     pub fn add(&mut self, slot: Slot, amount: u64) {
         if self.first <= slot && slot <= self.last {
-            let at = u128::from(slot.0 - self.first.0) * PARTS as u128 / self.width();
+            let at = u128::from(slot.0 - self.first.0) * BUCKETS as u128 / self.width();
             let counts = self.counts_mut();
-            counts.parts[usize::try_from(at).unwrap_or(PARTS).min(PARTS - 1)] += amount;
+            counts.parts[usize::try_from(at).unwrap_or(BUCKETS).min(BUCKETS - 1)] += amount;
             counts.total += amount;
         }
     }
@@ -72,19 +72,19 @@ impl SlotHistogram {
         let total = u128::from(self.total());
         let mut below = 0;
         let mut best = None::<((u128, usize), usize, u128)>;
-        for (at, part) in self.counts.parts.iter().enumerate().take(PARTS - 1) {
+        for (at, part) in self.counts.parts.iter().enumerate().take(BUCKETS - 1) {
             below += u128::from(*part);
             let off = (2 * below).abs_diff(total);
             let cut = at + 1;
-            let center = PARTS / 2;
+            let center = BUCKETS / 2;
             // Ties go to the split point nearest the middle of the slot range.
             let rank = (off, cut.abs_diff(center));
             if best.is_none_or(|(best_rank, ..)| rank < best_rank) {
                 best = Some((rank, cut, below));
             }
         }
-        let (_, cut, below) = best.unwrap_or(((0, 0), PARTS / 2, 0));
-        let offset = (self.width() * cut as u128).div_ceil(PARTS as u128);
+        let (_, cut, below) = best.unwrap_or(((0, 0), BUCKETS / 2, 0));
+        let offset = (self.width() * cut as u128).div_ceil(BUCKETS as u128);
         let middle = self.first.0.saturating_add(u64::try_from(offset).unwrap_or(u64::MAX));
         let percent = (below * 100).checked_div(total).unwrap_or(50);
         (Slot(middle.min(self.last.0)), u32::try_from(percent).unwrap_or(100))

@@ -18,7 +18,7 @@ const CONTAINERS_MAX: usize = 500;
 /// Maximum number of instances in a page.
 const INSTANCES_MAX: usize = 100;
 /// Content size in bytes at which a page is full.
-const OCTETS_MAX: u64 = 256 << 10;
+const BYTES_MAX: u64 = 256 << 10;
 
 /// A page of a container's instances, in arrival order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -69,7 +69,7 @@ pub fn arrivals<V: TreeView>(
             corrupt = Some(view.corrupt(key));
             return ControlFlow::Break(());
         };
-        if page.instances.len() >= INSTANCES_MAX || octets >= OCTETS_MAX {
+        if page.instances.len() >= INSTANCES_MAX || octets >= BYTES_MAX {
             page.next = Some(instance.sequence);
             return ControlFlow::Break(());
         }

@@ -267,13 +267,13 @@ impl<V: TreeView> Step<'_, V> {
         let last = entries.last().map(|(key, _)| key.clone());
         for (_, path) in entries {
             match term {
-                Term::InstanceSearchString(_) => self.look_at_instance(&path)?,
+                Term::InstanceSearchString(_) => self.check_instance(&path)?,
                 Term::SearchString(_)
                 | Term::Link(_)
                 | Term::Within(_)
                 | Term::Address(_)
                 | Term::Type(_)
-                | Term::Governs(_) => self.look_at(&path)?,
+                | Term::Governs(_) => self.check_resource(&path)?,
             }
         }
         Ok((!is_all).then_some(Place { after: last, instance: 0 }))
@@ -321,7 +321,7 @@ impl<V: TreeView> Step<'_, V> {
         let mut from = from.max(state.oldest);
         let mut to = state.next;
         if let Some(filter) = &self.search.filter {
-            if !self.is_in_reach(filter, container, 1) {
+            if !self.is_within_depth(filter, container, 1) {
                 return Ok(None);
             }
             if let Some(count) = filter.newest.filter(|count| *count < state.count && from == state.oldest) {
@@ -391,7 +391,7 @@ impl<V: TreeView> Step<'_, V> {
         corrupt.map_or(Ok((entries, is_all)), Err)
     }
 
-    fn look_at(&mut self, path: &Path) -> Result<(), V::Error> {
+    fn check_resource(&mut self, path: &Path) -> Result<(), V::Error> {
         // The entries of a root collection's members are in one range with all others of the shard.
         if !path.is_below_or_at(&self.search.prefix) {
             return Ok(());
@@ -413,7 +413,7 @@ impl<V: TreeView> Step<'_, V> {
         Ok(())
     }
 
-    fn look_at_instance(&mut self, path: &Path) -> Result<(), V::Error> {
+    fn check_instance(&mut self, path: &Path) -> Result<(), V::Error> {
         let container = path.parent().and_then(|collection| collection.parent());
         let (Some(container), Some(id)) = (container, path.name()) else { return Ok(()) };
         if !path.is_below_or_at(&self.search.prefix) {
@@ -500,7 +500,7 @@ fn has(representation: &Representation, accessor: &str) -> bool {
     let mut segments = accessor.split('/').filter(|segment| !segment.is_empty());
     let Some(name) = segments.next() else { return true };
     let Some(mut value) = representation.get(name) else {
-        return segments.next().is_none() && represent::is_made(representation.resource_type, name);
+        return segments.next().is_none() && represent::is_computed(representation.resource_type, name);
     };
     for segment in segments {
         value = match value {

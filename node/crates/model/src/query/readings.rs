@@ -99,7 +99,7 @@ impl<V: TreeView> Search<'_, V> {
     }
 
     /// Returns true if neither this on-time instance nor any following one has readings in the time range.
-    fn is_over(&self, span: MeasuredSpan) -> bool {
+    fn is_past_range(&self, span: MeasuredSpan) -> bool {
         match self.query.order {
             ReadingsOrder::OldestFirst => self.query.until.is_some_and(|until| span.first >= until),
             ReadingsOrder::NewestFirst => self.query.since.is_some_and(|since| span.last < since),
@@ -137,7 +137,7 @@ impl<V: TreeView> Search<'_, V> {
                 }
                 late_run = 0;
                 let span = instance.measured();
-                if self.is_over(span) {
+                if self.is_past_range(span) {
                     return ControlFlow::Break(());
                 }
                 if !self.selects(span, instance.sequence) {
@@ -199,7 +199,7 @@ impl<V: TreeView> Search<'_, V> {
         let mut instances = BTreeMap::new();
         let mut corrupt = None;
         for group in self.state.late.iter() {
-            let (from, to) = self.beginnings(group);
+            let (from, to) = self.start_range(group);
             let range = Range::late(self.container, group, from, to);
             self.tree.view.scan(&range, self.is_reverse(), &mut |key, record| {
                 let Some(instance) = late::read(key, &record) else {
@@ -230,7 +230,7 @@ impl<V: TreeView> Search<'_, V> {
     }
 
     /// Returns the time range in which the selected late instances of a group can start.
-    fn beginnings(&self, group: LateGroup) -> (Timestamp, Timestamp) {
+    fn start_range(&self, group: LateGroup) -> (Timestamp, Timestamp) {
         let ReadingsQuery { since, until, order, after, .. } = *self.query;
         let reaching = since.map(|since| Timestamp(since.0.saturating_sub_unsigned(group.length_max())));
         let from = reaching.unwrap_or(Timestamp(i64::MIN));

@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 pub const AGGREGATIONS: &str = "aggregations";
 /// Segment of the aggregation endpoint, to which the members send notifications. Not `contact`, which is a subscription
 /// attribute.
-pub const DOOR: &str = "collect";
+pub const ENDPOINT: &str = "collect";
 const SUBSCRIPTIONS: &str = "subscriptions";
 
 /// Returns true if the path has the form of an aggregation's path. The aggregation may not exist.
@@ -43,8 +43,8 @@ pub fn of_group(group: &Path) -> Path {
 }
 
 /// Returns the endpoint of an aggregation.
-pub fn door(aggregation: &Path) -> Path {
-    aggregation.child(DOOR)
+pub fn endpoint(aggregation: &Path) -> Path {
+    aggregation.child(ENDPOINT)
 }
 
 /// Returns the subscription that a request to `membersContent/<suffix>` is about: the path of the collection below each
@@ -92,7 +92,7 @@ pub fn receiver(subscription: &Resource) -> &str {
 }
 
 /// Returns the notifications in a body, filling in a missing requestingEntity or contact from the subscription.
-pub(crate) fn filled_in(message: &Struct, subscription: &Resource) -> Vec<Struct> {
+pub(crate) fn with_subscription_defaults(message: &Struct, subscription: &Resource) -> Vec<Struct> {
     let notifies: Vec<&Struct> = match message.name {
         "NotifyCollection" => message.all("notify").filter_map(as_struct).collect(),
         _ => vec![message],
@@ -208,6 +208,6 @@ mod tests {
         assert!(
             is_aggregation(&aggregation) && is_aggregation(&path("applications/a/groups/g/aggregations/x"))
         );
-        assert!(!is_aggregation(&group) && !is_aggregation(&door(&aggregation)));
+        assert!(!is_aggregation(&group) && !is_aggregation(&endpoint(&aggregation)));
     }
 }

@@ -14,11 +14,11 @@
 
 pub use crate::renamed::announce::*;
 
-mod answer;
+mod response;
 mod plan;
 
 pub use crate::record::{Announcement, AnnouncementRecord, LiveAnnouncement};
-pub use answer::{Verdict, is_doubtful, judge, verify};
+pub use response::{Verdict, is_doubtful, judge, verify};
 pub use plan::{Action, AnnouncementPlan, Step, absolute, plan};
 
 use crate::{

@@ -49,10 +49,10 @@ pub fn carries_requests(channel: &Path) -> bool {
     channel.parent().is_some_and(|collection| collection.name() == Some("communicationChannels"))
 }
 
-fn below_channel(path: &Path, door: &str) -> Option<Path> {
+fn below_channel(path: &Path, endpoint: &str) -> Option<Path> {
     let [.., collection, _channel, last] = path.segments() else { return None };
     let is_channels = matches!(collection.as_str(), "notificationChannels" | "communicationChannels");
-    (is_channels && last == door).then(|| path.parent())?
+    (is_channels && last == endpoint).then(|| path.parent())?
 }
 
 /// Returns the first message of a queue for which `skip` returns false.
@@ -92,10 +92,10 @@ pub fn state<V: TreeView>(view: &V, channel: &Path) -> Result<Option<ChannelStat
 
 /// Returns the approximate size of a message in bytes.
 pub fn octets(message: &Struct) -> u64 {
-    message.fields.iter().map(|(name, value)| name.len() as u64 + value_octets(value)).sum()
+    message.fields.iter().map(|(name, value)| name.len() as u64 + value_size(value)).sum()
 }
 
-fn value_octets(value: &Value) -> u64 {
+fn value_size(value: &Value) -> u64 {
     match value {
         Value::Text(text) => text.len() as u64,
         Value::Binary { bytes, .. } => bytes.len() as u64,

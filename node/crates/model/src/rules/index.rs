@@ -1,6 +1,6 @@
 //! The discovery index: finds resources by searchString and by type.
 //!
-//! `apply` updates the entries in the write set of the change that causes them (`Writer::put_resource` and related
+//! `apply` updates the entries in the write set of the change that causes them (`CommandContext::put_resource` and related
 //! functions), so a search finds exactly the committed state. The keys are in the shard's own space, ordered by term,
 //! then slot, then path. All entries of a term are one range, and those below one resource are a part of it, so the
 //! cost of a search depends only on the number of entries found. When a shard is split, the entries of the departing

@@ -132,7 +132,7 @@ fn apply(field: &'static FieldDef, value: &mut Value, at: &[String], edit: &Edit
     match value {
         Value::List(entries) => {
             let position = entries.iter().position(|entry| entry == first).ok_or_else(Refusal::not_found)?;
-            only_removed(below, rest, edit)?;
+            allow_only_removal(below, rest, edit)?;
             entries.remove(position);
             Ok(())
         }
@@ -140,7 +140,7 @@ fn apply(field: &'static FieldDef, value: &mut Value, at: &[String], edit: &Edit
             let position = find(fields, field, first);
             match (position, rest, edit) {
                 (Some(found), _, _) if is_entry && matches!(fields.fields[found].1, Value::Text(_)) => {
-                    only_removed(below, rest, edit)?;
+                    allow_only_removal(below, rest, edit)?;
                     fields.fields.remove(found);
                     Ok(())
                 }
@@ -192,7 +192,7 @@ fn add(field: &'static FieldDef, value: &mut Value, added: &Value) -> Result<(),
 }
 
 /// Allows only the removal of a simple entry: its value is its name, so there is nothing else to write.
-fn only_removed(entry: &FieldDef, rest: &[String], edit: &Edit) -> Result<(), Refusal> {
+fn allow_only_removal(entry: &FieldDef, rest: &[String], edit: &Edit) -> Result<(), Refusal> {
     match (rest, edit) {
         ([], Edit::Remove) => Ok(()),
         ([], _) => {

@@ -225,7 +225,7 @@ pub(crate) fn referenced_child(def: &TypeDef, attribute: &AttributeDef) -> Optio
 }
 
 /// Returns true if representations of this type have this attribute although it is not stored.
-pub(crate) fn is_made(resource_type: ResourceType, name: &str) -> bool {
+pub(crate) fn is_computed(resource_type: ResourceType, name: &str) -> bool {
     let is_id = resource_type.id_attribute().is_some_and(|id| id.field.name == name);
     let def = resource_type.def();
     is_id

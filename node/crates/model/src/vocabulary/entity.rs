@@ -130,7 +130,7 @@ pub fn normal_authority<'a>(scheme: &str, authority: &'a str) -> Cow<'a, str> {
 /// Returns the canonical form of an entity: the SCL's own spelling of a local address, or the normalized URI.
 pub(crate) fn canonical(scl: &Scl, uri: &str) -> String {
     // Fast path: the URI is nearly always canonical already.
-    if uri.strip_prefix(&scl.base).is_some_and(path::is_written) {
+    if uri.strip_prefix(&scl.base).is_some_and(path::is_canonical) {
         return uri.to_owned();
     }
     match scl.local_path(uri) {

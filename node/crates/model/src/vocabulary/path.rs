@@ -95,7 +95,7 @@ const ROOT_COLLECTION_TYPES: [ResourceType; 5] = [
 
 /// Returns true if a segment below a root collection is one of the collection's own children or attributes
 /// (`subscriptions`, `accessRightID`). It then belongs to sclBase's subtree, and no member may use the name.
-fn is_collections_own(of: ResourceType, segment: &str) -> bool {
+fn is_reserved_by_collection(of: ResourceType, segment: &str) -> bool {
     of.attribute(segment).is_some() || of.def().children.iter().any(|child| child.segment == segment)
 }
 
@@ -185,7 +185,7 @@ impl Path {
     fn root(&self) -> Option<(&'static str, &str)> {
         let [collection, name, ..] = self.segments() else { return None };
         let at = ROOT_COLLECTIONS.iter().position(|known| known == collection)?;
-        let is_name = !is_collections_own(ROOT_COLLECTION_TYPES[at], name);
+        let is_name = !is_reserved_by_collection(ROOT_COLLECTION_TYPES[at], name);
         is_name.then_some((ROOT_COLLECTIONS[at], name.as_str()))
     }
 
@@ -297,7 +297,7 @@ pub(crate) fn push_encoded(segment: &str, out: &mut String) {
 }
 
 /// Returns true if a path below sclBase is in canonical form: parsing and formatting it would change nothing.
-pub(crate) fn is_written(below: &str) -> bool {
+pub(crate) fn is_canonical(below: &str) -> bool {
     let is_segment = |segment: &str| is_sound(segment) && segment.bytes().all(is_plain);
     match below.strip_prefix('/') {
         Some(path) => path.split('/').all(is_segment) && path.split('/').count() <= SEGMENTS_MAX,

@@ -51,20 +51,20 @@ fn update(at: &str, of: ResourceType, strings: &str, scls: &str) -> Operation {
 
 /// The simulated remote SCLs.
 #[derive(Default)]
-struct Others {
+struct RemoteScls {
     /// Announcements by URI.
     stored: BTreeMap<String, Representation>,
     /// A description of every request.
     log: Vec<String>,
     /// Faults to inject into the next requests. All later requests succeed.
-    trouble: VecDeque<Trouble>,
+    trouble: VecDeque<Fault>,
     is_random: bool,
     /// De-registered SCLs.
     gone: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Trouble {
+enum Fault {
     None,
     /// The request is lost.
     Lost,
@@ -73,26 +73,26 @@ enum Trouble {
     Refuses(StatusCode),
 }
 
-impl Others {
+impl RemoteScls {
     fn call(&mut self, method: &str, uri: &str, body: Option<&Representation>) -> ResponsePrimitive {
-        let trouble = self.trouble.pop_front().unwrap_or(Trouble::None);
+        let trouble = self.trouble.pop_front().unwrap_or(Fault::None);
         self.log.push(format!("{method} {uri}"));
         match trouble {
-            Trouble::None => self.carry_out(method, uri, body),
-            Trouble::Lost => ResponsePrimitive::status(StatusCode::ServiceUnavailable),
-            Trouble::AnswerLost => {
-                self.carry_out(method, uri, body);
+            Fault::None => self.execute(method, uri, body),
+            Fault::Lost => ResponsePrimitive::status(StatusCode::ServiceUnavailable),
+            Fault::AnswerLost => {
+                self.execute(method, uri, body);
                 ResponsePrimitive::status(StatusCode::GatewayTimeout)
             }
             // A rejected DELETE would leave the announcement behind permanently, so return a transient error instead.
-            Trouble::Refuses(_) if self.is_random && matches!(method, "DELETE" | "RETRIEVE") => {
+            Fault::Refuses(_) if self.is_random && matches!(method, "DELETE" | "RETRIEVE") => {
                 ResponsePrimitive::status(StatusCode::ServiceUnavailable)
             }
-            Trouble::Refuses(status) => ResponsePrimitive::status(status),
+            Fault::Refuses(status) => ResponsePrimitive::status(status),
         }
     }
 
-    fn carry_out(&mut self, method: &str, uri: &str, body: Option<&Representation>) -> ResponsePrimitive {
+    fn execute(&mut self, method: &str, uri: &str, body: Option<&Representation>) -> ResponsePrimitive {
         let known = self.stored.contains_key(uri);
         match (method, body) {
             ("CREATE", Some(body)) => self.create(uri, body),
@@ -158,7 +158,7 @@ impl Shard {
     }
 
     /// Sends one step. Returns the result to record, or `None` if the step must be retried.
-    fn send(&self, others: &mut Others, step: &Step) -> Option<AnnouncementOutcome> {
+    fn send(&self, others: &mut RemoteScls, step: &Step) -> Option<AnnouncementOutcome> {
         if others.gone.contains(&step.scl) {
             return Some(step.unregistered());
         }
@@ -191,7 +191,7 @@ impl Shard {
     }
 
     /// Processes one queue once; acknowledges the entry if there is nothing left to do.
-    fn round(&mut self, others: &mut Others, original: &Path, sequence: u64) {
+    fn round(&mut self, others: &mut RemoteScls, original: &Path, sequence: u64) {
         let look = self.look(original);
         if look.steps.is_empty() {
             let queue = original.clone();
@@ -205,7 +205,7 @@ impl Shard {
     }
 
     /// Processes the queues until they are empty.
-    fn settle(&mut self, others: &mut Others) {
+    fn settle(&mut self, others: &mut RemoteScls) {
         for _ in 0..1_000 {
             let waiting = self.announcing();
             if waiting.is_empty() {
@@ -232,7 +232,7 @@ impl Shard {
 
 /// Applies an operation, processes the queues until they are empty, and compares the requests that were sent.
 #[track_caller]
-fn check(shard: &mut Shard, others: &mut Others, operation: Operation, expected: &[&str]) {
+fn check(shard: &mut Shard, others: &mut RemoteScls, operation: Operation, expected: &[&str]) {
     let outcome = shard.apply(operation);
     let refused = format!("{:?}: {}", status(&outcome), outcome.response.info);
     assert!(matches!(status(&outcome), StatusCode::Ok | StatusCode::Created), "{refused}");
@@ -246,7 +246,7 @@ const GW1: &str = "http://gw1.example.org/base/scls/nscl";
 #[test]
 fn an_announcement_is_created_updated_and_deleted() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let created = format!("CREATE {GW1}/containers");
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "gw1"), &[&created]);
     let uri = format!("{GW1}/containers/cAnnc");
@@ -273,7 +273,7 @@ fn an_announcement_is_created_updated_and_deleted() {
 #[test]
 fn a_resource_created_with_activated_false_is_not_announced() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "-gw1"), &[]);
     assert_eq!(shard.listed("containers/c"), "gw1", "stored as it was sent");
     assert!(shard.is_forgotten("containers/c"));
@@ -282,7 +282,7 @@ fn a_resource_created_with_activated_false_is_not_announced() {
 #[test]
 fn an_announcement_includes_the_access_right_and_expiration_time() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let mut representation = announceable(CONTAINER, "x", "gw1", Some(60_000));
     representation.set("accessRightID", Value::Text("/m2m/accessRights/r".into()));
     let at = path("containers/c");
@@ -296,7 +296,7 @@ fn an_announcement_includes_the_access_right_and_expiration_time() {
 #[test]
 fn children_of_an_application_go_below_its_announcement_and_wait_for_it() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("applications/a", ResourceType::Application, "x", "gw1"));
     shard.apply(create("applications/a/containers/c", CONTAINER, "x", "gw1"));
     // The child may be processed first, if its node is faster.
@@ -317,7 +317,7 @@ fn children_of_an_application_go_below_its_announcement_and_wait_for_it() {
 #[test]
 fn a_child_whose_application_is_not_announced_there_leaves_the_list() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("applications/a", ResourceType::Application, "x", ""));
     let operation = create("applications/a/containers/c", CONTAINER, "x", "gw1 gw2");
     let tried =
@@ -332,7 +332,7 @@ fn a_child_whose_application_is_not_announced_there_leaves_the_list() {
 #[test]
 fn announcements_that_expire_with_the_original_need_no_delete() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let representation = announceable(CONTAINER, "x", "gw1", Some(5_000));
     let at = path("containers/c");
     let operation = Operation::Create { path: at, representation, notify_media: NotifyMedia::Xml };
@@ -345,7 +345,7 @@ fn announcements_that_expire_with_the_original_need_no_delete() {
 #[test]
 fn a_deregistered_scl_is_dropped_at_the_next_update() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1 gw2"));
     shard.settle(&mut others);
     others.gone.push("gw1".to_owned());
@@ -358,8 +358,8 @@ fn a_deregistered_scl_is_dropped_at_the_next_update() {
 #[test]
 fn a_lost_response_is_recovered_and_a_name_conflict_is_a_rejection() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
-    others.trouble.push_back(Trouble::AnswerLost);
+    let mut others = RemoteScls::default();
+    others.trouble.push_back(Fault::AnswerLost);
     let uri = format!("{GW1}/containers/cAnnc");
     let create_it = format!("CREATE {GW1}/containers");
     let found = [&create_it, &create_it, &format!("RETRIEVE {uri}"), &format!("UPDATE {uri}")];
@@ -367,7 +367,7 @@ fn a_lost_response_is_recovered_and_a_name_conflict_is_a_rejection() {
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "gw1"), &found);
     assert_eq!(shard.listed("containers/c"), "gw1");
 
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let mut taken = Representation::new(ResourceType::ContainerAnnc);
     taken.set("link", Value::Text("http://other.example.org/m2m/containers/d".into()));
     others.stored.insert(format!("{GW1}/containers/dAnnc"), taken.clone());
@@ -381,12 +381,12 @@ fn a_lost_response_is_recovered_and_a_name_conflict_is_a_rejection() {
 #[test]
 fn a_rejected_delete_stays_listed_and_a_missing_announcement_is_recreated() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1"));
     shard.settle(&mut others);
     others.log.clear();
     let uri = format!("{GW1}/containers/cAnnc");
-    others.trouble.push_back(Trouble::Refuses(StatusCode::PermissionDenied));
+    others.trouble.push_back(Fault::Refuses(StatusCode::PermissionDenied));
     let denied = format!("DELETE {uri}");
     check(&mut shard, &mut others, update("containers/c", CONTAINER, "x", ""), &[&denied]);
     assert_eq!(shard.listed("containers/c"), "gw1");
@@ -400,7 +400,7 @@ fn a_rejected_delete_stays_listed_and_a_missing_announcement_is_recreated() {
 #[test]
 fn a_rejection_does_not_undo_a_newer_announce_to() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1"));
     let (original, sequence) = shard.announcing().remove(0);
     shard.apply(update("containers/c", CONTAINER, "y", "gw1"));
@@ -426,7 +426,7 @@ enum Event {
     /// The dispatcher reads, the tree changes, and then the dispatcher sends the requests and records the results. If
     /// `forgets` is set, another node has become leader in the meantime, and the results are not recorded.
     Work {
-        trouble: Vec<Trouble>,
+        trouble: Vec<Fault>,
         meanwhile: Option<(usize, usize)>,
         forgets: bool,
     },
@@ -442,10 +442,10 @@ const SCLS: [&str; 4] = ["", "gw1", "gw2", "gw1 gw2"];
 
 fn event() -> impl Strategy<Value = Event> {
     let trouble = prop_oneof![
-        3 => Just(Trouble::None),
-        1 => Just(Trouble::Lost),
-        1 => Just(Trouble::AnswerLost),
-        1 => Just(Trouble::Refuses(StatusCode::PermissionDenied)),
+        3 => Just(Fault::None),
+        1 => Just(Fault::Lost),
+        1 => Just(Fault::AnswerLost),
+        1 => Just(Fault::Refuses(StatusCode::PermissionDenied)),
     ];
     let meanwhile = prop::option::of((0..ORIGINALS.len(), 0..SCLS.len()));
     prop_oneof![
@@ -467,7 +467,7 @@ fn write(shard: &mut Shard, at: usize, strings: usize, scls: usize) {
 }
 
 /// Checks that the remote SCLs have exactly the announcements that the tree specifies.
-fn compare(shard: &Shard, others: &Others) {
+fn compare(shard: &Shard, others: &RemoteScls) {
     let mut wished = BTreeMap::new();
     for (at, _) in ORIGINALS {
         let original = shard.tree().resource(&path(at)).unwrap();
@@ -502,7 +502,7 @@ proptest! {
     #[test]
     fn announcements_converge_despite_random_failures(events in prop::collection::vec(event(), 1..25)) {
         let mut shard = Shard::default();
-        let mut others = Others { is_random: true, ..Others::default() };
+        let mut others = RemoteScls { is_random: true, ..RemoteScls::default() };
         for event in events {
             shard.at = Timestamp(shard.at.0 + 1);
             match event {

@@ -46,19 +46,19 @@ fn attribute(row: &Row) -> &'static AttributeDef {
 }
 
 /// The fixture for one type: a parent in which to create resources, and an existing resource.
-struct Ground {
+struct TypeFixture {
     world: World,
     of: ResourceType,
     holder: Path,
     standing: Path,
 }
 
-impl Ground {
-    fn of(of: ResourceType) -> Ground {
+impl TypeFixture {
+    fn of(of: ResourceType) -> TypeFixture {
         let mut world = World::new();
         let standing = world.make(of);
         let holder = standing.parent().unwrap_or_default();
-        Ground { world, of, holder, standing }
+        TypeFixture { world, of, holder, standing }
     }
 
     /// Deletes an existing resource with a fixed name, because there can only be one.
@@ -175,11 +175,11 @@ fn asked(row: &Row) -> impl Iterator<Item = (&'static str, String)> + '_ {
     request.filter(|(_, mode)| mode != "NA")
 }
 
-fn ask(ground: &mut Ground, row: &Row, request: &str, mode: &str) -> Result<(), String> {
+fn ask(ground: &mut TypeFixture, row: &Row, request: &str, mode: &str) -> Result<(), String> {
     // The previous check may have deleted the resource.
     if matches!(ground.world.admitted(Method::Retrieve, &ground.standing), Err(refusal) if refusal.status == StatusCode::NotFound)
     {
-        *ground = Ground::of(ground.of);
+        *ground = TypeFixture::of(ground.of);
     }
     match request {
         "create" => ground.create(row, mode),
@@ -193,7 +193,7 @@ fn the_modes_of_every_attribute_are_enforced() {
     let mut wrong = Vec::new();
     let mut walked = 0;
     for of_type in types() {
-        let mut ground = Ground::of(of_type);
+        let mut ground = TypeFixture::of(of_type);
         for row in rows.iter().filter(|row| of(row) == of_type) {
             for (request, mode) in asked(row) {
                 walked += 1;
@@ -211,7 +211,7 @@ fn a_mutated_row_is_detected() {
     let rows = rows("attributes");
     let mut missed = Vec::new();
     for of_type in types() {
-        let mut ground = Ground::of(of_type);
+        let mut ground = TypeFixture::of(of_type);
         for row in rows.iter().filter(|row| of(row) == of_type && !is_lenient(row)) {
             for (request, mode) in asked(row) {
                 let otherwise = match mode.as_str() {

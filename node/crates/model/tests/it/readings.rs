@@ -115,7 +115,7 @@ impl Shard {
         assert!(address.ends_with(&repeated.id), "{address} is not {}", repeated.id);
     }
 
-    fn carry_out(&mut self, step: &Step) {
+    fn run_step(&mut self, step: &Step) {
         match *step {
             Step::Store { age, length, content, once } => {
                 let first = Timestamp(self.at.0 - age);
@@ -218,7 +218,7 @@ proptest! {
     fn pages_match_a_full_sort(steps in steps(), queries in queries()) {
         let mut shard = container();
         for step in &steps {
-            shard.carry_out(step);
+            shard.run_step(step);
         }
         let container = path(CONTAINER);
         let kept = shard.kept(&container);
@@ -239,7 +239,7 @@ proptest! {
     fn overlapping_instances_match_a_full_scan(steps in steps()) {
         let mut shard = container();
         for step in &steps {
-            shard.carry_out(step);
+            shard.run_step(step);
         }
         let container = path(CONTAINER);
         let kept = shard.kept(&container);

@@ -18,13 +18,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// A connection that is replaced sooner suggests two devices with the same client id, which disconnect each other.
-const SHORT: Duration = Duration::from_secs(60);
+const CONFLICT_WINDOW: Duration = Duration::from_secs(60);
 /// Backoff before a new connection replaces a short-lived one, so that both devices get some messages through. Clients
 /// wait 15 s for the CONNACK.
-const PAUSE_FIRST: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(8);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Time for an old connection to store its last messages.
-const END_WITHIN: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Entity and client id.
 pub(super) type ClientKey = (String, String);
@@ -49,13 +49,13 @@ struct Entry {
     is_present: bool,
     /// The number of consecutive short-lived connections that were replaced.
     conflicts: u32,
-    dismissal: watch::Sender<Option<Dismissal>>,
+    dismissal: watch::Sender<Option<Takeover>>,
     ended: CancellationToken,
 }
 
 /// The reason why a connection must close.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Dismissal {
+pub(super) enum Takeover {
     /// The client has reconnected to this edge; `is_clean` is true for a new session.
     Replaced { is_clean: bool },
     /// The client has connected to another edge, and resumes its session there.
@@ -63,11 +63,11 @@ pub(super) enum Dismissal {
 }
 
 /// The registration of a connected client, which is removed on drop.
-pub(super) struct Seat {
+pub(super) struct ClientRegistration {
     clients: Arc<Clients>,
     key: ClientKey,
     number: u64,
-    dismissal: watch::Receiver<Option<Dismissal>>,
+    dismissal: watch::Receiver<Option<Takeover>>,
     ended: CancellationToken,
 }
 
@@ -77,17 +77,17 @@ impl Clients {
     }
 
     /// Registers a client, and waits for its previous connection to close.
-    pub(super) async fn enter(self: &Arc<Self>, key: ClientKey, address: SocketAddr, is_clean: bool) -> Seat {
+    pub(super) async fn enter(self: &Arc<Self>, key: ClientKey, address: SocketAddr, is_clean: bool) -> ClientRegistration {
         if let Some((rival, conflicts)) = self.rival(&key) {
             let why = format!("the client id keeps reconnecting, also from {}; use a unique id for each device", rival.ip());
             self.metrics.refusals.add(&key.0, &key.1, address, "", &why);
-            sleep(doubled(PAUSE_FIRST, PAUSE_MAX, conflicts)).await;
+            sleep(doubled(BACKOFF_MIN, BACKOFF_MAX, conflicts)).await;
         }
-        let (seat, older) = self.sit(key, address);
+        let (seat, older) = self.register(key, address);
         if let Some(older) = older {
-            older.dismissal.send_replace(Some(Dismissal::Replaced { is_clean }));
+            older.dismissal.send_replace(Some(Takeover::Replaced { is_clean }));
             // A message that the cluster cannot store now must not block the new connection.
-            let _ = timeout(END_WITHIN, older.ended.cancelled()).await;
+            let _ = timeout(CLOSE_TIMEOUT, older.ended.cancelled()).await;
         }
         seat
     }
@@ -100,7 +100,7 @@ impl Clients {
     }
 
     /// Registers a connection, and returns the entry that it replaces.
-    fn sit(self: &Arc<Self>, key: ClientKey, address: SocketAddr) -> (Seat, Option<Entry>) {
+    fn register(self: &Arc<Self>, key: ClientKey, address: SocketAddr) -> (ClientRegistration, Option<Entry>) {
         let (dismissal, dismissed) = watch::channel(None);
         let ended = CancellationToken::new();
         let mut state = self.state.lock();
@@ -119,18 +119,18 @@ impl Clients {
         };
         state.connections.insert(key.clone(), entry);
         drop(state);
-        (Seat { clients: Arc::clone(self), key, number, dismissal: dismissed, ended }, older)
+        (ClientRegistration { clients: Arc::clone(self), key, number, dismissal: dismissed, ended }, older)
     }
 }
 
 impl Entry {
     /// Returns true if a new connection of the client would replace this one soon after it started.
     fn is_in_conflict(&self) -> bool {
-        self.is_present && self.since.elapsed() < SHORT
+        self.is_present && self.since.elapsed() < CONFLICT_WINDOW
     }
 }
 
-impl Seat {
+impl ClientRegistration {
     /// Records that the client has disconnected, so that its next connection is not a conflict.
     pub(super) fn leave(&self) {
         let mut state = self.clients.state.lock();
@@ -141,7 +141,7 @@ impl Seat {
     }
 
     /// Resolves when the connection must close.
-    pub(super) async fn dismissed(&mut self) -> Dismissal {
+    pub(super) async fn dismissed(&mut self) -> Takeover {
         match self.dismissal.wait_for(Option::is_some).await.map(|dismissal| *dismissal) {
             Ok(Some(dismissal)) => dismissal,
             // Only another connection of the client drops the sender, after it has sent the reason.
@@ -154,7 +154,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ClientRegistration {
     fn drop(&mut self) {
         let mut state = self.clients.state.lock();
         if state.connections.get(&self.key).is_some_and(|entry| entry.number == self.number) {

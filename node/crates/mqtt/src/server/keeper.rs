@@ -1,7 +1,7 @@
 //! Keeps the persistent session of one connection up to date in the tree.
 
 use super::{
-    kept::{AMENDED_FROM, Amendment, Document, Intrusion, KeptSubscription, SessionPlace, Watch},
+    kept::{AMENDED_FROM, Amendment, Document, ForeignWrite, KeptSubscription, SessionLocation, Watch},
     subscriptions::{Opened, Subscriptions},
 };
 use crate::protocol::MessageRefusal;
@@ -17,12 +17,12 @@ use tokio::time::{sleep_until, timeout};
 /// redelivered.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 /// Interval at which the document's expirationTime is extended.
-const KEEP_EVERY: Duration = Duration::from_secs(60 * 60);
+const RENEW_EVERY: Duration = Duration::from_secs(60 * 60);
 /// Time for an older connection at another edge to publish its will.
-const END_WITHIN: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) struct Keeper {
-    place: SessionPlace,
+pub(super) struct SessionStore {
+    place: SessionLocation,
     pub(super) session_expiry: Duration,
     /// The connection that this one has replaced.
     before: Option<u64>,
@@ -56,7 +56,7 @@ struct Saved {
 }
 
 /// An event of a persistent session.
-pub(super) enum KeeperNews {
+pub(super) enum SessionStoreEvent {
     /// Storing these subscriptions has succeeded or failed.
     Saved(Vec<Opened>, Result<(), MessageRefusal>),
     SaveDue,
@@ -67,13 +67,13 @@ pub(super) enum KeeperNews {
 /// The session with which a connection starts.
 pub(super) struct Resumed {
     /// `None`: the session ends with the connection.
-    pub(super) keeper: Option<Keeper>,
+    pub(super) keeper: Option<SessionStore>,
     pub(super) subscriptions: Vec<KeptSubscription>,
 }
 
 /// Takes over a client's session, once an older connection on another edge has closed.
-pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: Duration) -> Resumed {
-    let mut keeper = Keeper {
+pub(super) async fn resume(place: SessionLocation, is_clean: bool, session_expiry: Duration) -> Resumed {
+    let mut keeper = SessionStore {
         place,
         session_expiry,
         before: None,
@@ -105,7 +105,7 @@ pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: 
     Resumed { keeper: (!session_expiry.is_zero()).then_some(keeper), subscriptions }
 }
 
-impl Keeper {
+impl SessionStore {
     async fn take_over(&mut self, document: Document) -> Vec<KeptSubscription> {
         let Document { connection, is_connected, mut subscriptions, .. } = document;
         let mut watch = match self.place.watch().await {
@@ -127,7 +127,7 @@ impl Keeper {
             return Vec::new();
         }
         // The edge of the older connection may have crashed.
-        if is_connected && let Ok(newest) = timeout(END_WITHIN, watch.ended(connection)).await {
+        if is_connected && let Ok(newest) = timeout(CLOSE_TIMEOUT, watch.ended(connection)).await {
             subscriptions = newest;
         }
         self.before = Some(connection);
@@ -137,9 +137,9 @@ impl Keeper {
     }
 
     /// Waits for the next event. `settled` is the number of messages that the client has acknowledged.
-    pub(super) async fn next(&mut self, settled: u64) -> KeeperNews {
+    pub(super) async fn next(&mut self, settled: u64) -> SessionStoreEvent {
         let due_at = self.due_at(settled);
-        let Keeper { saving, watch, before, .. } = self;
+        let SessionStore { saving, watch, before, .. } = self;
         let saved = async {
             match saving {
                 Some(saving) => saving.await,
@@ -161,18 +161,18 @@ impl Keeper {
         tokio::select! {
             saved = saved => self.finish_saving(saved),
             intrusion = intrusion => match intrusion {
-                Intrusion::Replaced => KeeperNews::Replaced,
-                Intrusion::Overwritten => {
+                ForeignWrite::Replaced => SessionStoreEvent::Replaced,
+                ForeignWrite::Overwritten => {
                     self.document_size = 0;
                     self.has_changed = true;
-                    KeeperNews::SaveDue
+                    SessionStoreEvent::SaveDue
                 }
             },
-            () = due => KeeperNews::SaveDue,
+            () = due => SessionStoreEvent::SaveDue,
         }
     }
 
-    fn finish_saving(&mut self, Saved { is_amendment, watch, confirmed, result }: Saved) -> KeeperNews {
+    fn finish_saving(&mut self, Saved { is_amendment, watch, confirmed, result }: Saved) -> SessionStoreEvent {
         self.saving = None;
         self.watch = self.watch.take().or(watch);
         if result.is_err() {
@@ -182,10 +182,10 @@ impl Keeper {
                 self.is_amendment_kept = false;
                 self.has_changed = true;
                 self.unconfirmed.extend(confirmed);
-                return KeeperNews::SaveDue;
+                return SessionStoreEvent::SaveDue;
             }
         }
-        KeeperNews::Saved(confirmed, result)
+        SessionStoreEvent::Saved(confirmed, result)
     }
 
     /// Returns the time of the next save, or `None` while a save is in progress or none is needed.
@@ -196,7 +196,7 @@ impl Keeper {
         if self.has_changed {
             return Some(self.saved_at);
         }
-        let kept_until = self.kept_at.map(|kept_at| kept_at + KEEP_EVERY);
+        let kept_until = self.kept_at.map(|kept_at| kept_at + RENEW_EVERY);
         let is_outdated = settled != self.settled || !self.changed_filters.is_empty();
         let progress = is_outdated.then(|| self.saved_at + SAVE_EVERY);
         kept_until.into_iter().chain(progress).min()
@@ -256,7 +256,7 @@ impl Keeper {
 
     fn save_document(&mut self, subscriptions: Vec<KeptSubscription>, settled: u64) {
         let now = Instant::now();
-        let keeps = self.kept_at.is_none_or(|kept_at| kept_at + KEEP_EVERY <= now);
+        let keeps = self.kept_at.is_none_or(|kept_at| kept_at + RENEW_EVERY <= now);
         if keeps {
             self.kept_at = Some(now);
             self.is_amendment_kept = false;
@@ -317,14 +317,14 @@ impl Keeper {
     /// Waits until the client has connected at another edge.
     pub(super) async fn replaced(&mut self) {
         match &mut self.watch {
-            Some(watch) => while watch.intrusion(self.before).await != Intrusion::Replaced {},
+            Some(watch) => while watch.intrusion(self.before).await != ForeignWrite::Replaced {},
             None => pending().await,
         }
     }
 
     /// Notifies the client's new edge that the older connection has closed.
     pub(super) async fn hand_over(self, subscriptions: Vec<KeptSubscription>) {
-        if let Err(refusal) = self.place.say_ended(subscriptions).await {
+        if let Err(refusal) = self.place.record_closed(subscriptions).await {
             tracing::debug!(why = refusal.why, "failed to hand over an MQTT session to another edge");
         }
     }

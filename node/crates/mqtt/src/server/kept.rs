@@ -6,9 +6,9 @@
 //! (docs/decisions/0084).
 
 use super::{
-    progress::{Checkpoint, MessagePlace},
-    source::{Beginning, Source, WhenFull},
-    writer::{Sender, Writer},
+    progress::{Checkpoint, MessagePosition},
+    source::{StartPoint, Source, WhenFull},
+    writer::{Sender, MessageWriter},
 };
 use crate::protocol::{MessageRefusal, QoS, RetainedWanted, Subscription, value};
 use banyan_client::{Client, observe::Position};
@@ -148,17 +148,17 @@ impl KeptSubscription {
     }
 
     /// Returns where the source for a path resumes.
-    pub(super) fn beginning(&self, scope: &Path) -> Beginning {
+    pub(super) fn beginning(&self, scope: &Path) -> StartPoint {
         let scope = scope.to_string();
         let Some(source) = self.sources.iter().find(|source| source.scope == scope) else {
-            return Beginning::Next;
+            return StartPoint::Next;
         };
         let times = source.times_ms.iter().map(|(last, time)| (Slot(*last), Timestamp(*time)));
         let seen = source.seen.iter().filter_map(|seen| {
-            let place = MessagePlace { time: Timestamp(seen.time_ms), sequence: seen.sequence };
+            let place = MessagePosition { time: Timestamp(seen.time_ms), sequence: seen.sequence };
             Some((Path::parse(&seen.container)?, place))
         });
-        Beginning::After(Checkpoint {
+        StartPoint::After(Checkpoint {
             position: Position::from_times(times),
             seen: seen.collect(),
             sent_until: source.sent_until_ms.map(Timestamp),
@@ -168,8 +168,8 @@ impl KeptSubscription {
 
 /// The location of one session in the tree.
 #[derive(Clone)]
-pub(super) struct SessionPlace {
-    writer: Arc<Writer>,
+pub(super) struct SessionLocation {
+    writer: Arc<MessageWriter>,
     client: Client,
     sender: Arc<Sender>,
     container: Path,
@@ -178,27 +178,27 @@ pub(super) struct SessionPlace {
 
 /// A write to a session's document by another connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Intrusion {
+pub(super) enum ForeignWrite {
     /// The client has connected elsewhere.
     Replaced,
     /// A write of the previous connection has arrived late.
     Overwritten,
 }
 
-impl SessionPlace {
+impl SessionLocation {
     /// Returns the location, or `None` if the client belongs to another SCL or its id is not a valid resource name.
     pub(super) fn new(
-        writer: &Arc<Writer>,
+        writer: &Arc<MessageWriter>,
         client: &Client,
         sender: &Arc<Sender>,
         client_id: &str,
-    ) -> Option<SessionPlace> {
+    ) -> Option<SessionLocation> {
         let own = writer.scl().local_path(&sender.client.entity.0)?;
         // A resource name cannot contain a slash.
         let name = client_id.replace('%', "%25").replace('/', "%2F");
         let sessions = own.child("containers").child(SESSIONS);
         let container = sessions.child("subcontainers").child(name);
-        container.is_sound().then(|| SessionPlace {
+        container.is_sound().then(|| SessionLocation {
             writer: Arc::clone(writer),
             client: client.clone(),
             sender: Arc::clone(sender),
@@ -222,7 +222,7 @@ impl SessionPlace {
     async fn latest<T: DeserializeOwned>(&self, container: &Path) -> Option<T> {
         let latest = container.child("contentInstances").child("latest");
         let question = || RequestPrimitive::new(Method::Retrieve, latest.clone(), self.entity());
-        match self.writer.ask(&self.sender, question).await.body {
+        match self.writer.send_with_retries(&self.sender, question).await.body {
             Body::Representation(instance) => match instance.get("content") {
                 Some(Value::Content(content)) => serde_json::from_slice(&content.bytes).ok(),
                 _ => None,
@@ -273,7 +273,7 @@ impl SessionPlace {
             body: Body::Representation(container.clone()),
             ..RequestPrimitive::new(Method::Update, path.clone(), self.entity())
         };
-        let answer = self.writer.ask(&self.sender, update).await;
+        let answer = self.writer.send_with_retries(&self.sender, update).await;
         if answer.status != StatusCode::Ok {
             tracing::debug!(status = ?answer.status, info = answer.info, "failed to update the expiry of an MQTT session");
         }
@@ -281,11 +281,11 @@ impl SessionPlace {
 
     pub(super) async fn delete(&self) {
         let deletion = || RequestPrimitive::new(Method::Delete, self.container.clone(), self.entity());
-        self.writer.ask(&self.sender, deletion).await;
+        self.writer.send_with_retries(&self.sender, deletion).await;
     }
 
     /// Records that this connection has closed and published its will, with the positions of its subscriptions.
-    pub(super) async fn say_ended(&self, subscriptions: Vec<KeptSubscription>) -> Result<(), MessageRefusal> {
+    pub(super) async fn record_closed(&self, subscriptions: Vec<KeptSubscription>) -> Result<(), MessageRefusal> {
         let document =
             Document { connection: self.connection, is_connected: false, subscriptions, revision: 0 };
         self.store(&self.subcontainer(ENDED), &document).await
@@ -298,7 +298,7 @@ impl SessionPlace {
     pub(super) async fn watch(&self) -> Result<Watch, MessageRefusal> {
         let scope = self.container.clone();
         let source =
-            Source::open(self.client.clone(), scope, self.entity(), Beginning::Next, WhenFull::Wait).await?;
+            Source::open(self.client.clone(), scope, self.entity(), StartPoint::Next, WhenFull::Wait).await?;
         Ok(Watch { source, container: self.container.clone(), connection: self.connection })
     }
 
@@ -320,7 +320,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Waits until another connection writes the document. `before` is the connection that this one has replaced.
-    pub(super) async fn intrusion(&mut self, before: Option<u64>) -> Intrusion {
+    pub(super) async fn intrusion(&mut self, before: Option<u64>) -> ForeignWrite {
         loop {
             let arrival = self.source.next().await;
             if arrival.container != self.container {
@@ -328,8 +328,8 @@ impl Watch {
             }
             match serde_json::from_slice::<Document>(&arrival.instance.content.bytes) {
                 Ok(document) if document.connection == self.connection => {}
-                Ok(document) if Some(document.connection) == before => return Intrusion::Overwritten,
-                _ => return Intrusion::Replaced,
+                Ok(document) if Some(document.connection) == before => return ForeignWrite::Overwritten,
+                _ => return ForeignWrite::Replaced,
             }
         }
     }
@@ -386,19 +386,19 @@ mod tests {
             .map(|text| Path::parse(text).expect("a path"));
         let checkpoint = Checkpoint {
             position: Position::from_times([(Slot(7), Timestamp(-1)), (Slot(u64::MAX), Timestamp(5))]),
-            seen: [(container, MessagePlace { time: Timestamp(6), sequence: 2 })].into(),
+            seen: [(container, MessagePosition { time: Timestamp(6), sequence: 2 })].into(),
             sent_until: Some(Timestamp(9)),
         };
         let kept = KeptSubscription::new(&subscription, [(&scope, &checkpoint)].into_iter());
         let text = serde_json::to_string(&kept).expect("JSON");
         let read: KeptSubscription = serde_json::from_str(&text).expect("the same");
         assert_eq!((&read, &read.subscription()), (&kept, &subscription));
-        assert!(matches!(read.beginning(&scope), Beginning::After(found) if found == checkpoint));
-        assert!(matches!(read.beginning(&Path::scl_base()), Beginning::Next));
+        assert!(matches!(read.beginning(&scope), StartPoint::After(found) if found == checkpoint));
+        assert!(matches!(read.beginning(&Path::scl_base()), StartPoint::Next));
 
         // Week-old commands are of no use to a subscription that may miss messages.
         let fleeting = Subscription { qos: QoS::AtMostOnce, ..subscription };
         let kept = KeptSubscription::new(&fleeting, [(&scope, &checkpoint)].into_iter());
-        assert!(matches!(kept.beginning(&scope), Beginning::Next));
+        assert!(matches!(kept.beginning(&scope), StartPoint::Next));
     }
 }

@@ -15,10 +15,10 @@ use tracing::debug;
 /// Timeout for the cluster to authenticate a client. PubSubClient waits 15 s for the CONNACK.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between authentication attempts.
-const IDENTIFY_AGAIN: Duration = Duration::from_millis(500);
+const IDENTIFY_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An authenticated client that has not received its CONNACK yet.
-pub(super) struct Newcomer {
+pub(super) struct AuthenticatedClient {
     pub(super) link: Link,
     pub(super) login: Login,
     pub(super) client: Client,
@@ -32,7 +32,7 @@ pub(super) async fn log_in(
     link: Link,
     peer: &Peer,
     half_open: HalfOpen,
-) -> Option<Newcomer> {
+) -> Option<AuthenticatedClient> {
     let address = peer.address;
     let (mut link, login) = match timeout(service.login_timeout, read_login(service, link, peer)).await {
         Ok(Some((link, Some(login)))) => (link, login),
@@ -50,7 +50,7 @@ pub(super) async fn log_in(
     // On timeout no CONNACK is sent, because some clients never reconnect after "server unavailable".
     let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
     match client {
-        Ok((client, credential)) => Some(Newcomer { link, login, client, credential, cluster }),
+        Ok((client, credential)) => Some(AuthenticatedClient { link, login, client, credential, cluster }),
         Err(refusal) => {
             // Without a password, the user name may be a token.
             let user = login.user.as_deref().filter(|_| login.password.is_some()).unwrap_or_default();
@@ -115,7 +115,7 @@ async fn identify(
                 return (cluster, Ok((client, credential)));
             }
             Err(Some(refusal)) => return (cluster, Err(refusal)),
-            Err(None) => sleep(IDENTIFY_AGAIN).await,
+            Err(None) => sleep(IDENTIFY_RETRY_DELAY).await,
         }
     }
 }

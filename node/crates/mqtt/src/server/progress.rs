@@ -6,15 +6,15 @@ use std::collections::{HashMap, VecDeque};
 
 /// The position of a message within its container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct MessagePlace {
+pub(super) struct MessagePosition {
     pub(super) time: Timestamp,
     /// Messages can have the same time.
     pub(super) sequence: u64,
 }
 
-impl MessagePlace {
-    pub(super) fn of(arrival: &Arrival) -> MessagePlace {
-        MessagePlace { time: arrival.instance.creation_time, sequence: arrival.instance.sequence }
+impl MessagePosition {
+    pub(super) fn of(arrival: &Arrival) -> MessagePosition {
+        MessagePosition { time: arrival.instance.creation_time, sequence: arrival.instance.sequence }
     }
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Checkpoint {
     /// The client has received everything that was created before this position.
     pub(super) position: Position,
     /// The client has also received everything up to these messages, by container.
-    pub(super) seen: HashMap<Path, MessagePlace>,
+    pub(super) seen: HashMap<Path, MessagePosition>,
     /// The time of the newest message that the client may have received.
     pub(super) sent_until: Option<Timestamp>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Checkpoint {
 pub(super) struct Progress {
     checkpoint: Checkpoint,
     /// Messages that the client has not acknowledged, by their number on the connection.
-    under_way: VecDeque<(u64, Path, MessagePlace)>,
+    under_way: VecDeque<(u64, Path, MessagePosition)>,
     /// The next position, and the number of the message with which it is reached.
     next: Option<(u64, Position)>,
     /// The newest position.
@@ -46,7 +46,7 @@ impl Progress {
 
     /// Records a sent message. `sent` is the number of messages sent to the client, including this one.
     pub(super) fn pass(&mut self, arrival: &Arrival, sent: u64) {
-        let place = MessagePlace::of(arrival);
+        let place = MessagePosition::of(arrival);
         self.under_way.push_back((sent, arrival.container.clone(), place));
         self.checkpoint.sent_until = self.checkpoint.sent_until.max(Some(place.time));
     }
@@ -109,7 +109,7 @@ mod tests {
         progress.pass(&first, 1);
         progress.settle(1);
         let seen = progress.checkpoint.seen[&first.container];
-        assert!(MessagePlace::of(&first) <= seen && MessagePlace::of(&second) > seen);
+        assert!(MessagePosition::of(&first) <= seen && MessagePosition::of(&second) > seen);
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
         progress.pass(&arrival("a", 12), 3);
         progress.reach(at(12), 3);
         progress.settle(3);
-        let seen = [(Path::scl_base().child("a"), MessagePlace { time: Timestamp(12), sequence: 1 })];
+        let seen = [(Path::scl_base().child("a"), MessagePosition { time: Timestamp(12), sequence: 1 })];
         assert_eq!((&progress.checkpoint.position, &progress.checkpoint.seen), (&at(12), &seen.into()));
         // Nothing new for this client.
         progress.reach(at(20), 3);

@@ -5,14 +5,14 @@
 
 use super::{
     Cluster, Service,
-    clients::{Dismissal, Seat},
-    keeper::{Keeper, KeeperNews, Resumed, resume},
-    kept::SessionPlace,
+    clients::{Takeover, ClientRegistration},
+    keeper::{SessionStore, SessionStoreEvent, Resumed, resume},
+    kept::SessionLocation,
     link::Link,
-    login::{Newcomer, log_in},
+    login::{AuthenticatedClient, log_in},
     registration::Registration,
-    subscriptions::{Arrived, Due, News, Opened, Subscriptions},
-    turns::Turns,
+    subscriptions::{Arrived, DueMessage, SubscriptionEvent, Opened, Subscriptions},
+    turns::WriteOrder,
     writer::{CREDENTIAL_ENDED, Outcome, Sender},
 };
 use crate::protocol::{
@@ -45,7 +45,7 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for storing what a client sent before it disconnected.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying to reserve memory for the next packet.
-const MEMORY_AGAIN: Duration = Duration::from_millis(100);
+const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// TCP keepalive interval for clients without an MQTT keep-alive. Mobile networks drop idle connections.
 const PROBE_EVERY: Duration = Duration::from_secs(120);
 /// Maximum number of containers per connection whose first retained message is compared with the newest value.
@@ -72,11 +72,11 @@ pub(super) async fn serve(service: Arc<Service>, channel: Arc<dyn Channel>, new:
 /// session cannot be resumed now.
 async fn enter(
     service: &Arc<Service>,
-    newcomer: Newcomer,
+    newcomer: AuthenticatedClient,
     peer: Peer,
     options: Option<Socket>,
 ) -> Option<Session> {
-    let Newcomer { mut link, login, client, credential, cluster } = newcomer;
+    let AuthenticatedClient { mut link, login, client, credential, cluster } = newcomer;
     let id = login.client_id;
     let assigned = id.is_empty().then(|| format!("{:016x}", rand::random::<u64>()));
     let key_id = assigned.clone().unwrap_or_else(|| id.clone());
@@ -89,7 +89,7 @@ async fn enter(
     let mut resumed = Resumed { keeper: None, subscriptions: Vec::new() };
     // A client without an id cannot have a session yet.
     if assigned.is_none() || !login.session_expiry.is_zero() {
-        let place = SessionPlace::new(&cluster.writer, &cluster.client, &sender, &key_id);
+        let place = SessionLocation::new(&cluster.writer, &cluster.client, &sender, &key_id);
         if let Some(place) = place {
             let resuming = timeout(RESUME_TIMEOUT, resume(place, login.is_clean, login.session_expiry));
             resumed = service.stop.run_until_cancelled(resuming).await?.ok()?;
@@ -122,14 +122,14 @@ async fn enter(
         will: None,
         link,
         pending: FuturesOrdered::new(),
-        turns: Turns::default(),
+        turns: WriteOrder::default(),
         compared: HashSet::new(),
         share: Share::default(),
         subscriptions,
         unanswered_subscribes: 0,
         keeper: keeper.map(Box::new),
     };
-    session.will = login.will.filter(|will| session.is_place(&will.message));
+    session.will = login.will.filter(|will| session.has_destination(&will.message));
     Some(session)
 }
 
@@ -146,13 +146,13 @@ struct Session {
     service: Arc<Service>,
     cluster: Arc<Cluster>,
     sender: Arc<Sender>,
-    seat: Seat,
+    seat: ClientRegistration,
     /// The message to publish if the connection is lost.
     will: Option<Will>,
     link: Link,
     /// Messages that are being stored.
     pending: FuturesOrdered<BoxFuture<'static, Stored>>,
-    turns: Turns,
+    turns: WriteOrder,
     /// Containers that got a retained message over this connection.
     compared: HashSet<Path>,
     /// Memory for the packets that are being received.
@@ -161,7 +161,7 @@ struct Session {
     /// Number of SUBSCRIBE packets without a SUBACK. They count against the limit of messages in flight.
     unanswered_subscribes: usize,
     /// `None`: the session ends with the connection.
-    keeper: Option<Box<Keeper>>,
+    keeper: Option<Box<SessionStore>>,
 }
 
 /// A message with its outcome.
@@ -180,8 +180,8 @@ enum Step {
     /// Bytes were sent or received.
     Exchanged,
     /// An event of a subscription.
-    News(News),
-    KeeperNews(KeeperNews),
+    SubscriptionEvent(SubscriptionEvent),
+    SessionStoreEvent(SessionStoreEvent),
     MemoryMayBeFree,
     End(Ending),
 }
@@ -193,7 +193,7 @@ enum Ending {
     Goodbye,
     /// The connection was lost, or the client violated the protocol or disconnected with its will.
     Lost,
-    Closed(Closing, Option<Dismissal>),
+    Closed(Closing, Option<Takeover>),
 }
 
 impl Ending {
@@ -234,7 +234,7 @@ impl Session {
         if let Ending::Closed(closing, _) = ending {
             self.link.connection.close(closing);
         }
-        let is_elsewhere = matches!(ending, Ending::Closed(_, Some(Dismissal::Elsewhere)));
+        let is_elsewhere = matches!(ending, Ending::Closed(_, Some(Takeover::Elsewhere)));
         let Session { service, cluster, sender, mut seat, will, link, mut keeper, .. } = self;
         let will = will.filter(|_| ending != Ending::Goodbye);
         // The client's next connection waits for the will, but not for this socket to close.
@@ -248,7 +248,7 @@ impl Session {
             let _ = timeout(FINISH_TIMEOUT, keeper.leave(std::mem::take(&mut kept))).await;
         }
         if let Some(will) = will {
-            let back = come_back(&mut seat, keeper.as_deref_mut());
+            let back = wait_for_reconnect(&mut seat, keeper.as_deref_mut());
             Box::pin(publish(&service, &cluster, &sender, back, will, ending)).await;
         }
         if let Some(keeper) = keeper.filter(|_| is_elsewhere) {
@@ -297,7 +297,7 @@ impl Session {
                         return Ending::REVOKED;
                     }
                 }
-                Step::News(news) => {
+                Step::SubscriptionEvent(news) => {
                     self.take(news);
                     // Batches the messages that are ready into one write.
                     while self.link.connection.has_room()
@@ -306,7 +306,7 @@ impl Session {
                         self.take(news);
                     }
                 }
-                Step::KeeperNews(KeeperNews::Saved(confirmed, result)) => {
+                Step::SessionStoreEvent(SessionStoreEvent::Saved(confirmed, result)) => {
                     if let Err(refusal) = result {
                         let why = format!("failed to store the session: {}", refusal.why);
                         self.service.report(&self.sender, "", &why);
@@ -316,10 +316,10 @@ impl Session {
                     }
                     confirmed.iter().for_each(|opened| self.answer(opened));
                 }
-                Step::KeeperNews(KeeperNews::Replaced) => {
-                    return Ending::Closed(Closing::Replaced, Some(Dismissal::Elsewhere));
+                Step::SessionStoreEvent(SessionStoreEvent::Replaced) => {
+                    return Ending::Closed(Closing::Replaced, Some(Takeover::Elsewhere));
                 }
-                Step::KeeperNews(KeeperNews::SaveDue) | Step::Exchanged | Step::MemoryMayBeFree => {}
+                Step::SessionStoreEvent(SessionStoreEvent::SaveDue) | Step::Exchanged | Step::MemoryMayBeFree => {}
                 Step::End(ending) => return ending,
             }
         }
@@ -350,9 +350,9 @@ impl Session {
             is_alive = self.link.exchange(is_open) => {
                 if is_alive { Step::Exchanged } else { Step::End(Ending::Lost) }
             }
-            Some(news) = self.subscriptions.next(has_room) => Step::News(news),
-            news = keeper => Step::KeeperNews(news),
-            () = sleep(MEMORY_AGAIN), if reading == Reading::WithoutMemory => Step::MemoryMayBeFree,
+            Some(news) = self.subscriptions.next(has_room) => Step::SubscriptionEvent(news),
+            news = keeper => Step::SessionStoreEvent(news),
+            () = sleep(MEMORY_RETRY_DELAY), if reading == Reading::WithoutMemory => Step::MemoryMayBeFree,
             () = silence => Step::End(Ending::Closed(Closing::Silence, None)),
             dismissal = self.seat.dismissed() => Step::End(Ending::Closed(Closing::Replaced, Some(dismissal))),
             () = self.service.stop.cancelled() => Step::End(Ending::Closed(Closing::Stop, None)),
@@ -458,7 +458,7 @@ impl Session {
 
     /// Returns true if a will's topic maps to a container. An invalid topic is reported to the operator now, because
     /// the will may never be published.
-    fn is_place(&self, message: &Message) -> bool {
+    fn has_destination(&self, message: &Message) -> bool {
         let Cluster { rules, writer, .. } = &*self.cluster;
         match rules.place(writer.scl(), &self.sender.client.entity, &message.topic) {
             Ok(Place::Container { .. }) => true,
@@ -474,7 +474,7 @@ impl Session {
     fn acknowledge(&mut self, stored: Stored) -> bool {
         let Stored { topic, arrived, receipt, outcome, unstored } = stored;
         if let Some((container, payload)) = unstored {
-            self.subscriptions.expect_no_more(&container, &payload);
+            self.subscriptions.forget_own_message(&container, &payload);
         }
         self.service.metrics.times.took(arrived.elapsed());
         self.service.count(&self.sender, &topic, &outcome);
@@ -487,9 +487,9 @@ impl Session {
         true
     }
 
-    fn take(&mut self, news: News) {
+    fn take(&mut self, news: SubscriptionEvent) {
         match news {
-            News::Opened(opened) => {
+            SubscriptionEvent::Opened(opened) => {
                 for (filter, refusal) in &opened.refusals {
                     self.service.report(&self.sender, filter, &refusal.why);
                 }
@@ -501,7 +501,7 @@ impl Session {
                     _ => self.answer(&opened),
                 }
             }
-            News::Arrived(arrived) => self.deliver(arrived),
+            SubscriptionEvent::Arrived(arrived) => self.deliver(arrived),
         }
     }
 
@@ -527,7 +527,7 @@ impl Session {
     fn deliver(&mut self, arrived: Box<Arrived>) {
         let connection = &mut self.link.connection;
         let due = self.subscriptions.due(&self.cluster.rules, &arrived);
-        if let Some(Due { topic, is_again, arrival, subscription }) = due {
+        if let Some(DueMessage { topic, is_again, arrival, subscription }) = due {
             if !connection.may_deliver(subscription.qos)
                 && let Some(topic) = connection.give_up()
             {
@@ -562,7 +562,7 @@ impl Session {
 }
 
 /// Waits until a disconnected client reconnects.
-async fn come_back(seat: &mut Seat, keeper: Option<&mut Keeper>) -> Dismissal {
+async fn wait_for_reconnect(seat: &mut ClientRegistration, keeper: Option<&mut SessionStore>) -> Takeover {
     let elsewhere = async {
         match keeper {
             Some(keeper) => keeper.replaced().await,
@@ -571,7 +571,7 @@ async fn come_back(seat: &mut Seat, keeper: Option<&mut Keeper>) -> Dismissal {
     };
     tokio::select! {
         dismissal = seat.dismissed() => dismissal,
-        () = elsewhere => Dismissal::Elsewhere,
+        () = elsewhere => Takeover::Elsewhere,
     }
 }
 
@@ -580,7 +580,7 @@ async fn publish(
     service: &Service,
     cluster: &Cluster,
     sender: &Sender,
-    back: impl Future<Output = Dismissal>,
+    back: impl Future<Output = Takeover>,
     Will { message, delay }: Will,
     ending: Ending,
 ) {
@@ -590,7 +590,7 @@ async fn publish(
         _ if delay.is_zero() || ending == Ending::REVOKED => None,
         _ => service.stop.run_until_cancelled(timeout(delay, back)).await.and_then(Result::ok),
     };
-    let is_back = matches!(dismissal, Some(Dismissal::Replaced { is_clean: false } | Dismissal::Elsewhere));
+    let is_back = matches!(dismissal, Some(Takeover::Replaced { is_clean: false } | Takeover::Elsewhere));
     if !delay.is_zero() && is_back {
         return;
     }

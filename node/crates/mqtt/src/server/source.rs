@@ -1,6 +1,6 @@
 //! A watch on the new messages of the containers at or below one path, for one subscription.
 
-use super::progress::{Checkpoint, MessagePlace};
+use super::progress::{Checkpoint, MessagePosition};
 use crate::protocol::{MessageRefusal, RefusalCause};
 use banyan_client::{
     Client, RequestError,
@@ -14,12 +14,12 @@ use tracing::debug;
 
 /// Timeout for one attempt to find the shard leaders.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// The first messages of a source.
 #[derive(Clone, Debug)]
-pub(super) enum Beginning {
+pub(super) enum StartPoint {
     /// The next message.
     Next,
     /// The retained messages.
@@ -56,17 +56,17 @@ impl Source {
         client: Client,
         scope: Path,
         entity: Entity,
-        beginning: Beginning,
+        beginning: StartPoint,
         when_full: WhenFull,
     ) -> Result<Source, MessageRefusal> {
-        let with_retained = matches!(beginning, Beginning::Retained);
+        let with_retained = matches!(beginning, StartPoint::Retained);
         let checkpoint = match beginning {
-            Beginning::After(checkpoint) => Some(checkpoint),
-            Beginning::Next | Beginning::Retained => None,
+            StartPoint::After(checkpoint) => Some(checkpoint),
+            StartPoint::Next | StartPoint::Retained => None,
         };
         let since = checkpoint.as_ref().map(|checkpoint| checkpoint.position.clone());
         let observation = Observation { scope: scope.clone(), entity: entity.clone(), since };
-        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut observer = loop {
             let deadline = Instant::now() + OPEN_TIMEOUT;
             let opened = if with_retained {
@@ -101,7 +101,7 @@ impl Source {
 
     /// Like [`Source::next`], but returns `None` when only the position has advanced.
     pub(super) async fn next_or_position(&mut self) -> Option<Arrival> {
-        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
             match self.observer.next_news().await {
                 Ok(News::Arrival(arrival)) if self.is_seen(&arrival) => continue,
@@ -137,7 +137,7 @@ impl Source {
     /// Returns true if an earlier connection of the client received the message.
     fn is_seen(&self, arrival: &Arrival) -> bool {
         let seen = self.beginning.seen.get(&arrival.container);
-        seen.is_some_and(|seen| MessagePlace::of(arrival) <= *seen)
+        seen.is_some_and(|seen| MessagePosition::of(arrival) <= *seen)
     }
 
     /// Returns true if an earlier connection of the client may have received the message.

@@ -8,7 +8,7 @@ use super::{
     kept::KeptSubscription,
     own_messages::OwnMessages,
     progress::Progress,
-    source::{Beginning, Source, WhenFull},
+    source::{StartPoint, Source, WhenFull},
     writer::Sender,
 };
 use crate::protocol::{
@@ -71,7 +71,7 @@ struct SourceKey {
 /// Sources that a subscription needs.
 struct NewSources {
     key: SourceKey,
-    scopes: Vec<(Path, Beginning)>,
+    scopes: Vec<(Path, StartPoint)>,
 }
 
 /// A requested filter.
@@ -82,7 +82,7 @@ struct Request {
 }
 
 /// An event of the subscriptions.
-pub(super) enum News {
+pub(super) enum SubscriptionEvent {
     Opened(Opened),
     Arrived(Box<Arrived>),
 }
@@ -111,7 +111,7 @@ pub(super) struct Arrived {
 }
 
 /// A message for the client.
-pub(super) struct Due<'a> {
+pub(super) struct DueMessage<'a> {
     pub(super) topic: String,
     /// True if an earlier connection of the client may have received the message.
     pub(super) is_again: bool,
@@ -131,7 +131,7 @@ impl Subscriptions {
         }
     }
 
-    /// Starts the subscriptions of one SUBSCRIBE; [`News::Opened`] reports the result. `subscriptions_max` is the limit
+    /// Starts the subscriptions of one SUBSCRIBE; [`SubscriptionEvent::Opened`] reports the result. `subscriptions_max` is the limit
     /// for the whole connection.
     pub(super) fn add(
         &mut self,
@@ -176,7 +176,7 @@ impl Subscriptions {
             };
             for (scope, beginning) in &mut sources.scopes {
                 *beginning = kept.beginning(scope);
-                if let (Beginning::After(checkpoint), Some(active)) =
+                if let (StartPoint::After(checkpoint), Some(active)) =
                     (&*beginning, self.active.get_mut(&text))
                 {
                     // The client may disconnect before its sources are open.
@@ -212,7 +212,7 @@ impl Subscriptions {
                     _permits: take_permits(cluster, entity, scopes)?,
                 };
                 active.subscription = subscription;
-                Ok(NewSources::new(key, scopes, &Beginning::Retained))
+                Ok(NewSources::new(key, scopes, &StartPoint::Retained))
             }
             Entry::Vacant(_) if is_full => {
                 let why = format!("more than {subscriptions_max} subscriptions (mqtt.subscriptions_max)");
@@ -229,7 +229,7 @@ impl Subscriptions {
                     _permits: take_permits(cluster, entity, filter.scopes())?,
                 };
                 let wants_retained = retained != RetainedWanted::Never;
-                let beginning = if wants_retained { Beginning::Retained } else { Beginning::Next };
+                let beginning = if wants_retained { StartPoint::Retained } else { StartPoint::Next };
                 let sources = NewSources::new(key, filter.scopes(), &beginning);
                 entry.insert(ActiveSubscription {
                     subscription,
@@ -303,14 +303,14 @@ impl Subscriptions {
 
     /// Waits for the next event, or returns `None` if there is nothing to wait for. Messages are returned only if
     /// `has_room`.
-    pub(super) async fn next(&mut self, has_room: bool) -> Option<News> {
+    pub(super) async fn next(&mut self, has_room: bool) -> Option<SubscriptionEvent> {
         loop {
             tokio::select! {
-                Some(opened) = self.opening.next() => return Some(News::Opened(self.start(opened))),
+                Some(opened) = self.opening.next() => return Some(SubscriptionEvent::Opened(self.start(opened))),
                 Some(arrived) = self.arriving.next(), if has_room => {
                     // `None` means that the source has stopped.
                     if let Some(arrived) = arrived {
-                        return Some(News::Arrived(arrived));
+                        return Some(SubscriptionEvent::Arrived(arrived));
                     }
                 }
                 else => return None,
@@ -357,7 +357,7 @@ impl Subscriptions {
     }
 
     /// Returns the message to deliver, if the subscription matches it.
-    pub(super) fn due<'a>(&'a mut self, rules: &TopicRules, arrived: &'a Arrived) -> Option<Due<'a>> {
+    pub(super) fn due<'a>(&'a mut self, rules: &TopicRules, arrived: &'a Arrived) -> Option<DueMessage<'a>> {
         let Arrived { key, source, arrival } = arrived;
         let arrival = arrival.as_ref()?;
         let active = self.of(key)?;
@@ -365,7 +365,7 @@ impl Subscriptions {
         let is_own = active.subscription.leaves_out_own
             && active.own_messages.remove(&arrival.container, &arrival.instance.content.bytes);
         let is_again = source.is_again(arrival);
-        (!is_own).then_some(Due { topic, is_again, arrival, subscription: &active.subscription })
+        (!is_own).then_some(DueMessage { topic, is_again, arrival, subscription: &active.subscription })
     }
 
     /// Resumes the source of a message. `sent` and `settled` count the messages to the client.
@@ -413,7 +413,7 @@ impl Subscriptions {
     }
 
     /// Removes a recorded message that was not stored, and that no watch will therefore return.
-    pub(super) fn expect_no_more(&mut self, container: &Path, payload: &Bytes) {
+    pub(super) fn forget_own_message(&mut self, container: &Path, payload: &Bytes) {
         for active in self.active.values_mut().filter(|active| active.subscription.leaves_out_own) {
             active.own_messages.remove(container, payload);
         }
@@ -429,7 +429,7 @@ impl ActiveSubscription {
 }
 
 impl NewSources {
-    fn new(key: SourceKey, scopes: &[Path], beginning: &Beginning) -> NewSources {
+    fn new(key: SourceKey, scopes: &[Path], beginning: &StartPoint) -> NewSources {
         NewSources { key, scopes: scopes.iter().map(|scope| (scope.clone(), beginning.clone())).collect() }
     }
 }

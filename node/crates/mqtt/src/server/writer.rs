@@ -24,9 +24,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// Retry delay if the cluster does not specify one.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum retry delay.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// The number of attempts after which a delayed write is reported to the operator. An election needs fewer.
 const ATTEMPTS_UNREPORTED: u32 = 3;
 /// Number of segments in the path of a container directly below an application or an scl.
@@ -36,7 +36,7 @@ pub(super) const CREDENTIAL_ENDED: &str = "the credential is no longer valid";
 const DELETED: &str = "the client's application was deleted while it was connected";
 
 /// Stores messages in the tree.
-pub(super) struct Writer {
+pub(super) struct MessageWriter {
     forwarder: Forwarder,
     metrics: Arc<MqttMetrics>,
     scl: Scl,
@@ -66,14 +66,14 @@ pub(super) enum Outcome {
     Revoked(&'static str),
 }
 
-impl Writer {
+impl MessageWriter {
     pub(super) fn new(
         forwarder: Forwarder,
         cluster: &ClusterContext,
         edge: &EdgeContext,
         metrics: Arc<MqttMetrics>,
-    ) -> Writer {
-        Writer { forwarder, metrics, scl: cluster.scl().clone(), point: edge.point }
+    ) -> MessageWriter {
+        MessageWriter { forwarder, metrics, scl: cluster.scl().clone(), point: edge.point }
     }
 
     pub(super) fn scl(&self) -> &Scl {
@@ -105,7 +105,7 @@ impl Writer {
         let answer = if is_own && !message.payload.is_empty() {
             self.create_instance(sender, container, instance).await
         } else {
-            Ok(self.ask(sender, instance).await)
+            Ok(self.send_with_retries(sender, instance).await)
         };
         match answer {
             Ok(answer) => match answer.status {
@@ -142,10 +142,10 @@ impl Writer {
     ) -> Result<ResponsePrimitive, MessageRefusal> {
         // Read before the request: another message of the connection may be creating the application right now.
         let was_registered = sender.registration.is_confirmed();
-        let mut answer = self.ask(sender, &instance).await;
+        let mut answer = self.send_with_retries(sender, &instance).await;
         if answer.status == StatusCode::NotFound {
             self.create_containers(sender, container, was_registered).await?;
-            answer = self.ask(sender, instance).await;
+            answer = self.send_with_retries(sender, instance).await;
         }
         // The operator's topics map to many applications, none of which is its own.
         let is_stored = matches!(answer.status, StatusCode::Created | StatusCode::Ok);
@@ -167,7 +167,7 @@ impl Writer {
         let latest = container.child("contentInstances").child("latest");
         let entity = &sender.client.entity;
         let question = || RequestPrimitive::new(Method::Retrieve, latest.clone(), entity.clone());
-        match self.ask(sender, question).await.body {
+        match self.send_with_retries(sender, question).await.body {
             Body::Representation(instance) => {
                 matches!(instance.get("content"), Some(Value::Content(content)) if content.bytes == message.payload)
             }
@@ -191,8 +191,8 @@ impl Writer {
             resources.map(|length| Path::from_segments(segments[..length].to_vec())).collect();
         let mut missing = 0;
         for resource in &resources {
-            match self.ask(sender, || create(resource, sender)).await {
-                answer if is_there(&answer) => break,
+            match self.send_with_retries(sender, || create(resource, sender)).await {
+                answer if exists_after_create(&answer) => break,
                 answer if answer.status != StatusCode::NotFound => return Err(refusal(answer)),
                 _ if was_registered && resource.segments().len() == TOP_CONTAINER_SEGMENTS => {
                     sender.registration.mark_deleted();
@@ -202,8 +202,8 @@ impl Writer {
             }
         }
         for resource in resources[..missing].iter().rev() {
-            let answer = self.ask(sender, || create(resource, sender)).await;
-            if !is_there(&answer) {
+            let answer = self.send_with_retries(sender, || create(resource, sender)).await;
+            if !exists_after_create(&answer) {
                 return Err(refusal(answer));
             }
         }
@@ -211,7 +211,7 @@ impl Writer {
     }
 
     /// Retries a request until the cluster gives a definitive response.
-    pub(super) async fn ask(
+    pub(super) async fn send_with_retries(
         &self,
         sender: &Sender,
         request: impl Fn() -> RequestPrimitive,
@@ -236,12 +236,12 @@ impl Writer {
 
 /// Returns the retry delay: the response's retry time, with exponential backoff and jitter.
 fn pause(answer: &ResponsePrimitive, attempt: u32) -> Duration {
-    let wanted = answer.retry_after_ms.map_or(PAUSE, |ms| Duration::from_millis(ms.into()));
-    doubled(wanted, PAUSE_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
+    let wanted = answer.retry_after_ms.map_or(RETRY_DELAY, |ms| Duration::from_millis(ms.into()));
+    doubled(wanted, BACKOFF_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
 }
 
 /// Returns true if the response to a CREATE shows that the resource exists.
-fn is_there(answer: &ResponsePrimitive) -> bool {
+fn exists_after_create(answer: &ResponsePrimitive) -> bool {
     matches!(answer.status, StatusCode::Created | StatusCode::Conflict)
 }
 

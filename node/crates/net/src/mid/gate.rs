@@ -1,7 +1,7 @@
 //! A stream below OpenSSL that scans the plaintext part of the client's handshake, and holds back the bytes that
 //! contain a PSK identity until its key has been looked up.
 
-use super::scan::{PskIdentities, Scan};
+use super::scan::{PskIdentities, HandshakeScanner};
 use std::{
     collections::VecDeque,
     io,
@@ -11,16 +11,16 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Maximum number of bytes that a client may send during its handshake.
-const HANDSHAKE_OCTETS_MAX: usize = 64 << 10;
+const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
 /// Size of one read, which usually holds a whole handshake.
-const PIECE: usize = 4 << 10;
+const READ_BYTES: usize = 4 << 10;
 
-/// A stream that is scanned until [`Gate::open`].
+/// A stream that is scanned until [`HandshakeGate::open`].
 #[derive(Debug)]
-pub(super) struct Gate<S> {
+pub(super) struct HandshakeGate<S> {
     inner: S,
     /// `None` once the gate is open.
-    scan: Option<Scan>,
+    scan: Option<HandshakeScanner>,
     /// Bytes that have been read but not yet fully passed to OpenSSL.
     buffer: Vec<u8>,
     passed_on: usize,
@@ -30,12 +30,12 @@ pub(super) struct Gate<S> {
     alert: Vec<u8>,
 }
 
-impl<S> Gate<S> {
-    pub(super) fn new(inner: S) -> Gate<S> {
+impl<S> HandshakeGate<S> {
+    pub(super) fn new(inner: S) -> HandshakeGate<S> {
         let identities = VecDeque::new();
         let buffer = Vec::new();
         let alert = Vec::new();
-        Gate { inner, scan: Some(Scan::default()), buffer, passed_on: 0, octets: 0, identities, alert }
+        HandshakeGate { inner, scan: Some(HandshakeScanner::default()), buffer, passed_on: 0, octets: 0, identities, alert }
     }
 
     /// Returns the next identities that block the stream. Reading resumes once all have been taken.
@@ -55,7 +55,7 @@ impl<S> Gate<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gate<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for HandshakeGate<S> {
     /// Pending without a waker while identities are waiting: the caller that drives the handshake takes them and polls
     /// again.
     fn poll_read(
@@ -70,11 +70,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gate<S> {
                 gate.passed_on = 0;
                 return Pin::new(&mut gate.inner).poll_read(context, into);
             };
-            let mut piece = [0; PIECE];
+            let mut piece = [0; READ_BYTES];
             let mut piece = ReadBuf::new(&mut piece);
             ready!(Pin::new(&mut gate.inner).poll_read(context, &mut piece))?;
             gate.octets += piece.filled().len();
-            if gate.octets > HANDSHAKE_OCTETS_MAX {
+            if gate.octets > HANDSHAKE_BYTES_MAX {
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, "handshake is too long")));
             }
             gate.identities.extend(scan.read(piece.filled()));
@@ -99,7 +99,7 @@ fn is_fatal(record: &[u8]) -> bool {
     matches!(record, [21, _, _, 0, 2, 2, _])
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gate<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for HandshakeGate<S> {
     /// Holds back the fatal alert of a handshake, because its timing would reveal when OpenSSL failed.
     fn poll_write(
         mut self: Pin<&mut Self>,

@@ -6,7 +6,7 @@
 
 use super::{
     KeyLookup,
-    gate::Gate,
+    gate::HandshakeGate,
     scan::PskIdentities,
     suites::{LEGACY_SUITE, PskError, SUITES, context, export, handshake_error},
 };
@@ -40,7 +40,7 @@ use tracing::debug;
 
 /// Minimum delay before the alert of a failed handshake: well above the duration of a lookup, and short enough for a
 /// legitimate peer with a mistyped key.
-const FAILED_AFTER: Duration = Duration::from_millis(50);
+const ALERT_DELAY: Duration = Duration::from_millis(50);
 
 /// Server options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -52,20 +52,20 @@ pub struct PskConfig {
 /// Channel for peers that have a key known to `L`.
 pub struct Psk<L> {
     context: SslContext,
-    answers: Index<Ssl, Arc<Mutex<Answers>>>,
+    answers: Index<Ssl, Arc<Mutex<LookupResults>>>,
     lookup: L,
     stand_in: hmac::Key,
 }
 
 /// The lookup results of one handshake, read by OpenSSL's callback.
 #[derive(Default)]
-struct Answers {
-    answers: Vec<Answer>,
+struct LookupResults {
+    answers: Vec<LookupResult>,
     /// Index of the result that OpenSSL used.
     used_index: Option<usize>,
 }
 
-struct Answer {
+struct LookupResult {
     identity: Vec<u8>,
     key: Key,
     /// `None` for a dummy key.
@@ -83,7 +83,7 @@ impl<L: KeyLookup> Psk<L> {
     /// # Errors
     /// [`PskError`].
     pub fn new(lookup: L, config: PskConfig) -> Result<Psk<L>, PskError> {
-        let answers = Ssl::new_ex_index::<Arc<Mutex<Answers>>>()?;
+        let answers = Ssl::new_ex_index::<Arc<Mutex<LookupResults>>>()?;
         let mut suites = SUITES.to_vec();
         suites.extend(config.legacy.then_some(LEGACY_SUITE));
         let mut context = context(SslMethod::tls_server(), &suites)?;
@@ -102,10 +102,10 @@ impl<L: KeyLookup> Psk<L> {
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
-        let answers = Arc::new(Mutex::new(Answers::default()));
+        let answers = Arc::new(Mutex::new(LookupResults::default()));
         let mut ssl = Ssl::new(&self.context)?;
         ssl.set_ex_data(self.answers, Arc::clone(&answers));
-        let mut stream = SslStream::new(ssl, Gate::new(socket))?;
+        let mut stream = SslStream::new(ssl, HandshakeGate::new(socket))?;
         let mut identified_at = None;
         loop {
             let identities = match poll_fn(|context| step(&mut stream, context)).await {
@@ -130,16 +130,16 @@ impl<L: KeyLookup> Psk<L> {
     }
 
     /// Looks up the first known identity. If none is known, returns the first identity with a dummy key.
-    async fn look_up(&self, identities: PskIdentities, peer: SocketAddr) -> Option<Answer> {
+    async fn look_up(&self, identities: PskIdentities, peer: SocketAddr) -> Option<LookupResult> {
         // Always computed, so that an unknown identity takes no longer.
         let first = identities.first()?.clone();
         let stand_in = Key::from_slice(hmac::sign(&self.stand_in, &first).as_ref())?;
         for identity in identities {
             if let Some((key, owner)) = self.lookup.key(&identity, peer).await {
-                return Some(Answer { identity, key, owner: Some(owner) });
+                return Some(LookupResult { identity, key, owner: Some(owner) });
             }
         }
-        Some(Answer { identity: first, key: stand_in, owner: None })
+        Some(LookupResult { identity: first, key: stand_in, owner: None })
     }
 }
 
@@ -156,7 +156,7 @@ impl<L> fmt::Debug for Psk<L> {
 }
 
 /// Drives the handshake until it finishes or the peer has sent identities.
-fn step(stream: &mut SslStream<Gate<TcpStream>>, context: &mut Context<'_>) -> Poll<io::Result<Step>> {
+fn step(stream: &mut SslStream<HandshakeGate<TcpStream>>, context: &mut Context<'_>) -> Poll<io::Result<Step>> {
     let progress = Pin::new(&mut *stream).poll_accept(context);
     if let Some(identities) = stream.get_mut().next_identities() {
         return Poll::Ready(Ok(Step::Identified(identities)));
@@ -164,13 +164,13 @@ fn step(stream: &mut SslStream<Gate<TcpStream>>, context: &mut Context<'_>) -> P
     progress.map(|result| result.map(|()| Step::Done).map_err(handshake_error))
 }
 
-/// Sends the alert of a failed handshake. The alert is delayed to a multiple of [`FAILED_AFTER`] after the identity
+/// Sends the alert of a failed handshake. The alert is delayed to a multiple of [`ALERT_DELAY`] after the identity
 /// arrived, so that it does not reveal the duration of the lookup.
-async fn send_alert(gate: &mut Gate<TcpStream>, identified_at: Option<Instant>) {
+async fn send_alert(gate: &mut HandshakeGate<TcpStream>, identified_at: Option<Instant>) {
     let Some((socket, alert)) = gate.take_alert() else { return };
     if let Some(start) = identified_at {
-        let steps = start.elapsed().as_nanos() / FAILED_AFTER.as_nanos() + 1;
-        sleep_until(start + FAILED_AFTER * u32::try_from(steps).unwrap_or(u32::MAX)).await;
+        let steps = start.elapsed().as_nanos() / ALERT_DELAY.as_nanos() + 1;
+        sleep_until(start + ALERT_DELAY * u32::try_from(steps).unwrap_or(u32::MAX)).await;
     }
     // Errors do not matter: the peer may be gone.
     if let Err(gone) = socket.write_all(&alert).await {
@@ -178,7 +178,7 @@ async fn send_alert(gate: &mut Gate<TcpStream>, identified_at: Option<Instant>) 
     }
 }
 
-impl Answers {
+impl LookupResults {
     /// Writes the key of the identity that OpenSSL requests, and returns its length, or 0 if the identity was not
     /// looked up.
     fn write_key(&mut self, identity: &[u8], key: &mut [u8]) -> usize {
@@ -192,7 +192,7 @@ impl Answers {
 
     /// Returns the owner of the key that was used, and drops the keys.
     fn take_owner(&mut self) -> Option<KeyOwner> {
-        let Answers { mut answers, used_index } = std::mem::take(self);
+        let LookupResults { mut answers, used_index } = std::mem::take(self);
         answers.get_mut(used_index?)?.owner.take()
     }
 }

@@ -14,7 +14,7 @@ use banyan_model::security::IDENTITY_OCTETS_MAX;
 pub(super) const IDENTITIES_MAX: usize = 8;
 
 const RECORD_HEADER: usize = 5;
-const RECORD_OCTETS_MAX: usize = 1 << 14;
+const RECORD_BYTES_MAX: usize = 1 << 14;
 const CHANGE_CIPHER_SPEC: u8 = 20;
 const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;
@@ -29,7 +29,7 @@ pub(super) type PskIdentities = Vec<Vec<u8>>;
 
 /// Parser state for the client's byte stream.
 #[derive(Debug, Default)]
-pub(super) struct Scan {
+pub(super) struct HandshakeScanner {
     header: Vec<u8>,
     kind: u8,
     /// Remaining bytes of the current record.
@@ -40,7 +40,7 @@ pub(super) struct Scan {
     ended: bool,
 }
 
-impl Scan {
+impl HandshakeScanner {
     /// Scans more bytes, and returns the identities of the messages that they complete.
     pub(super) fn read(&mut self, mut octets: &[u8]) -> Vec<PskIdentities> {
         let mut identities = Vec::new();
@@ -68,7 +68,7 @@ impl Scan {
         self.kind = kind;
         self.left = usize::from(u16::from_be_bytes([high, low]));
         let plain = matches!(kind, CHANGE_CIPHER_SPEC | ALERT | HANDSHAKE);
-        self.ended = !plain || major != 3 || self.left == 0 || self.left > RECORD_OCTETS_MAX;
+        self.ended = !plain || major != 3 || self.left == 0 || self.left > RECORD_BYTES_MAX;
     }
 
     fn messages(&mut self, identities: &mut Vec<PskIdentities>) {

@@ -38,7 +38,7 @@ struct Frame {
 
 /// The reason why a connection must be closed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Fault {
+pub(super) struct FrameError {
     pub(super) code: CloseCode,
     pub(super) why: &'static str,
 }
@@ -46,7 +46,7 @@ pub(super) struct Fault {
 impl Decoder {
     /// Moves the payload to the start of the buffer, and returns its length. Responses to control frames are appended
     /// to `output`.
-    pub(super) fn decode(&mut self, octets: &mut [u8], output: &mut BytesMut) -> Result<usize, Fault> {
+    pub(super) fn decode(&mut self, octets: &mut [u8], output: &mut BytesMut) -> Result<usize, FrameError> {
         let mut read = 0;
         let mut written = 0;
         loop {
@@ -101,8 +101,8 @@ impl Decoder {
 }
 
 /// Starts a frame if its header is complete.
-fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault> {
-    let fault = |why| Fault { code: CloseCode::Protocol, why };
+fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, FrameError> {
+    let fault = |why| FrameError { code: CloseCode::Protocol, why };
     let parsed =
         FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("unknown frame opcode"))?;
     let Some((FrameHeader { is_final, rsv1, rsv2, rsv3, opcode, mask }, missing)) = parsed else {
@@ -125,7 +125,7 @@ fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault
     match opcode {
         OpCode::Control(_) if !is_final || missing > CONTROL_MAX => Err(fault("control frame is fragmented or too long")),
         OpCode::Data(Data::Text) => {
-            Err(Fault { code: CloseCode::Unsupported, why: "text frames are not supported; send binary frames (binaryType)" })
+            Err(FrameError { code: CloseCode::Unsupported, why: "text frames are not supported; send binary frames (binaryType)" })
         }
         _ => Ok(Some(Frame { opcode, mask, missing, control: Vec::new() })),
     }

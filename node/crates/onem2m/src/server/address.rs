@@ -1,6 +1,6 @@
 //! Parses all forms of oneM2M addresses (docs/standard/onem2m/requests.md 2).
 
-use super::answer::{Answer, Code};
+use super::answer::{OneM2mResponse, Code};
 use banyan_model::{
     Path,
     onem2m::id::{self, CseNames},
@@ -20,8 +20,8 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn parse(names: &CseNames, provider: &str, text: &str) -> Result<Address, Answer> {
-        let unknown = |why: String| Answer::refusal(Code::NOT_FOUND, why);
+    pub(super) fn parse(names: &CseNames, provider: &str, text: &str) -> Result<Address, OneM2mResponse> {
+        let unknown = |why: String| OneM2mResponse::refusal(Code::NOT_FOUND, why);
         let within = id::without_provider(provider, text);
         if within.starts_with("//") {
             return Err(unknown(format!(
@@ -29,7 +29,7 @@ impl Address {
             )));
         }
         let path = Path::parse(within.trim_matches('/'))
-            .ok_or_else(|| Answer::wrong("the address is malformed or too long"))?;
+            .ok_or_else(|| OneM2mResponse::bad_request("the address is malformed or too long"))?;
         let segments = match path.segments() {
             [cse, rest @ ..] if *cse == names.id => rest,
             // An AE-ID that starts with S is unique within the provider.

@@ -58,7 +58,7 @@ impl Code {
     pub(super) const NOT_SUBSCRIBABLE: Code = Code::new(5203, HttpStatus::FORBIDDEN);
     pub(super) const VERIFICATION_FAILED: Code = Code::new(5204, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const NOT_ACCEPTABLE: Code = Code::new(5207, HttpStatus::NOT_ACCEPTABLE);
-    pub(super) const MEMBERS_SILENT: Code = Code::new(5209, HttpStatus::INTERNAL_SERVER_ERROR);
+    pub(super) const MEMBERS_NOT_RESPONDED: Code = Code::new(5209, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const TOO_MANY_MEMBERS: Code = Code::new(6010, HttpStatus::BAD_REQUEST);
     /// oneM2M has no codes for these three conditions. Load balancers and libraries act on the HTTP status.
     const BUSY: Code = Code::new(5000, HttpStatus::SERVICE_UNAVAILABLE);
@@ -76,7 +76,7 @@ impl Code {
 
 /// A oneM2M response. Most functions here use it as their error type, so the optional fields are boxed.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct OneM2mResponse {
     pub(super) code: Code,
     pub(super) content: Json,
     details: Option<Box<Details>>,
@@ -92,47 +92,47 @@ struct Details {
     on_sent: Option<SentCallback>,
 }
 
-impl Answer {
-    pub(super) fn new(code: Code, content: Json) -> Answer {
-        Answer { code, content, details: None }
+impl OneM2mResponse {
+    pub(super) fn new(code: Code, content: Json) -> OneM2mResponse {
+        OneM2mResponse { code, content, details: None }
     }
 
-    pub(super) fn ok(content: Json) -> Answer {
-        Answer::new(Code::OK, content)
+    pub(super) fn ok(content: Json) -> OneM2mResponse {
+        OneM2mResponse::new(Code::OK, content)
     }
 
-    pub(super) fn refusal(code: Code, why: impl Into<String>) -> Answer {
-        Answer::new(code, json!({ "m2m:dbg": why.into() }))
+    pub(super) fn refusal(code: Code, why: impl Into<String>) -> OneM2mResponse {
+        OneM2mResponse::new(code, json!({ "m2m:dbg": why.into() }))
     }
 
     /// Returns the error response for a malformed request.
-    pub(super) fn wrong(why: impl Into<String>) -> Answer {
-        Answer::refusal(Code::BAD_REQUEST, why)
+    pub(super) fn bad_request(why: impl Into<String>) -> OneM2mResponse {
+        OneM2mResponse::refusal(Code::BAD_REQUEST, why)
     }
 
     /// Returns the error response for a request that may succeed if it is retried shortly.
-    pub(super) fn busy(why: &str) -> Answer {
-        Answer::refusal(Code::BUSY, why).with(|details| details.retry_after_ms = Some(1_000))
+    pub(super) fn busy(why: &str) -> OneM2mResponse {
+        OneM2mResponse::refusal(Code::BUSY, why).with(|details| details.retry_after_ms = Some(1_000))
     }
 
-    pub(super) fn over_rate(refusal: ResponsePrimitive) -> Answer {
-        Answer { code: Code::OVER_RATE, ..refusal.into() }
+    pub(super) fn over_rate(refusal: ResponsePrimitive) -> OneM2mResponse {
+        OneM2mResponse { code: Code::OVER_RATE, ..refusal.into() }
     }
 
-    pub(super) fn about(self, resource: Path) -> Answer {
+    pub(super) fn about(self, resource: Path) -> OneM2mResponse {
         self.with(|details| details.resource = Some(resource))
     }
 
-    pub(super) fn continued_at(self, offset: Option<usize>) -> Answer {
+    pub(super) fn continued_at(self, offset: Option<usize>) -> OneM2mResponse {
         self.with(|details| details.next_offset = offset)
     }
 
-    pub(super) fn confirmed_by(self, on_sent: Option<SentCallback>) -> Answer {
+    pub(super) fn confirmed_by(self, on_sent: Option<SentCallback>) -> OneM2mResponse {
         self.with(|details| details.on_sent = on_sent)
     }
 
-    pub(super) fn with_code(self, code: Code) -> Answer {
-        Answer { code, ..self }
+    pub(super) fn with_code(self, code: Code) -> OneM2mResponse {
+        OneM2mResponse { code, ..self }
     }
 
     pub(super) fn resource(&self) -> Option<&Path> {
@@ -144,14 +144,14 @@ impl Answer {
         self.content["m2m:dbg"].as_str().unwrap_or_default()
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Details)) -> Answer {
+    fn with(mut self, change: impl FnOnce(&mut Details)) -> OneM2mResponse {
         change(self.details.get_or_insert_default());
         self
     }
 
     /// Builds the HTTP response to a request with the given headers.
     pub(super) fn into_response(self, request: &HeaderMap) -> Response {
-        let Answer { code, content, details } = self;
+        let OneM2mResponse { code, content, details } = self;
         let Details { resource, next_offset, retry_after_ms, on_sent } =
             details.map(|details| *details).unwrap_or_default();
         let has_content = !content.is_null();
@@ -194,15 +194,15 @@ impl Answer {
     }
 }
 
-impl From<Refusal> for Answer {
-    fn from(refusal: Refusal) -> Answer {
+impl From<Refusal> for OneM2mResponse {
+    fn from(refusal: Refusal) -> OneM2mResponse {
         ResponsePrimitive::from(refusal).into()
     }
 }
 
 /// Converts an error from the cluster, independently of the request.
-impl From<ResponsePrimitive> for Answer {
-    fn from(ResponsePrimitive { status, info, retry_after_ms, .. }: ResponsePrimitive) -> Answer {
+impl From<ResponsePrimitive> for OneM2mResponse {
+    fn from(ResponsePrimitive { status, info, retry_after_ms, .. }: ResponsePrimitive) -> OneM2mResponse {
         let (attribute, why) = info.split_once(": ").unwrap_or(("", &info));
         let code = match (status, attribute) {
             (StatusCode::BadRequest, "groupRequestIdentifier") => Code::GROUP_REQUEST_EXISTS,
@@ -223,11 +223,11 @@ impl From<ResponsePrimitive> for Answer {
             _ => Code::INTERNAL_ERROR,
         };
         let refusal = match short_name(attribute) {
-            Some(name) => Answer::refusal(code, format!("{name}: {why}")),
+            Some(name) => OneM2mResponse::refusal(code, format!("{name}: {why}")),
             None if info.is_empty() => {
-                Answer::refusal(code, code.http.canonical_reason().unwrap_or_default())
+                OneM2mResponse::refusal(code, code.http.canonical_reason().unwrap_or_default())
             }
-            None => Answer::refusal(code, info),
+            None => OneM2mResponse::refusal(code, info),
         };
         refusal.with(|details| details.retry_after_ms = retry_after_ms)
     }

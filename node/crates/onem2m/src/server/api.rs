@@ -58,7 +58,7 @@ impl Inbound for OneM2mApi {
 
 impl HttpApi for CseApi {
     fn handles(&self, request: &Request<RequestBody>) -> bool {
-        self.0.is_meant(request)
+        self.0.is_onem2m_request(request)
     }
 
     fn respond<'a>(

@@ -3,9 +3,9 @@
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::Content,
-    read::{Matches, READS_AT_ONCE},
+    read::{Matches, CONCURRENT_READS_MAX},
 };
 use banyan_model::{
     Method, Path, Value,
@@ -32,17 +32,17 @@ struct Descendant {
 }
 
 impl Call {
-    pub(super) async fn with_descendants(&self, address: &Address) -> Result<Answer, Answer> {
+    pub(super) async fn with_descendants(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let Descendant { path, name, mut attributes } = self.own(address).await?;
         let matches = self.descendants(&path).await?;
         if self.parameters.content == Content::ResourceAndReferences {
             let Matches { all, next_offset } = matches.with_roots_first();
             attributes.insert("ch".to_owned(), self.references(&all).into());
-            return Ok(Answer::ok(json!({ name: attributes })).about(path).continued_at(next_offset));
+            return Ok(OneM2mResponse::ok(json!({ name: attributes })).about(path).continued_at(next_offset));
         }
         let Matches { all, mut next_offset } = matches;
         let reads = stream::iter(all).map(|found| async move { self.readable(&found.path.into()).await });
-        let mut reads = reads.buffered(READS_AT_ONCE).enumerate();
+        let mut reads = reads.buffered(CONCURRENT_READS_MAX).enumerate();
         let (mut descendants, mut bytes) = (Vec::new(), 0);
         while let Some((at, view)) = reads.next().await {
             if bytes > CONTENT_BYTES_MAX {
@@ -63,16 +63,16 @@ impl Call {
             let own = if self.parameters.content == Content::Descendants { Map::new() } else { attributes };
             json!({ name: nested(own, descendants) })
         };
-        Ok(Answer::ok(content).about(path).continued_at(next_offset))
+        Ok(OneM2mResponse::ok(content).about(path).continued_at(next_offset))
     }
 
-    async fn own(&self, address: &Address) -> Result<Descendant, Answer> {
+    async fn own(&self, address: &Address) -> Result<Descendant, OneM2mResponse> {
         if address.is_cse_base() {
             let attributes = self.cse.attributes(self.parameters.is_old);
             return Ok(Descendant { path: Path::scl_base(), name: "m2m:cb".to_owned(), attributes });
         }
         if address.names.iter().any(|name| name == "fopt") || is_fan_out_point(&address.start) {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 "rcn: only 1, 6 and discovery are supported through fopt",
             ));
@@ -82,7 +82,7 @@ impl Call {
         Ok(Descendant { path, name, attributes })
     }
 
-    async fn descendants(&self, path: &Path) -> Result<Matches, Answer> {
+    async fn descendants(&self, path: &Path) -> Result<Matches, OneM2mResponse> {
         let filter = &self.parameters.filter;
         let mut search = self.request(Method::Retrieve, Purpose::Search);
         if let Some(onem2m) = &mut search.onem2m {

@@ -1,7 +1,7 @@
 //! The parameters in the request line and the headers (docs/standard/onem2m/requests.md 3).
 
 use super::{
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::Operation,
 };
 use banyan_model::onem2m::{filter::parse_time, id::CseNames};
@@ -40,20 +40,20 @@ pub(super) struct Head {
 }
 
 impl Head {
-    pub(super) fn read(parts: &Parts, names: &CseNames) -> Result<Head, Answer> {
+    pub(super) fn read(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
         let headers = &parts.headers;
-        let owned = |name| Ok::<_, Answer>(text(headers, name)?.map(str::to_owned));
+        let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
         if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
-            return Err(Answer::refusal(Code::NOT_ACCEPTABLE, "Accept: only JSON responses are supported"));
+            return Err(OneM2mResponse::refusal(Code::NOT_ACCEPTABLE, "Accept: only JSON responses are supported"));
         }
         if headers.contains_key("x-m2m-oet") {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 "X-M2M-OET: delayed execution is not supported",
             ));
         }
         if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
-            return Err(Answer::wrong("Via: notification loop detected: this CSE received its own notification"));
+            return Err(OneM2mResponse::bad_request("Via: notification loop detected: this CSE received its own notification"));
         }
         let number = match parts.method {
             Method::POST | Method::PUT => type_number(text(headers, "content-type")?.unwrap_or_default())?,
@@ -65,14 +65,14 @@ impl Head {
             Method::POST => Operation::Notify,
             Method::PUT => Operation::Update,
             Method::DELETE => Operation::Delete,
-            _ => return Err(Answer::refusal(Code::NOT_ALLOWED, "unsupported method; use GET, POST, PUT or DELETE")),
+            _ => return Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, "unsupported method; use GET, POST, PUT or DELETE")),
         };
         let request_id = owned("x-m2m-ri")?;
         // CoAP has no Via.
         if operation == Operation::Notify
             && request_id.as_deref().is_some_and(|id| is_notification_id(id, names))
         {
-            return Err(Answer::wrong("X-M2M-RI: notification loop detected: this CSE received its own notification"));
+            return Err(OneM2mResponse::bad_request("X-M2M-RI: notification loop detected: this CSE received its own notification"));
         }
         let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
         Ok(Head {
@@ -106,13 +106,13 @@ fn is_notification_id(id: &str, names: &CseNames) -> bool {
 }
 
 /// Returns the text of a header; `None` if it is missing or empty.
-fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, Answer> {
+fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, OneM2mResponse> {
     let mut values = headers.get_all(name).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if name != "accept" && values.any(|other| other != value) {
-        return Err(Answer::wrong(format!("{name}: sent more than once")));
+        return Err(OneM2mResponse::bad_request(format!("{name}: sent more than once")));
     }
-    let value = value.to_str().map_err(|_| Answer::wrong(format!("{name}: contains non-ASCII characters")))?;
+    let value = value.to_str().map_err(|_| OneM2mResponse::bad_request(format!("{name}: contains non-ASCII characters")))?;
     Ok(Some(value.trim()).filter(|value| !value.is_empty()))
 }
 
@@ -127,9 +127,9 @@ fn address(path: &str) -> String {
 }
 
 /// Returns the number in `application/json;ty=3`.
-fn type_number(content_type: &str) -> Result<Option<u32>, Answer> {
+fn type_number(content_type: &str) -> Result<Option<u32>, OneM2mResponse> {
     if content_type.contains("xml") || content_type.contains("cbor") {
-        return Err(Answer::refusal(
+        return Err(OneM2mResponse::refusal(
             Code::UNSUPPORTED_MEDIA_TYPE,
             "Content-Type: only JSON bodies are supported",
         ));
@@ -138,17 +138,17 @@ fn type_number(content_type: &str) -> Result<Option<u32>, Answer> {
     let number = parameters
         .find(|(name, _)| name.trim().eq_ignore_ascii_case("ty"))
         .map(|(_, number)| number.trim().parse());
-    number.transpose().map_err(|_| Answer::wrong("Content-Type: ty is not a valid resource type number"))
+    number.transpose().map_err(|_| OneM2mResponse::bad_request("Content-Type: ty is not a valid resource type number"))
 }
 
 /// Parses an expiration, given as a timestamp or as milliseconds from now, into the remaining time.
-fn time_left(expiry: &str) -> Result<Duration, Answer> {
+fn time_left(expiry: &str) -> Result<Duration, OneM2mResponse> {
     let millis = expiry.parse().ok().or_else(|| Some(parse_time(expiry)?.0.saturating_sub(clock::now_ms())));
     let millis: i64 = millis.ok_or_else(|| {
-        Answer::wrong("X-M2M-RET: expected milliseconds or a time such as 20261223T130122")
+        OneM2mResponse::bad_request("X-M2M-RET: expected milliseconds or a time such as 20261223T130122")
     })?;
     let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
     millis
         .map(Duration::from_millis)
-        .ok_or_else(|| Answer::refusal(Code::TIMEOUT, "X-M2M-RET: the request has already expired; times are in UTC"))
+        .ok_or_else(|| OneM2mResponse::refusal(Code::TIMEOUT, "X-M2M-RET: the request has already expired; times are in UTC"))
 }

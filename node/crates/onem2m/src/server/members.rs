@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     names::Location,
     parameters::Operation,
 };
@@ -22,7 +22,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::HashSet;
 
 /// Number of members that are looked up concurrently.
-const LOOKUPS_AT_ONCE: usize = 32;
+const CONCURRENT_LOOKUPS_MAX: usize = 32;
 /// Values of `mt` that are not resource type numbers.
 const MIXED: i64 = 0;
 const OLDEST: i64 = 20_001;
@@ -35,13 +35,13 @@ impl Call {
         &self,
         address: &Address,
         group: &mut Representation,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), OneM2mResponse> {
         let stored = match self.parameters.head.operation {
             Operation::Update => Some(self.locate(address).await?),
             _ => None,
         };
         if stored.as_ref().is_some_and(|stored| is_fan_out_point(&stored.path)) {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 "mid: cannot be updated through fopt; update the group itself",
             ));
@@ -51,14 +51,14 @@ impl Call {
         let ids: Vec<String> =
             extra::references(group, extra::MEMBERS).iter().map(|member| member.id.clone()).collect();
         let lookups = stream::iter(ids)
-            .map(|id| async move { Ok::<_, Answer>((self.locate_reference("mid", &id).await?, id)) });
-        let locations: Vec<_> = lookups.buffered(LOOKUPS_AT_ONCE).try_collect().await?;
+            .map(|id| async move { Ok::<_, OneM2mResponse>((self.locate_reference("mid", &id).await?, id)) });
+        let locations: Vec<_> = lookups.buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;
         let (mut members, mut known, mut is_mixed) = (Vec::new(), HashSet::new(), false);
         for (location, id) in locations {
             match strategy {
                 _ if is_of_type(&location, wanted) => {}
                 Some("ABANDON_GROUP") => {
-                    return Err(Answer::refusal(
+                    return Err(OneM2mResponse::refusal(
                         Code::MEMBER_TYPE_INCONSISTENT,
                         format!("mid: {id} is not of type {wanted}, which mt requires"),
                     ));

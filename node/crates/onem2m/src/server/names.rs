@@ -4,7 +4,7 @@
 use super::{
     Call, Cse,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
 };
 use banyan_http::Handler;
 use banyan_model::{
@@ -62,19 +62,19 @@ impl Cse {
     /// Sends a request to an address.
     pub(super) async fn send(&self, address: &Address, request: RequestPrimitive) -> ResponsePrimitive {
         let Some(name) = address.root_name() else {
-            return self.forwarder.handle(aimed(request, address.start.clone(), None, &address.names)).await;
+            return self.forwarder.handle(with_target(request, address.start.clone(), None, &address.names)).await;
         };
         let below = &address.names[1..];
         // The response to a non-blocking request arrives too late for a retry, so such a request bypasses the cache.
         if let Some(root) = self.root_names.get(name).filter(|_| request.correlation.is_none()) {
-            let response = self.forwarder.handle(aimed(request.clone(), root, Some(name), below)).await;
+            let response = self.forwarder.handle(with_target(request.clone(), root, Some(name), below)).await;
             if response.info != UNKNOWN_NAME {
                 return response;
             }
             self.root_names.remove(name);
         }
         match self.look_up(name).await {
-            Ok(root) => self.forwarder.handle(aimed(request, root, Some(name), below)).await,
+            Ok(root) => self.forwarder.handle(with_target(request, root, Some(name), below)).await,
             // Rejecting a non-blocking request immediately would reveal which names exist. Its stored result reports
             // that the name is unknown.
             Err(refusal)
@@ -82,7 +82,7 @@ impl Cse {
                     && self.hides_resources
                     && request.correlation.is_some() =>
             {
-                self.forwarder.handle(aimed(request, claim::place(name), Some(name), below)).await
+                self.forwarder.handle(with_target(request, claim::place(name), Some(name), below)).await
             }
             Err(refusal) => *refusal,
         }
@@ -91,7 +91,7 @@ impl Cse {
     /// Returns the path of the child of CSEBase with the given name.
     pub(super) async fn look_up(&self, name: &str) -> Result<Path, Box<ResponsePrimitive>> {
         let response =
-            self.forwarder.handle(aimed(self.question(Purpose::Name), claim::place(name), None, &[])).await;
+            self.forwarder.handle(with_target(self.question(Purpose::Name), claim::place(name), None, &[])).await;
         match (response.status, response.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri))) {
             (StatusCode::Ok, Some(root)) => {
                 self.root_names.insert(name, root.clone());
@@ -134,7 +134,7 @@ impl Call {
 
     /// Resolves an address. If resources are hidden, this fails unless the originator is allowed to know of the
     /// resource.
-    pub(super) async fn locate(&self, address: &Address) -> Result<Location, Answer> {
+    pub(super) async fn locate(&self, address: &Address) -> Result<Location, OneM2mResponse> {
         let question = if self.cse.hides_resources {
             self.request(Method::Retrieve, Purpose::Location)
         } else {
@@ -150,7 +150,7 @@ impl Call {
         method: Method,
         address: &Address,
         resource: &Representation,
-    ) -> Result<Location, Answer> {
+    ) -> Result<Location, OneM2mResponse> {
         let body = Body::Representation(resource.clone());
         self.locate_by(address, RequestPrimitive { body, ..self.request(method, Purpose::Location) }).await
     }
@@ -160,7 +160,7 @@ impl Call {
         &self,
         address: &Address,
         question: RequestPrimitive,
-    ) -> Result<Location, Answer> {
+    ) -> Result<Location, OneM2mResponse> {
         let response = self.cse.send(address, question).await;
         match (response.resource_uri.as_deref().and_then(|uri| self.cse.scl.local_path(uri)), response.body) {
             (Some(path), Body::Representation(view)) => Ok(Location { path, view }),
@@ -169,11 +169,11 @@ impl Call {
     }
 
     /// Resolves an address that is the value of an attribute.
-    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, Answer> {
+    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, OneM2mResponse> {
         let location = async { self.locate(&self.cse.address(address)?).await }.await;
         location.map_err(|refusal| match refusal.code {
             Code::NOT_FOUND | Code::BAD_REQUEST => {
-                Answer::wrong(format!("{attribute}: cannot resolve {address}: {}", refusal.reason()))
+                OneM2mResponse::bad_request(format!("{attribute}: cannot resolve {address}: {}", refusal.reason()))
             }
             _ => refusal,
         })
@@ -185,7 +185,7 @@ impl Call {
     }
 }
 
-fn aimed(
+fn with_target(
     mut request: RequestPrimitive,
     target: Path,
     root_name: Option<&String>,

@@ -4,7 +4,7 @@
 use super::{
     Call, Cse,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     head::{self, ORIGINATOR, RELEASE, REQUEST_ID},
     parameters::Operation,
 };
@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 /// Timeout for a target's response to a verification request. A single-threaded device needs more than its own timeout
 /// of 5 s.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A notification in flight.
 pub(super) struct Notification {
@@ -216,7 +216,7 @@ impl Call {
         method: Method,
         address: &Address,
         subscription: &Representation,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), OneM2mResponse> {
         // Authorize first, so that an unauthorized client cannot cause an outbound request.
         let location = self.authorize(method, address, subscription).await?;
         let group = location.path.parent().filter(|_| is_fan_out_point(&location.path));
@@ -227,7 +227,7 @@ impl Call {
         };
         let content =
             self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
-        let notification = &self.cse.notification(ANSWER_WITHIN).with(content, self.parameters.is_old);
+        let notification = &self.cse.notification(RESPONSE_TIMEOUT).with(content, self.parameters.is_old);
         let others = event::targets(subscription, extra::TARGETS)
             .filter(|target| id::originator(&self.cse.scl, target) != self.originator.id);
         let verifications = others.map(|target| async move {
@@ -238,11 +238,11 @@ impl Call {
                 .result;
             let name = id::originator(&self.cse.scl, target);
             match result.http_status {
-                0 => Err(Answer::refusal(
+                0 => Err(OneM2mResponse::refusal(
                     Code::VERIFICATION_FAILED,
                     format!("nu: {name} did not respond to the verification request: {}", result.transport_error),
                 )),
-                403 if target.starts_with('/') => Err(Answer::refusal(
+                403 if target.starts_with('/') => Err(OneM2mResponse::refusal(
                     Code::SUBSCRIBER_HAS_NO_PRIVILEGE,
                     format!("nu: {} has no permission to notify {name}", self.originator.id),
                 )),
@@ -253,27 +253,27 @@ impl Call {
     }
 
     /// Forwards a NOTIFY to its target application.
-    pub(super) async fn notify(&self, address: &Address) -> Result<Answer, Answer> {
-        self.refuse_non_blocking()?;
+    pub(super) async fn notify(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
+        self.reject_non_blocking()?;
         let location = self.locate(address).await?;
         let content: Json = serde_json::from_slice(&self.body)
-            .map_err(|error| Answer::wrong(format!("body: is not valid JSON: {error}")))?;
+            .map_err(|error| OneM2mResponse::bad_request(format!("body: is not valid JSON: {error}")))?;
         let mut names =
             content.as_object().into_iter().flatten().filter_map(|(name, _)| name.strip_prefix("m2m:"));
         let is_resource = names.any(|name| Type::named(name).is_some());
         if location.view.resource_type != ResourceType::Application || is_resource {
-            return Err(Answer::wrong(
+            return Err(OneM2mResponse::bad_request(
                 "Content-Type: ty is missing, and the request is not a notification to an AE; for example, application/json;ty=3 creates a container",
             ));
         }
-        let content = verbatim::wrap(&self.body).ok_or_else(|| Answer::wrong("body: is not valid JSON"))?;
+        let content = verbatim::wrap(&self.body).ok_or_else(|| OneM2mResponse::bad_request("body: is not valid JSON"))?;
         let _permit = self
             .cse
             .calling
             .try_acquire()
-            .map_err(|_| Answer::busy("too many notifications are being forwarded"))?;
+            .map_err(|_| OneM2mResponse::busy("too many notifications are being forwarded"))?;
         let notification =
-            Notification { from: self.originator.id.clone(), ..self.cse.notification(ANSWER_WITHIN) };
+            Notification { from: self.originator.id.clone(), ..self.cse.notification(RESPONSE_TIMEOUT) };
         let (target, contact) =
             (self.cse.scl.address(&location.path), self.request(Method::Retrieve, Purpose::Contact));
         let result = self
@@ -282,13 +282,13 @@ impl Call {
             .await
             .result;
         match result.http_status {
-            200..=299 => Ok(Answer::ok(Json::Null)),
-            403 => Err(Answer::refusal(
+            200..=299 => Ok(OneM2mResponse::ok(Json::Null)),
+            403 => Err(OneM2mResponse::refusal(
                 Code::NO_PRIVILEGE,
                 format!("{} has no permission to notify this AE", self.originator.id),
             )),
-            0 => Err(Answer::refusal(Code::NOT_REACHABLE, result.transport_error)),
-            status => Err(Answer::refusal(
+            0 => Err(OneM2mResponse::refusal(Code::NOT_REACHABLE, result.transport_error)),
+            status => Err(OneM2mResponse::refusal(
                 Code::NOT_REACHABLE,
                 format!("the AE responded with HTTP status {status}"),
             )),

@@ -4,7 +4,7 @@
 use super::{
     Cse,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::Parameters,
 };
 use banyan_edge_core::inbound::EdgeBinding;
@@ -41,28 +41,28 @@ impl Cse {
         peer: &Peer,
         parameters: &Parameters,
         address: &Address,
-    ) -> Result<Originator, Answer> {
+    ) -> Result<Originator, OneM2mResponse> {
         let origin = id::without_provider(&self.provider, &parameters.head.from);
         let is_registration = parameters.head.number == Some(number::AE);
         let has_password = has_password(origin);
         let wants_id = is_registration && ["", "C", "S"].contains(&origin);
         let claimed = match origin {
             "" if !is_registration => {
-                return Err(Answer::wrong("X-M2M-Origin: missing; send the AE-ID of your application"));
+                return Err(OneM2mResponse::bad_request("X-M2M-Origin: missing; send the AE-ID of your application"));
             }
             _ if origin.starts_with("//") => {
                 let why = format!(
                     "X-M2M-Origin: is not an AE or CSE of this provider, //{} (setting onem2m.provider)",
                     self.provider
                 );
-                return Err(Answer::refusal(Code::NO_PRIVILEGE, why));
+                return Err(OneM2mResponse::refusal(Code::NO_PRIVILEGE, why));
             }
             OLD_ADMINISTRATOR if !self.demands_proof => Some(Entity(self.scl.base.clone())),
             _ if has_password || wants_id && self.demands_proof => None,
-            _ if wants_id => id::entity(&self.scl, &self.names, &made_id(origin)),
+            _ if wants_id => id::entity(&self.scl, &self.names, &generate_id(origin)),
             _ => Some(
                 id::entity(&self.scl, &self.names, origin)
-                    .ok_or_else(|| Answer::wrong("X-M2M-Origin: is not a valid AE-ID or CSE-ID"))?,
+                    .ok_or_else(|| OneM2mResponse::bad_request("X-M2M-Origin: is not a valid AE-ID or CSE-ID"))?,
             ),
         };
         let basic = has_password.then(|| format!("Basic {}", BASE64_STANDARD.encode(origin)));
@@ -74,7 +74,7 @@ impl Cse {
                 StatusCode::PermissionDenied
                 | StatusCode::Forbidden
                 | StatusCode::RequestingEntityMissing => {
-                    Answer::refusal(Code::NOT_AUTHENTICATED, refusal.info.replace("From: ", "X-M2M-Origin: "))
+                    OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, refusal.info.replace("From: ", "X-M2M-Origin: "))
                 }
                 _ => refusal.into(),
             })?;
@@ -97,22 +97,22 @@ impl Cse {
         entity: &Entity,
         is_claimed: bool,
         parameters: &Parameters,
-    ) -> Result<String, Answer> {
+    ) -> Result<String, OneM2mResponse> {
         let origin = parameters.head.from.as_str();
         match self.scl.local_path(&entity.0).as_ref().map(Path::segments) {
-            Some([]) => Ok(made_id(origin)),
+            Some([]) => Ok(generate_id(origin)),
             // Such a client creates many applications and never learns their ids.
-            _ if has_password(origin) && !self.demands_proof => Ok(made_id(origin)),
+            _ if has_password(origin) && !self.demands_proof => Ok(generate_id(origin)),
             Some([collection, own]) if collection == "applications" => {
                 // Legacy clients keep using their origin, whichever AE-ID they are assigned.
                 let is_tolerated = parameters.is_old && !origin.contains(&id::ae_id(own));
                 if is_claimed && id::ae_id(own) != *own && !is_tolerated {
                     let why = "X-M2M-Origin: an AE-ID must start with C or S, but not with Cetsi-, and contain only letters, digits and - . _";
-                    return Err(Answer::wrong(why));
+                    return Err(OneM2mResponse::bad_request(why));
                 }
                 Ok(own.clone())
             }
-            _ => Err(Answer::refusal(
+            _ => Err(OneM2mResponse::refusal(
                 Code::NO_PRIVILEGE,
                 "X-M2M-Origin: an application must register itself, with its own AE-ID",
             )),
@@ -125,6 +125,6 @@ fn has_password(origin: &str) -> bool {
     origin.contains(':') && !origin.starts_with('/') && !origin.contains("://")
 }
 
-fn made_id(origin: &str) -> String {
+fn generate_id(origin: &str) -> String {
     format!("{}{:016x}", if origin == "S" { 'S' } else { 'C' }, banyan_client::number_for_name())
 }

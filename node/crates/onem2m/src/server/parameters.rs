@@ -1,7 +1,7 @@
 //! Interprets the parameters of a request (docs/standard/onem2m/requests.md 5 and 6).
 
 use super::{
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     head::Head,
 };
 use banyan_model::onem2m::filter::Filter;
@@ -64,19 +64,19 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    pub(super) fn new(head: Head) -> Result<Parameters, Answer> {
+    pub(super) fn new(head: Head) -> Result<Parameters, OneM2mResponse> {
         let is_old = match head.release.as_deref() {
             None | Some("1" | "2" | "2a") => true,
             Some("3" | "4" | "5") => false,
             Some(other) => {
-                return Err(Answer::refusal(
+                return Err(OneM2mResponse::refusal(
                     Code::RELEASE_NOT_SUPPORTED,
                     format!("X-M2M-RVI: {other} is not a supported release; send 3"),
                 ));
             }
         };
         if !is_old && head.to.ends_with('/') {
-            return Err(Answer::wrong("the address must not end with a slash"));
+            return Err(OneM2mResponse::bad_request("the address must not end with a slash"));
         }
         let (mut content, mut response_type, mut wants_ids) = (None, ResponseType::Blocking, false);
         let (mut criteria, mut attributes, mut suffix) = (Vec::new(), Vec::new(), Vec::new());
@@ -88,14 +88,14 @@ impl Parameters {
                 ("rt", "3" | "4") | ("da", _) => {}
                 ("drt", "1" | "2") => wants_ids = value == "2",
                 ("rt" | "drt", _) => {
-                    return Err(Answer::wrong(format!("{name}: unsupported value {value}")));
+                    return Err(OneM2mResponse::bad_request(format!("{name}: unsupported value {value}")));
                 }
                 ("atrl", _) => attributes.push(value),
                 ("arp", _) => {
                     suffix = value.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect()
                 }
                 (name, _) if UNSUPPORTED.contains(&name) => {
-                    return Err(Answer::refusal(Code::NOT_IMPLEMENTED, format!("{name}: not implemented")));
+                    return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, format!("{name}: not implemented")));
                 }
                 _ => criteria.push((name, value)),
             }
@@ -108,7 +108,7 @@ impl Parameters {
             && head.operation != Operation::Retrieve
             && !selects_descendants
         {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 format!("{name}: filter criteria are supported for GET, not for conditional writes"),
             ));
@@ -142,7 +142,7 @@ impl Content {
     }
 }
 
-fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> Result<Content, Answer> {
+fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> Result<Content, OneM2mResponse> {
     use Operation::{Create, Delete, Notify, Retrieve, Update};
     Ok(match (sent, operation) {
         // Mobius clients send `rcn=1` with a discovery.
@@ -153,14 +153,14 @@ fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> 
         (Some("3"), Create) => Content::AddressAndResource,
         (Some("6"), Retrieve | Delete) => Content::References,
         (Some(sent @ ("4" | "5" | "8")), Retrieve) if filter.is_discovery => {
-            return Err(Answer::wrong(format!(
+            return Err(OneM2mResponse::bad_request(format!(
                 "rcn: {sent} is not valid for a discovery; use 6 or 11, or omit fu=1"
             )));
         }
         (Some("4"), Retrieve | Delete) => Content::ResourceAndDescendants,
         (Some("5"), Retrieve | Delete) => Content::ResourceAndReferences,
         (Some("7"), Retrieve) => {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 "rcn: 7 is not implemented; retrieve the address in lnk instead",
             ));
@@ -169,7 +169,7 @@ fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> 
         (Some("9"), Create | Update) => Content::Changes,
         (Some(sent), _) => {
             let operation = format!("{operation:?}").to_uppercase();
-            return Err(Answer::wrong(format!("rcn: {sent} is not valid for the operation {operation}")));
+            return Err(OneM2mResponse::bad_request(format!("rcn: {sent} is not valid for the operation {operation}")));
         }
     })
 }

@@ -4,7 +4,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::Operation,
 };
 use banyan_codec::onem2m::verbatim;
@@ -18,12 +18,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 impl Call {
-    pub(super) async fn poll(&self, channel: &Address) -> Result<Answer, Answer> {
+    pub(super) async fn poll(&self, channel: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let location = self.locate(channel).await?;
         if location.view.resource_type != ResourceType::NotificationChannel
             || location.view.get(extra::TYPE).is_none()
         {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_FOUND,
                 "pcu: exists only below a pollingChannel that was created through oneM2M",
             ));
@@ -32,10 +32,10 @@ impl Call {
             Operation::Retrieve => {}
             // The response to a polled request, which nothing waits for.
             Operation::Notify => {
-                return self.view(self.read(&location.path.into()).await).map(|_| Answer::ok(Json::Null));
+                return self.view(self.read(&location.path.into()).await).map(|_| OneM2mResponse::ok(Json::Null));
             }
             _ => {
-                return Err(Answer::refusal(
+                return Err(OneM2mResponse::refusal(
                     Code::NOT_ALLOWED,
                     "pcu: use GET to poll, or POST without ty to send a response",
                 ));
@@ -56,10 +56,10 @@ impl Call {
         };
         // A request that was not delivered stays in the channel.
         let Some(polled) = polled.filter(|_| !credential.has_ended()) else {
-            return Err(Answer::refusal(Code::NOT_AUTHENTICATED, no_longer_valid().info));
+            return Err(OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, no_longer_valid().info));
         };
         let Ok(Exchange { response, handed, .. }) = polled else {
-            return Err(Answer::refusal(Code::TIMEOUT, "no request arrived before the timeout; poll again"));
+            return Err(OneM2mResponse::refusal(Code::TIMEOUT, "no request arrived before the timeout; poll again"));
         };
         let carried = match &response.body {
             Body::Message(notify) => notify.get("representation"),
@@ -68,9 +68,9 @@ impl Call {
         match (carried, response.status) {
             (Some(Value::Binary { bytes, .. }), _) => {
                 let primitive = verbatim::wrap(bytes).ok_or_else(|| {
-                    Answer::refusal(Code::INTERNAL_ERROR, "the request in the channel is not valid JSON")
+                    OneM2mResponse::refusal(Code::INTERNAL_ERROR, "the request in the channel is not valid JSON")
                 });
-                Ok(primitive.map_or_else(|failure| failure, Answer::ok).confirmed_by(handed))
+                Ok(primitive.map_or_else(|failure| failure, OneM2mResponse::ok).confirmed_by(handed))
             }
             // ETSI M2M hides the channel from unauthorized clients.
             (_, StatusCode::NotFound | StatusCode::PermissionDenied) => {

@@ -3,7 +3,7 @@
 use super::{
     Call, Cse,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::Content,
 };
 use banyan_model::{
@@ -17,7 +17,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Map, Value as Json, json};
 
 /// Number of resources that one request reads concurrently.
-pub(super) const READS_AT_ONCE: usize = 32;
+pub(super) const CONCURRENT_READS_MAX: usize = 32;
 
 /// The results of a search.
 pub(super) struct Matches {
@@ -42,32 +42,32 @@ impl Cse {
 }
 
 impl Call {
-    pub(super) async fn retrieve(&self, address: &Address) -> Result<Answer, Answer> {
+    pub(super) async fn retrieve(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         match self.parameters.content {
             Content::ResourceAndDescendants | Content::ResourceAndReferences | Content::Descendants => {
-                self.refuse_non_blocking()?;
+                self.reject_non_blocking()?;
                 self.with_descendants(address).await
             }
             Content::Addresses | Content::References => {
-                self.carry_out(address, self.request(Method::Retrieve, Purpose::Search)).await
+                self.execute(address, self.request(Method::Retrieve, Purpose::Search)).await
             }
-            _ => self.carry_out(address, self.request(Method::Retrieve, Purpose::Operation)).await,
+            _ => self.execute(address, self.request(Method::Retrieve, Purpose::Operation)).await,
         }
     }
 
     /// Returns the response to a search.
-    pub(super) async fn discovered(&self, discovery: &Representation) -> Result<Answer, Answer> {
+    pub(super) async fn discovered(&self, discovery: &Representation) -> Result<OneM2mResponse, OneM2mResponse> {
         let Matches { all, next_offset } = self.matches(discovery).await?.with_roots_first();
         let content = if self.parameters.content == Content::References {
             json!({ "m2m:rrl": { "rrf": self.references(&all) } })
         } else {
             json!({ "m2m:uril": all.iter().map(|found| self.address_of(found)).collect::<Vec<_>>() })
         };
-        Ok(Answer::ok(content).continued_at(next_offset))
+        Ok(OneM2mResponse::ok(content).continued_at(next_offset))
     }
 
     /// Parses the results of a search, and follows `arp` from each match.
-    pub(super) async fn matches(&self, discovery: &Representation) -> Result<Matches, Answer> {
+    pub(super) async fn matches(&self, discovery: &Representation) -> Result<Matches, OneM2mResponse> {
         let all = extra::texts(discovery, "discoveryURI").iter().map(|text| Match::parse(text));
         let all: Vec<Match> = all.collect::<Option<_>>().ok_or_else(|| {
             Refusal::new(StatusCode::InternalServerError, "cannot parse a node's response to the search")
@@ -77,7 +77,7 @@ impl Call {
         if self.parameters.suffix.is_empty() {
             return Ok(Matches { all, next_offset });
         }
-        let followed = stream::iter(all).map(|found| self.followed(found)).buffered(READS_AT_ONCE);
+        let followed = stream::iter(all).map(|found| self.followed(found)).buffered(CONCURRENT_READS_MAX);
         let followed: Vec<Option<Match>> = followed.try_collect().await?;
         Ok(Matches { all: followed.into_iter().flatten().collect(), next_offset })
     }
@@ -105,9 +105,9 @@ impl Call {
     }
 
     /// Returns the resource that `arp` addresses relative to a match, if it exists and the originator may read it.
-    async fn followed(&self, found: Match) -> Result<Option<Match>, Answer> {
+    async fn followed(&self, found: Match) -> Result<Option<Match>, OneM2mResponse> {
         if self.parameters.suffix.iter().any(|name| name == "fopt") {
-            return Err(Answer::refusal(Code::NOT_IMPLEMENTED, "arp: must not contain fopt"));
+            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, "arp: must not contain fopt"));
         }
         let view = self
             .readable(&Address { start: found.path, names: self.parameters.suffix.clone(), request: None })
@@ -122,7 +122,7 @@ impl Call {
     }
 
     /// Returns the view of a resource; `None` if it is gone or the originator may not read it.
-    pub(super) async fn readable(&self, address: &Address) -> Result<Option<Representation>, Answer> {
+    pub(super) async fn readable(&self, address: &Address) -> Result<Option<Representation>, OneM2mResponse> {
         match self.view(self.read(address).await) {
             Ok(view) => Ok(Some(view)),
             Err(refusal) if [Code::NOT_FOUND, Code::NO_PRIVILEGE].contains(&refusal.code) => Ok(None),

@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
 };
 use banyan_codec::onem2m::link;
 use banyan_model::{
@@ -23,7 +23,7 @@ impl Call {
         &self,
         address: &Address,
         resource: &mut Representation,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), OneM2mResponse> {
         for attribute in [extra::POLICIES, extra::MEMBER_POLICIES, extra::TARGETS, extra::END_TARGET] {
             let references @ [_, ..] = extra::references(resource, attribute) else { continue };
             let references = references.iter().map(|NamedReference { id, .. }| async move {
@@ -46,17 +46,17 @@ impl Call {
     }
 
     /// Returns the URL of a notification target, or the address of the target application.
-    pub(super) async fn target(&self, attribute: &str, target: &str) -> Result<String, Answer> {
+    pub(super) async fn target(&self, attribute: &str, target: &str) -> Result<String, OneM2mResponse> {
         if !target.contains("://") {
             return self.of_type(attribute, target, (ResourceType::Application, "a URL or an AE")).await;
         }
         let url = JSON_CHOICES.iter().find_map(|choice| target.strip_suffix(choice)).unwrap_or(target);
         if url.contains(char::is_whitespace) {
-            return Err(Answer::wrong(format!("{attribute}: {target} is not a valid URL")));
+            return Err(OneM2mResponse::bad_request(format!("{attribute}: {target} is not a valid URL")));
         }
         if !event::is_served(url) || url.ends_with("ct=xml") || url.ends_with("ct=cbor") {
             if !self.parameters.is_old || event::is_served(url) {
-                return Err(Answer::refusal(
+                return Err(OneM2mResponse::refusal(
                     Code::NOT_IMPLEMENTED,
                     format!("{attribute}: notifications are only sent as JSON over HTTP or coap://"),
                 ));
@@ -69,12 +69,12 @@ impl Call {
                 scheme, "notification target accepted but will not be notified: only HTTP and coap:// are supported"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
-            return Err(Answer::wrong(format!("{attribute}: {why}")));
+            return Err(OneM2mResponse::bad_request(format!("{attribute}: {why}")));
         }
         Ok(url.to_owned())
     }
 
-    async fn policy(&self, attribute: &str, address: &str) -> Result<String, Answer> {
+    async fn policy(&self, attribute: &str, address: &str) -> Result<String, OneM2mResponse> {
         self.of_type(attribute, address, (ResourceType::AccessRight, "an accessControlPolicy")).await
     }
 
@@ -83,10 +83,10 @@ impl Call {
         attribute: &str,
         address: &str,
         (of, name): (ResourceType, &str),
-    ) -> Result<String, Answer> {
+    ) -> Result<String, OneM2mResponse> {
         let location = self.locate_reference(attribute, address).await?;
         if location.view.resource_type != of {
-            return Err(Answer::wrong(format!("{attribute}: {address} is not {name}")));
+            return Err(OneM2mResponse::bad_request(format!("{attribute}: {address} is not {name}")));
         }
         Ok(self.cse.scl.address(&location.path))
     }

@@ -3,9 +3,9 @@
 
 use super::{
     Call,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::{Content, Operation},
-    read::READS_AT_ONCE,
+    read::CONCURRENT_READS_MAX,
 };
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
@@ -19,7 +19,7 @@ use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value as Json, json};
 
 impl Call {
-    pub(super) async fn result(&self, response: ResponsePrimitive) -> Result<Answer, Answer> {
+    pub(super) async fn result(&self, response: ResponsePrimitive) -> Result<OneM2mResponse, OneM2mResponse> {
         match &response.body {
             Body::Message(responses) => self.aggregated(responses).await,
             _ => self.single(response).await,
@@ -27,7 +27,7 @@ impl Call {
     }
 
     /// Returns the representation in a response, or its error.
-    pub(super) fn view(&self, response: ResponsePrimitive) -> Result<Representation, Answer> {
+    pub(super) fn view(&self, response: ResponsePrimitive) -> Result<Representation, OneM2mResponse> {
         match response.body {
             Body::Representation(view) => Ok(view),
             body => Err(self.refusal(ResponsePrimitive { body, ..response })),
@@ -35,9 +35,9 @@ impl Call {
     }
 
     /// Returns the path of a resource, the name of its type and its attributes.
-    pub(super) fn shown(&self, view: &Representation) -> Result<(Path, String, Map<String, Json>), Answer> {
+    pub(super) fn shown(&self, view: &Representation) -> Result<(Path, String, Map<String, Json>), OneM2mResponse> {
         let shown = self.dialect().verbatim_representation(view);
-        let (path, name, attributes) = shown.ok_or_else(|| Answer::from(Refusal::not_found()))?;
+        let (path, name, attributes) = shown.ok_or_else(|| OneM2mResponse::from(Refusal::not_found()))?;
         // CSEBase may be a member of a group.
         let attributes =
             if path.segments().is_empty() { self.cse.attributes(self.parameters.is_old) } else { attributes };
@@ -45,7 +45,7 @@ impl Call {
     }
 
     /// Encodes a response as a oneM2M response primitive.
-    pub(super) fn primitive(&self, answer: Answer, from: &str) -> Json {
+    pub(super) fn primitive(&self, answer: OneM2mResponse, from: &str) -> Json {
         let head = &self.parameters.head;
         let mut primitive = json!({ "rsc": answer.code.number, "rqi": head.request_id.as_deref().unwrap_or_default(), "to": head.from, "fr": from });
         if let Some(release) = &head.release {
@@ -57,24 +57,24 @@ impl Call {
         primitive
     }
 
-    pub(super) fn wrong_parent(&self) -> Answer {
+    pub(super) fn wrong_parent(&self) -> OneM2mResponse {
         match self.parameters.head.number.unwrap_or_default() {
-            number::SUBSCRIPTION => Answer::refusal(
+            number::SUBSCRIPTION => OneM2mResponse::refusal(
                 Code::NOT_SUBSCRIBABLE,
                 "this resource does not support subscriptions; subscribe to its parent",
             ),
-            number => Answer::refusal(
+            number => OneM2mResponse::refusal(
                 Code::INVALID_CHILD_TYPE,
                 format!("ty: this resource cannot have children of type {number}"),
             ),
         }
     }
 
-    pub(super) fn refusal(&self, response: ResponsePrimitive) -> Answer {
+    pub(super) fn refusal(&self, response: ResponsePrimitive) -> OneM2mResponse {
         let is_unauthorized = response.info.is_empty();
         let is_bare = is_unauthorized || response.info == LACKS_OPERATION;
         let is_cse_base = || self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base());
-        let refusal = Answer::from(response);
+        let refusal = OneM2mResponse::from(response);
         match refusal.code {
             Code::NOT_FOUND if self.cse.hides_resources => self.missing_or_hidden(),
             Code::NO_PRIVILEGE if self.cse.hides_resources && is_unauthorized && !is_cse_base() => {
@@ -90,7 +90,7 @@ impl Call {
                     "; `banyan dev --open` disables access control"
                 };
                 let id = &self.originator.id;
-                Answer::refusal(
+                OneM2mResponse::refusal(
                     refusal.code,
                     format!(
                         "{id} has no permission for this operation; an application must send its AE-ID (aei) in X-M2M-Origin{hint}"
@@ -102,12 +102,12 @@ impl Call {
     }
 
     /// Returns the same response for a resource that does not exist and for one that is hidden from the originator.
-    fn missing_or_hidden(&self) -> Answer {
+    fn missing_or_hidden(&self) -> OneM2mResponse {
         let why = format!("the resource does not exist, or {} has no permission on it", self.originator.id);
-        Answer::refusal(Code::NOT_FOUND, why)
+        OneM2mResponse::refusal(Code::NOT_FOUND, why)
     }
 
-    async fn single(&self, response: ResponsePrimitive) -> Result<Answer, Answer> {
+    async fn single(&self, response: ResponsePrimitive) -> Result<OneM2mResponse, OneM2mResponse> {
         if self.cse.hides_resources && response.info == HIDDEN_TARGET {
             return Err(self.missing_or_hidden());
         }
@@ -121,12 +121,12 @@ impl Call {
             Operation::Delete => Code::DELETED,
             Operation::Retrieve | Operation::Notify => Code::OK,
         };
-        let Body::Representation(view) = &response.body else { return Ok(Answer::new(code, Json::Null)) };
+        let Body::Representation(view) = &response.body else { return Ok(OneM2mResponse::new(code, Json::Null)) };
         if view.resource_type == ResourceType::Discovery {
             return self.discovered(view).await;
         }
         if self.parameters.content == Content::Nothing {
-            let answer = Answer::new(code, Json::Null);
+            let answer = OneM2mResponse::new(code, Json::Null);
             return Ok(if let Some(path) = self.path_of(view) { answer.about(path) } else { answer });
         }
         self.check_conditions(view)?;
@@ -146,10 +146,10 @@ impl Call {
                 self.parameters.selected(name, attributes)
             }
         };
-        Ok(Answer::new(code, content).about(path))
+        Ok(OneM2mResponse::new(code, content).about(path))
     }
 
-    fn check_conditions(&self, view: &Representation) -> Result<(), Answer> {
+    fn check_conditions(&self, view: &Representation) -> Result<(), OneM2mResponse> {
         let filter = &self.parameters.filter;
         if filter.parameters().is_empty()
             || ShownResource::new(&self.cse.scl, &self.cse.names.id, view)
@@ -157,7 +157,7 @@ impl Call {
         {
             return Ok(());
         }
-        Err(Answer::refusal(
+        Err(OneM2mResponse::refusal(
             Code::NOT_FOUND,
             "the resource does not match the filter criteria; to search below it, send fu=1",
         ))
@@ -174,19 +174,19 @@ impl Call {
         });
     }
 
-    async fn structured_address(&self, path: &Path) -> Result<String, Answer> {
+    async fn structured_address(&self, path: &Path) -> Result<String, OneM2mResponse> {
         let root =
             self.locate_by(&path.subtree().path().into(), self.cse.question(Purpose::Location)).await?;
         Ok(self.dialect().structured_address(path, root.view.text(extra::ROOT_NAME)))
     }
 
-    async fn aggregated(&self, responses: &Struct) -> Result<Answer, Answer> {
-        let responses = of_members(responses);
+    async fn aggregated(&self, responses: &Struct) -> Result<OneM2mResponse, OneM2mResponse> {
+        let responses = member_responses(responses);
         if responses.is_empty() {
-            return Err(Answer::refusal(Code::NO_MEMBERS, "the group has no members"));
+            return Err(OneM2mResponse::refusal(Code::NO_MEMBERS, "the group has no members"));
         }
         if responses.iter().all(|(_, response)| response.status == StatusCode::RequestTimeout) {
-            return Err(Answer::refusal(Code::MEMBERS_SILENT, "no group member responded before the timeout"));
+            return Err(OneM2mResponse::refusal(Code::MEMBERS_NOT_RESPONDED, "no group member responded before the timeout"));
         }
         let primitives = stream::iter(responses).map(|(member, response)| async move {
             let from = format!(
@@ -196,13 +196,13 @@ impl Call {
             );
             self.primitive(self.single(response).await.unwrap_or_else(|refusal| refusal), &from)
         });
-        let primitives: Vec<Json> = primitives.buffered(READS_AT_ONCE).collect().await;
-        Ok(Answer::ok(json!({ "m2m:agr": { "m2m:rsp": primitives } })))
+        let primitives: Vec<Json> = primitives.buffered(CONCURRENT_READS_MAX).collect().await;
+        Ok(OneM2mResponse::ok(json!({ "m2m:agr": { "m2m:rsp": primitives } })))
     }
 }
 
 /// Returns the members of a fan-out with their responses. A nested group is replaced by its members.
-fn of_members(responses: &Struct) -> Vec<(String, ResponsePrimitive)> {
+fn member_responses(responses: &Struct) -> Vec<(String, ResponsePrimitive)> {
     let mut all = Vec::new();
     for status in responses.structs("status") {
         let response = match (status.get("resultBody"), status.texts("statusCode").next()) {
@@ -220,7 +220,7 @@ fn of_members(responses: &Struct) -> Vec<(String, ResponsePrimitive)> {
             }
         };
         match &response.body {
-            Body::Message(inner) => all.extend(of_members(inner)),
+            Body::Message(inner) => all.extend(member_responses(inner)),
             _ => all.push((status.texts("id").next().unwrap_or_default().to_owned(), response)),
         }
     }

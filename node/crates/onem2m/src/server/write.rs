@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     parameters::{Content, ResponseType},
 };
 use banyan_model::{
@@ -18,7 +18,7 @@ use banyan_model::{
 use std::sync::Arc;
 
 impl Call {
-    pub(super) async fn create(self, mut address: Address) -> Result<Answer, Answer> {
+    pub(super) async fn create(self, mut address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let head = &self.parameters.head;
         let number = head.number.unwrap_or_default();
         let mut resource =
@@ -40,21 +40,21 @@ impl Call {
         self.write(Method::Create, address, resource).await
     }
 
-    pub(super) async fn update(self, address: Address) -> Result<Answer, Answer> {
+    pub(super) async fn update(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let changes = self.dialect().changes(&self.body)?;
         self.write(Method::Update, address, changes).await
     }
 
     /// Deletes the target. Any content for the response is retrieved first.
-    pub(super) async fn delete(&self, address: &Address) -> Result<Answer, Answer> {
+    pub(super) async fn delete(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let request = self.request(Method::Delete, Purpose::Operation);
         if self.parameters.content == Content::Nothing {
-            return self.carry_out(address, request).await;
+            return self.execute(address, request).await;
         }
-        self.refuse_non_blocking()?;
+        self.reject_non_blocking()?;
         let location = self.locate(address).await?;
         if address::is_fan_out_point(&location.path) {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 "rcn: a DELETE through fopt cannot return content",
             ));
@@ -62,16 +62,16 @@ impl Call {
         let shown = self.retrieve(address).await?;
         // `la` may refer to a different instance by now.
         let target = shown.resource().map_or_else(|| address.clone(), |path| path.clone().into());
-        let deletion = self.carry_out(&target, request).await?;
+        let deletion = self.execute(&target, request).await?;
         Ok(shown.with_code(deletion.code))
     }
 
     /// Executes the client's request and returns its result.
-    pub(super) async fn carry_out(
+    pub(super) async fn execute(
         &self,
         address: &Address,
         mut request: RequestPrimitive,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
         request.group_request.clone_from(&self.parameters.head.group_request);
         self.cse.forwarder.unreached.report_request(&self.originator.entity.0);
         if self.parameters.response_type != ResponseType::Blocking {
@@ -81,18 +81,18 @@ impl Call {
     }
 
     /// Rejects a registration under a name that may be the ID of another application, if `onem2m.own_names` is set.
-    fn check_own_name(&self, application: &str, resource: &Representation) -> Result<(), Answer> {
+    fn check_own_name(&self, application: &str, resource: &Representation) -> Result<(), OneM2mResponse> {
         let is_restricted = self.cse.demands_own_name && self.originator.entity.0 != self.cse.scl.base;
         if is_restricted && resource.text(extra::NAME).is_some_and(|name| name != ae_id(application)) {
             let why = format!("rn: must be {application} or omitted, because onem2m.own_names is set");
-            return Err(Answer::refusal(Code::NO_PRIVILEGE, why));
+            return Err(OneM2mResponse::refusal(Code::NO_PRIVILEGE, why));
         }
         Ok(())
     }
 
     /// Returns the target for a new child of CSEBase. The child's id must be final before the request is routed to its
     /// shard.
-    async fn below_cse_base(&self, resource: &mut Representation) -> Result<Path, Answer> {
+    async fn below_cse_base(&self, resource: &mut Representation) -> Result<Path, OneM2mResponse> {
         let may_stand = Type::of(resource).is_some_and(|of| of.parents.contains(&number::CSE_BASE));
         let collection =
             address::collection_for(ResourceType::SclBase, resource.resource_type).filter(|_| may_stand);
@@ -102,7 +102,7 @@ impl Call {
             // An unauthorized client must not learn that the name is taken.
             self.authorize(Method::Create, &Address::default(), resource).await?;
             return match self.cse.look_up(name).await {
-                Ok(_) => Err(Answer::refusal(Code::CONFLICT, format!("rn: {name} is taken"))),
+                Ok(_) => Err(OneM2mResponse::refusal(Code::CONFLICT, format!("rn: {name} is taken"))),
                 Err(refusal) if refusal.status == StatusCode::NotFound => Ok(Path::scl_base()),
                 Err(failure) => Err((*failure).into()),
             };
@@ -116,7 +116,7 @@ impl Call {
         method: Method,
         address: Address,
         mut resource: Representation,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
         self.dialect().localize_rules(&self.cse.provider, &mut resource);
         self.resolve_references(&address, &mut resource).await?;
         if resource.get(extra::TARGETS).is_none() {
@@ -125,7 +125,7 @@ impl Call {
         // A single-threaded device responds to the verification only after its own request has timed out, so the write
         // runs in a task that outlives the request.
         let permit = Arc::clone(&self.cse.calling).try_acquire_owned();
-        let permit = permit.map_err(|_| Answer::busy("too many subscriptions are being verified"))?;
+        let permit = permit.map_err(|_| OneM2mResponse::busy("too many subscriptions are being verified"))?;
         let verified = banyan_trace::within(banyan_trace::current(), async move {
             self.verify(method, &address, &resource).await?;
             drop(permit);
@@ -133,7 +133,7 @@ impl Call {
         });
         tokio::spawn(verified)
             .await
-            .unwrap_or_else(|failure| Err(Answer::refusal(Code::INTERNAL_ERROR, failure.to_string())))
+            .unwrap_or_else(|failure| Err(OneM2mResponse::refusal(Code::INTERNAL_ERROR, failure.to_string())))
     }
 
     async fn send_resource(
@@ -141,11 +141,11 @@ impl Call {
         method: Method,
         address: &Address,
         resource: Representation,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
         let request = RequestPrimitive {
             body: Body::Representation(resource),
             ..self.request(method, Purpose::Operation)
         };
-        self.carry_out(address, request).await
+        self.execute(address, request).await
     }
 }

@@ -26,15 +26,15 @@ pub(crate) const GROUP: GroupId = GroupId(7);
 /// The ids of the nodes in a cluster of three.
 pub(crate) const NODES: [NodeId; 3] = [NodeId(11), NodeId(22), NodeId(33)];
 /// Timeout for any condition that a test waits for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shortest election timeout of [`long_timeouts`].
 pub(crate) const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Short enough that the appends in flight are acknowledged before they time out.
-const SLOWLY: Duration = Duration::from_millis(40);
+const SLOW_APPEND_DELAY: Duration = Duration::from_millis(40);
 
 /// The installation time of a large state.
-const INSTALLS: Duration = Duration::from_secs(2);
+const INSTALL_DELAY: Duration = Duration::from_secs(2);
 
 /// Sets timeouts that a busy machine does not reach, for tests in which no election may be caused by a timeout.
 pub(crate) fn long_timeouts(config: &mut Config) {
@@ -64,9 +64,9 @@ pub(crate) struct Tap {
     pub(crate) mute: AtomicU64,
     /// A node that receives only responses to its own requests and pings.
     pub(crate) signs_of_life_only: AtomicU64,
-    /// A node that responds, but takes [`SLOWLY`] for each append.
+    /// A node that responds, but takes [`SLOW_APPEND_DELAY`] for each append.
     pub(crate) slow: AtomicU64,
-    /// If true, a node neither receives nor responds for [`INSTALLS`] at the end of a snapshot transfer.
+    /// If true, a node neither receives nor responds for [`INSTALL_DELAY`] at the end of a snapshot transfer.
     pub(crate) installs_slowly: AtomicBool,
 }
 
@@ -271,7 +271,7 @@ fn pump(
             tap.messages.fetch_add(frame.messages.len(), Ordering::Relaxed);
             if tap.slow.load(Ordering::Relaxed) == from.0 {
                 let appends = frame.messages.iter().filter(|m| matches!(m.body, Some(Body::AppendReply(_))));
-                tokio::time::sleep(SLOWLY * u32::try_from(appends.count()).unwrap()).await;
+                tokio::time::sleep(SLOW_APPEND_DELAY * u32::try_from(appends.count()).unwrap()).await;
             }
             for message in &frame.messages {
                 if let Some(Body::Snapshot(chunk)) = &message.body
@@ -281,7 +281,7 @@ fn pump(
                         return;
                     }
                     if chunk.done && tap.installs_slowly.load(Ordering::Relaxed) {
-                        tokio::time::sleep(INSTALLS).await;
+                        tokio::time::sleep(INSTALL_DELAY).await;
                     }
                 }
             }
@@ -312,7 +312,7 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
         if let Some(value) = condition().await {
             return value;
         }
-        assert!(begun.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -213,7 +213,7 @@ async fn membership_changes_and_leadership_transfers_wake_the_group() {
 
     let heir = *cluster.nodes.keys().find(|id| **id != leader && **id != NodeId(44)).unwrap();
     let gone =
-        cluster.nodes[&leader].groups.hand_over(crate::cluster::GROUP, heir, crate::cluster::PATIENCE).await;
+        cluster.nodes[&leader].groups.hand_over(crate::cluster::GROUP, heir, crate::cluster::WAIT_TIMEOUT).await;
     assert!(gone, "handed over");
     assert_eq!(cluster.leader().await, heir);
     all_asleep(&cluster).await;

@@ -23,7 +23,7 @@ use banyan_raft::{
 };
 use banyan_storage::Store;
 
-use crate::cluster::{Cluster, GROUP, LONG_ELECTION_TIMEOUT, NODES, PATIENCE, long_timeouts, propose, until};
+use crate::cluster::{Cluster, GROUP, LONG_ELECTION_TIMEOUT, NODES, WAIT_TIMEOUT, long_timeouts, propose, until};
 use crate::toy::{Command, PANIC, STOP, Toy};
 
 fn command(writer: u64, number: u64) -> Command {
@@ -163,7 +163,7 @@ async fn the_log_size_is_bounded_while_a_follower_is_slow() {
     // No pauses, so that the slow node always has an append in flight.
     let mut purged = None;
     while purged < Some(400) {
-        assert!(begun.elapsed() < PATIENCE, "{} written, purged up to {purged:?}", written.len());
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "{} written, purged up to {purged:?}", written.len());
         let from = written.len() as u64 + 1;
         written.extend(write_all(&cluster, 1, from..from + 20).await);
         purged = cluster.nodes[&leader].group.status().purged_index;
@@ -203,7 +203,7 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot_while_writes_co
             assert!(there.purged_index > Some(300), "it came by snapshot: {there:?}");
             break;
         }
-        assert!(begun.elapsed() < PATIENCE, "never caught up: {there:?}");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "never caught up: {there:?}");
     }
     cluster.agree_on(&written).await;
 
@@ -233,7 +233,7 @@ async fn one_snapshot_is_enough_however_much_is_written_while_it_is_installed() 
     cluster.link_all();
     let begun = Instant::now();
     while cluster.nodes[&away].group.status().applied_index < Some(written.len() as u64) {
-        assert!(begun.elapsed() < PATIENCE, "never caught up");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "never caught up");
         let from = written.len() as u64 + 1;
         written.extend(write_all(&cluster, 1, from..from + 20).await);
     }

@@ -63,7 +63,7 @@ pub(super) fn io_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
 /// Rejects a newest file with a corrupt header. raft-engine would mistake it for a file that a power cut left
 /// unfinished, and truncate it. A file that is really unfinished is empty or starts with zeros, because its first block
 /// is written atomically.
-fn check_heads(dir: &Path) -> Result<(), EngineError> {
+fn check_file_headers(dir: &Path) -> Result<(), EngineError> {
     let mut newest: [Option<PathBuf>; 2] = [None, None];
     if !dir.exists() {
         return Ok(());
@@ -91,7 +91,7 @@ fn check_heads(dir: &Path) -> Result<(), EngineError> {
 impl RaftLog {
     /// Opens the log in `dir`, or creates it.
     pub(crate) fn open(dir: &Path, config: &crate::Config) -> Result<RaftLog, EngineError> {
-        check_heads(dir)?;
+        check_file_headers(dir)?;
         let dir_text = dir.to_str().ok_or("the path is not valid UTF-8")?.to_owned();
         let config = Config {
             dir: dir_text,

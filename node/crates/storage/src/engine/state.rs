@@ -66,7 +66,7 @@ impl SledState {
             .path(dir)
             .segment_size(segments::SEGMENT_BYTES)
             .cache_capacity(config.state_cache_bytes);
-        let db = contain(|| open_patiently(&sled))?;
+        let db = contain(|| open_with_retry(&sled))?;
         let blobs = dir.join("blobs");
         for file in ["db", "conf"] {
             File::open(dir.join(file))?.sync_all()?;
@@ -168,7 +168,7 @@ fn remove_unfinished_snapshots(dir: &Path) -> Result<(), EngineError> {
 
 /// Opens sled, and retries while the lock is held, because sled's threads release it shortly after the last handle is
 /// dropped. The store's own lock, one level up, prevents a second process from opening the directory.
-fn open_patiently(config: &sled::Config) -> Result<sled::Db, EngineError> {
+fn open_with_retry(config: &sled::Config) -> Result<sled::Db, EngineError> {
     let begin = Instant::now();
     loop {
         match config.open() {

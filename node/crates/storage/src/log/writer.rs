@@ -29,8 +29,8 @@ const BATCH_BYTES: usize = 16 << 20;
 
 /// How long to wait for more operations under CPU contention, and the size of the last batch above which more are
 /// expected.
-const GATHER: Duration = Duration::from_millis(3);
-const GATHER_ABOVE: usize = 2;
+const LINGER: Duration = Duration::from_millis(3);
+const LINGER_ABOVE: usize = 2;
 
 /// Cache bytes per record of evictable entries. This bounds the records of entries that have left the cache in other
 /// ways.
@@ -51,7 +51,7 @@ pub(crate) struct Op {
 }
 
 /// The queue of the log writer.
-pub(crate) struct Queue {
+pub(crate) struct LogQueue {
     state: Mutex<State>,
     work: Condvar,
     room: Condvar,
@@ -95,9 +95,9 @@ struct State {
     writer: Option<ThreadId>,
 }
 
-impl Queue {
-    pub(crate) fn new(bytes_max: usize, failure: FailureLatch) -> Queue {
-        Queue {
+impl LogQueue {
+    pub(crate) fn new(bytes_max: usize, failure: FailureLatch) -> LogQueue {
+        LogQueue {
             state: Mutex::default(),
             work: Condvar::new(),
             room: Condvar::new(),
@@ -236,7 +236,7 @@ fn closed() -> Fatal {
 /// Runs the log writer's thread. `cache_bytes_max` limits the entries of all groups in memory; `written` is called
 /// after each batch on disk.
 pub(crate) fn run(
-    queue: &Queue,
+    queue: &LogQueue,
     engine: &dyn LogEngine,
     progress: &EngineProgress,
     cache_bytes_max: usize,
@@ -247,7 +247,7 @@ pub(crate) fn run(
     let mut cores = CoreGauge::new();
     let mut gather = Duration::ZERO;
     while let Some(ops) = queue.take(gather) {
-        gather = if cores.are_short() && ops.len() > GATHER_ABOVE { GATHER } else { Duration::ZERO };
+        gather = if cores.are_short() && ops.len() > LINGER_ABOVE { LINGER } else { Duration::ZERO };
         writer.round(queue, engine, progress, ops);
         written();
     }
@@ -268,7 +268,7 @@ impl Writer {
 
     pub(crate) fn round(
         &mut self,
-        queue: &Queue,
+        queue: &LogQueue,
         engine: &dyn LogEngine,
         progress: &EngineProgress,
         mut ops: Vec<Op>,
@@ -301,7 +301,7 @@ impl Writer {
 }
 
 fn write(
-    queue: &Queue,
+    queue: &LogQueue,
     engine: &dyn LogEngine,
     progress: &EngineProgress,
     ops: &mut [Op],
@@ -309,7 +309,7 @@ fn write(
     let begin = Instant::now();
     let counters = &queue.counters;
     let mut writes: Vec<LogWrite> = ops.iter_mut().flat_map(|op| op.writes.drain(..)).collect();
-    if writes.is_empty() && !progress.owes_log() {
+    if writes.is_empty() && !progress.has_unrecorded_round() {
         return Ok(());
     }
     let mut entries_count = 0;

@@ -172,7 +172,7 @@ impl Overlay {
     }
 
     /// Makes copies in progress start again.
-    pub(crate) fn outrun_captures(&self) {
+    pub(crate) fn invalidate_captures(&self) {
         self.generations.read().captures.iter().for_each(|capture| capture.outrun());
     }
 

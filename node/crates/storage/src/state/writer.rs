@@ -30,7 +30,7 @@ const SHARED_CHANGES_MAX: usize = 512;
 const WAITING_CHANGES_MAX: usize = 4_096;
 
 /// The memory used by overlays, and the callers that wait for the disk.
-pub(crate) struct Budget {
+pub(crate) struct OverlayBudget {
     state: Mutex<State>,
     work: Condvar,
     done: Condvar,
@@ -66,9 +66,9 @@ struct State {
     writer_gone: bool,
 }
 
-impl Budget {
-    pub(crate) fn new(bytes_max: usize, write_behind: Duration, failure: FailureLatch) -> Budget {
-        Budget {
+impl OverlayBudget {
+    pub(crate) fn new(bytes_max: usize, write_behind: Duration, failure: FailureLatch) -> OverlayBudget {
+        OverlayBudget {
             state: Mutex::default(),
             work: Condvar::new(),
             done: Condvar::new(),
@@ -111,7 +111,7 @@ impl Budget {
     }
 
     /// Schedules a round although nothing was applied.
-    pub(crate) fn owe_round(&self) {
+    pub(crate) fn schedule_round(&self) {
         let mut state = self.state.lock();
         if state.dirty_since.is_none() {
             state.dirty_since = Some(Instant::now());
@@ -181,7 +181,7 @@ impl Budget {
 
 /// Runs the state writer's thread. `overlays` returns the overlays of all groups.
 pub(crate) fn run(
-    budget: &Budget,
+    budget: &OverlayBudget,
     engine: &dyn StateEngine,
     progress: &EngineProgress,
     overlays: &dyn Fn() -> Vec<Arc<Overlay>>,
@@ -205,7 +205,7 @@ pub(crate) fn run(
 }
 
 pub(crate) fn round(
-    budget: &Budget,
+    budget: &OverlayBudget,
     engine: &dyn StateEngine,
     progress: &EngineProgress,
     overlays: &[Arc<Overlay>],
@@ -255,7 +255,7 @@ impl<'a> SharedBatch<'a> {
     /// Writes the batch, with the record of the round if it is the last one, and empties it.
     fn write(
         &mut self,
-        budget: &Budget,
+        budget: &OverlayBudget,
         engine: &dyn StateEngine,
         record: Option<&Bytes>,
     ) -> Result<(), Fatal> {

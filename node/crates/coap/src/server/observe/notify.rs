@@ -257,7 +257,7 @@ impl Observers {
         }
         let request = observation.contact.request(instance);
         let mut response =
-            self.tree.answer_unmetered(request, &link, Some(&observation.entity)).await.message;
+            self.tree.handle_unmetered(request, &link, Some(&observation.entity)).await.message;
         if response.code.class() == 5 || response.code == Code::TOO_MANY_REQUESTS {
             return Err(Failure::Interrupted(
                 format!("reading the observed resource failed with {}", response.code),

@@ -40,7 +40,7 @@ fn check(media_type: &str, content: &str, expected: &[&str]) {
 }
 
 #[track_caller]
-fn check_refusal(media_type: &str, content: &str, expected: &str) {
+fn check_rejection(media_type: &str, content: &str, expected: &str) {
     let media_type = Some(media_type).filter(|media_type| !media_type.is_empty());
     let refusal = read(media_type, content.as_bytes(), arrival()).unwrap_err();
     assert!(refusal.starts_with(expected), "{content}: {refusal}");
@@ -144,14 +144,14 @@ fn senml_has_base_fields_and_relative_times() {
         ],
     );
     check("", r#"[{"n":"a","v":1,"t":-10},{"n":"a","v":2,"t":-5}]"#, &["11:59:50 a=1", "11:59:55 a=2"]);
-    check_refusal(
+    check_rejection(
         "",
         r#"[{"n":"a","v":1},{"n":"a","v":1,"t":1798027200000}]"#,
         "[1].t: 1798027200000 looks like milliseconds",
     );
-    check_refusal("", r#"[{"n":"a","v":1,"x_":1}]"#, "[0].x_: unsupported must-understand label");
-    check_refusal("application/senml+json", r#"[{"n":"a","v":NaN}]"#, "[0].v: not a number");
-    check_refusal("application/senml+json", r#"[{"n":"a","v":1,"bver":11}]"#, "[0].bver: unsupported SenML version; the latest supported version is 10");
+    check_rejection("", r#"[{"n":"a","v":1,"x_":1}]"#, "[0].x_: unsupported must-understand label");
+    check_rejection("application/senml+json", r#"[{"n":"a","v":NaN}]"#, "[0].v: not a number");
+    check_rejection("application/senml+json", r#"[{"n":"a","v":1,"bver":11}]"#, "[0].bver: unsupported SenML version; the latest supported version is 10");
 }
 
 #[test]
@@ -174,15 +174,15 @@ fn csv_exported_by_spreadsheets_is_parsed() {
         &["11:00:00 5 m"],
     );
     check("text/csv", "a,b\n1,2\n", &[]);
-    check_refusal(
+    check_rejection(
         "text/csv",
         "time,a,b\n\n2026-12-23T11:00:00Z,1\n",
         "line 3: 2 fields, but the header has 3",
     );
-    check_refusal("text/csv", "time,a\n2026-12-23T11:00:00Z,1,2\n", "line 2: field 3 has no name");
-    check_refusal("text/csv", "time,a\n,1\n", "line 2: time: must not be empty");
-    check_refusal("text/csv", "time,a\n12/11/2026,1\n", "line 2: time: ambiguous date 12/11/2026");
-    check_refusal("text/csv", "time,a\n2026-12-23T11:00:00Z,1e999\n", "line 2: a: 1e999 is too large");
+    check_rejection("text/csv", "time,a\n2026-12-23T11:00:00Z,1,2\n", "line 2: field 3 has no name");
+    check_rejection("text/csv", "time,a\n,1\n", "line 2: time: must not be empty");
+    check_rejection("text/csv", "time,a\n12/11/2026,1\n", "line 2: time: ambiguous date 12/11/2026");
+    check_rejection("text/csv", "time,a\n2026-12-23T11:00:00Z,1e999\n", "line 2: a: 1e999 is too large");
     let latin = read(Some("text/csv"), b"time;t in \xB0C\n1798023600;1\n", arrival());
     assert!(latin.unwrap_err().contains("CSV UTF-8"));
 }
@@ -192,8 +192,8 @@ fn json_lines_are_parsed_and_errors_give_the_line_number() {
     let lines = "{\"level\":1,\"ts\":1798022700}\r\n\r\n{\"level\":2,\"ts\":1798023600}\n";
     check("application/x-ndjson", lines, &["10:45:00 level=1", "11:00:00 level=2"]);
     check("", lines, &["10:45:00 level=1", "11:00:00 level=2"]);
-    check_refusal("application/jsonl", "{\"a\":1}\n{\"a\":", "line 2: invalid JSON");
-    check_refusal(
+    check_rejection("application/jsonl", "{\"a\":1}\n{\"a\":", "line 2: invalid JSON");
+    check_rejection(
         "application/jsonl",
         "{\"a\":1}\n{\"a\":1,\"ts\":\"noon\"}",
         "line 2: ts: invalid time \"noon\"",
@@ -202,16 +202,16 @@ fn json_lines_are_parsed_and_errors_give_the_line_number() {
 
 #[test]
 fn a_malformed_batch_is_rejected_with_the_error_location() {
-    check_refusal("", r#"{"v":5"#, "readings: invalid JSON");
-    check_refusal("application/json", "[1,1e999]", "[1]: 1e999 is too large");
-    check_refusal("", r#"{"time":"2026-12-24T12:00:01Z","v":5}"#, "time: more than a day ahead");
-    check_refusal(
+    check_rejection("", r#"{"v":5"#, "readings: invalid JSON");
+    check_rejection("application/json", "[1,1e999]", "[1]: 1e999 is too large");
+    check_rejection("", r#"{"time":"2026-12-24T12:00:01Z","v":5}"#, "time: more than a day ahead");
+    check_rejection(
         "",
         r#"[{"v":5},{"v":5,"time":"2026-12-24T12:00:01Z"}]"#,
         "[1].time: more than a day ahead",
     );
     let many = format!("[{}1]", "1,".repeat(READINGS_MAX));
-    check_refusal("", &many, "[10000]: more than 10000 readings");
+    check_rejection("", &many, "[10000]: more than 10000 readings");
     assert_eq!(read(None, many.replacen("1,", "", 1).as_bytes(), arrival()).unwrap().len(), READINGS_MAX);
     // Plain text may start with a bracket.
     check("text/plain", "[12:00] started", &["12:00:00 \"[12:00] started\""]);
@@ -245,14 +245,14 @@ fn readings_without_a_time_are_the_newest_of_their_batch() {
 #[test]
 fn different_local_times_in_a_batch_need_a_zone() {
     let table = "time,level\n2026-12-23 11:00,1\n2026-12-23 11:15,2\n";
-    check_refusal("text/csv", table, "line 3: time: has no time zone");
+    check_rejection("text/csv", table, "line 3: time: has no time zone");
     let with_zone = Arrival { zone: Zone::parse("+01:00"), ..arrival() };
     assert_eq!(
         read(Some("text/csv"), table.as_bytes(), with_zone).unwrap(),
         ["10:00:00 level=1", "10:15:00 level=2"]
     );
     check("text/csv", "time,level,x\n2026-12-23 11:00,1,2\n", &["12:00:00 level=1", "12:00:00 x=2"]);
-    check_refusal(
+    check_rejection(
         "",
         r#"[{"v":1,"time":"2026-12-23T11:00:00"},{"v":1,"time":"2026-12-23T11:00:00Z"}]"#,
         "[1].time: cannot mix times with and without a time zone",
@@ -271,7 +271,7 @@ fn parsing_stops_early_for_deep_or_wide_documents() {
     check("", &format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000)), &[]);
     check("", &format!("{}1{}", r#"{"a":"#.repeat(100_000), "}".repeat(100_000)), &[]);
     check("", &format!("{}1{}", r#"{"ts":["#.repeat(100_000), "]}".repeat(100_000)), &[]);
-    check_refusal(
+    check_rejection(
         "",
         &format!("[{}1]", "null,".repeat(3 * READINGS_MAX)),
         "readings: more than 20000 values",

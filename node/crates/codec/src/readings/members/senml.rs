@@ -3,9 +3,9 @@
 use super::{Members, number, open, scalar, time_of};
 use crate::readings::{
     Number, Value,
-    builder::Stop,
+    builder::StopReason,
     json::{self, Json, Member},
-    place::Place,
+    place::ErrorLocation,
     time::{self, MeasurementTime, SECONDS_MIN, from_millis},
 };
 use banyan_model::Refusal;
@@ -22,7 +22,7 @@ const MILLISECONDS_MIN: f64 = 1e11;
 
 /// Base fields, which apply to all following records.
 #[derive(Default)]
-pub(crate) struct Base {
+pub(crate) struct BaseFields {
     name: String,
     time: f64,
     unit: String,
@@ -53,13 +53,13 @@ impl Members<'_> {
         &mut self,
         members: &[Member<'_>],
         is_strict: bool,
-        record: &Place<'_>,
-    ) -> Result<(), Stop> {
+        record: &ErrorLocation<'_>,
+    ) -> Result<(), StopReason> {
         let mut name = Cow::default();
         let mut unit = None;
         let mut time: Option<(&str, &RawValue)> = None;
         for (label, value) in members {
-            let place = Place::Member(record, label);
+            let place = ErrorLocation::Member(record, label);
             match &**label {
                 "n" | "name" => name = text(value, &place)?,
                 "u" | "unit" => unit = Some(text(value, &place)?),
@@ -69,18 +69,18 @@ impl Members<'_> {
                 "bv" => self.base.value = Some(digits(value, &place)?),
                 "bs" => self.base.sum = Some(digits(value, &place)?),
                 "bver" if digits(value, &place)?.to_f64() > VERSION => {
-                    return Err(place.refuse(format_args!("unsupported SenML version; the latest supported version is {VERSION}")).into());
+                    return Err(place.reject(format_args!("unsupported SenML version; the latest supported version is {VERSION}")).into());
                 }
                 label if is_value(label) => {}
                 label if label == "t" || time::is_name(label) => time = Some((label, value)),
                 // RFC 8428 4.4: a receiver that does not understand such a label must not use the record.
                 label if label.ends_with('_') => {
-                    return Err(place.refuse("unsupported must-understand label (ends in '_')").into());
+                    return Err(place.reject("unsupported must-understand label (ends in '_')").into());
                 }
                 _ => {}
             }
         }
-        let time_place = time.map_or(*record, |(label, _)| Place::Member(record, label));
+        let time_place = time.map_or(*record, |(label, _)| ErrorLocation::Member(record, label));
         let time = match time {
             Some(("t", seconds)) => self.seconds(seconds, &time_place)?,
             Some((_, time)) => time_of(time, &time_place)?,
@@ -90,13 +90,13 @@ impl Members<'_> {
         let unit = self.builder.name(record, [unit, ""])?;
         let name = self.builder.name(record, [&self.base.name, &name])?;
         for (label, value) in members.iter().filter(|(label, _)| is_value(label)) {
-            let place = Place::Member(record, label);
+            let place = ErrorLocation::Member(record, label);
             let value = match (&**label, open(value, &place)?) {
                 ("v" | "s", Json::Number(digits)) => {
                     let base = if label == "v" { &self.base.value } else { &self.base.sum };
                     Some(Value::Number(sum(base.as_ref(), number(digits, &place)?, &place)?))
                 }
-                ("v" | "s", _) if is_strict => return Err(place.refuse("not a number").into()),
+                ("v" | "s", _) if is_strict => return Err(place.reject("not a number").into()),
                 (_, value) => scalar(value, &place)?,
             };
             let Some(value) = value else { continue };
@@ -111,18 +111,18 @@ impl Members<'_> {
     }
 
     /// Parses `t`: seconds added to the base time. A small total is relative to now.
-    fn seconds(&self, value: &RawValue, place: &Place<'_>) -> Result<MeasurementTime, Refusal> {
+    fn seconds(&self, value: &RawValue, place: &ErrorLocation<'_>) -> Result<MeasurementTime, Refusal> {
         match open(value, place)? {
             Json::Number(digits) => self.after_base(number(digits, place)?.to_f64(), place),
             _ => time_of(value, place),
         }
     }
 
-    fn after_base(&self, seconds: f64, place: &Place<'_>) -> Result<MeasurementTime, Refusal> {
+    fn after_base(&self, seconds: f64, place: &ErrorLocation<'_>) -> Result<MeasurementTime, Refusal> {
         let seconds = self.base.time + seconds;
         if seconds >= MILLISECONDS_MIN {
             return Err(
-                place.refuse(format_args!("{seconds} looks like milliseconds; expected seconds since 1970"))
+                place.reject(format_args!("{seconds} looks like milliseconds; expected seconds since 1970"))
             );
         }
         let at = from_millis(seconds * 1e3);
@@ -135,22 +135,22 @@ fn is_value(label: &str) -> bool {
     matches!(label, "v" | "vs" | "vb" | "vd" | "s" | "value")
 }
 
-fn text<'a>(value: &'a RawValue, place: &Place<'_>) -> Result<Cow<'a, str>, Refusal> {
+fn text<'a>(value: &'a RawValue, place: &ErrorLocation<'_>) -> Result<Cow<'a, str>, Refusal> {
     match open(value, place)? {
         Json::Text(text) => Ok(text),
         Json::Null => Ok(Cow::default()),
-        _ => Err(place.refuse("not a string")),
+        _ => Err(place.reject("not a string")),
     }
 }
 
-fn digits(value: &RawValue, place: &Place<'_>) -> Result<Number, Refusal> {
+fn digits(value: &RawValue, place: &ErrorLocation<'_>) -> Result<Number, Refusal> {
     match open(value, place)? {
         Json::Number(digits) => number(digits, place),
-        _ => Err(place.refuse("not a number")),
+        _ => Err(place.reject("not a number")),
     }
 }
 
-fn sum(base: Option<&Number>, number: Number, place: &Place<'_>) -> Result<Number, Refusal> {
+fn sum(base: Option<&Number>, number: Number, place: &ErrorLocation<'_>) -> Result<Number, Refusal> {
     let Some(base) = base else { return Ok(number) };
-    base.plus(&number).ok_or_else(|| place.refuse("too large after adding the base value"))
+    base.plus(&number).ok_or_else(|| place.reject("too large after adding the base value"))
 }

@@ -60,18 +60,18 @@ pub(super) fn all() -> Json {
     let mut tree = Tree::new();
     walk(&mut tree, "", ResourceType::SclBase, &mut Vec::new());
     let paths = tree.iter().map(|(path, types)| (path_of(path), item(path, types)));
-    Json::Object(paths.chain(tree.iter().flat_map(|(path, types)| beside(path, types))).collect())
+    Json::Object(paths.chain(tree.iter().flat_map(|(path, types)| extra_paths(path, types))).collect())
 }
 
 /// Returns the paths below a resource that the tables do not list: a channel's long-polling endpoint, a container's
 /// readings, and the instances of a group's containers.
-fn beside(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)> {
+fn extra_paths(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)> {
     let instances = || created_in("/contentInstances", &[ResourceType::ContentInstances.def()]);
     let said = || vec!["membersContentResponses".to_owned()];
     let get = |what: &str, meaning: &str, schemas: Vec<String>| {
         json!({
             "summary": what,
-            "responses": answered("200", json!({"description": meaning, "content": content(&schemas, false)})),
+            "responses": with_error_responses("200", json!({"description": meaning, "content": content(&schemas, false)})),
         })
     };
     let mut found = Vec::new();
@@ -84,7 +84,7 @@ fn beside(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)> {
         let operations = readings::operations().map(|(verb, mut operation)| {
             let success = operation.as_object_mut().expect("an operation").remove("success");
             let status = if verb == "get" { "200" } else { "201" };
-            operation["responses"] = answered(status, success.expect("one"));
+            operation["responses"] = with_error_responses(status, success.expect("one"));
             (verb.to_owned(), operation)
         });
         found.push(("readings", Json::Object(operations.into_iter().collect())));
@@ -333,7 +333,7 @@ fn responses_of(verb: &str, path: &str, types: &[&TypeDef]) -> Json {
                 .filter_map(|name| name.strip_suffix(".create").map(str::to_owned))
                 .collect();
             if created.is_empty() {
-                return answered(
+                return with_error_responses(
                     "200",
                     json!({"description": "The response from each member.", "content": content(&shown, false)}),
                 );
@@ -351,10 +351,10 @@ fn responses_of(verb: &str, path: &str, types: &[&TypeDef]) -> Json {
             json!({"description": "The resource.", "headers": stamped, "content": content(&shown, false)}),
         ),
     };
-    answered(status, success)
+    with_error_responses(status, success)
 }
 
-fn answered(status: &str, success: Json) -> Json {
+fn with_error_responses(status: &str, success: Json) -> Json {
     let mut responses = Map::new();
     responses.insert(status.to_owned(), success);
     for (status, name, _) in FAILURES {

@@ -1,6 +1,6 @@
 //! Moves in progress: replicas to other members, and slots to new shards.
 
-use super::{MemberAnswers, SnapshotSource, of, shards::name};
+use super::{MemberResponses, SnapshotSource, of, shards::name};
 use crate::top::table::{Column, Row, Table, column, progress, short_bytes, text};
 use banyan_proto::v1::{GroupStatus, ShardInfo};
 
@@ -40,7 +40,7 @@ fn rows(look: &SnapshotSource<'_>, shard: &ShardInfo) -> Vec<Row> {
 /// Returns the progress of a new replica, and its state.
 fn arrival(
     look: &SnapshotSource<'_>,
-    voice: &MemberAnswers,
+    voice: &MemberResponses,
     led: &GroupStatus,
     node: u64,
 ) -> (Option<f64>, String) {

@@ -4,7 +4,7 @@
 //! devices. Such an entry has [`NO_OUI`] as its OUI, the scl id as its serial number, and no source.
 
 use super::WakeError;
-use banyan_edge_core::metrics::Strangers;
+use banyan_edge_core::metrics::RejectedDevices;
 use banyan_management::common::DeviceId;
 use banyan_model::Path;
 use banyan_program::error_chain::with_causes;
@@ -17,7 +17,7 @@ const NO_OUI: &str = "wake";
 const FAILURES_MAX: usize = 30;
 
 /// Records why a device could not be woken, or clears the entry on success. Returns true if the reason is new.
-pub(super) fn record(strangers: &Strangers, device: &Path, answer: &Result<StatusCode, WakeError>) -> bool {
+pub(super) fn record(strangers: &RejectedDevices, device: &Path, answer: &Result<StatusCode, WakeError>) -> bool {
     let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     let id =
         |scl: &str| DeviceId { oui: NO_OUI.to_owned(), serial_number: scl.to_owned(), ..DeviceId::default() };
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn the_latest_failures_are_listed_until_the_device_is_woken() {
-        let strangers = Strangers::default();
+        let strangers = RejectedDevices::default();
         let scl = |id: usize| Path::scl_base().child("scls").child(id.to_string());
         let reasons = || strangers.list().into_iter().map(|failure| failure.why).collect::<Vec<_>>();
         assert!(record(&strangers, &scl(1), &Err(WakeError::NoPort)));

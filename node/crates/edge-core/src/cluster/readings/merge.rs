@@ -19,19 +19,19 @@ pub(super) struct Merge {
     since: Option<Timestamp>,
     until: Option<Timestamp>,
     names: Vec<String>,
-    held: BTreeMap<Place, Group>,
+    held: BTreeMap<SortKey, Group>,
     /// Number of buffered readings.
     count: usize,
     /// Maximum number of readings buffered between two instances, unless they all have the same name and time.
     held_max: usize,
     /// First sort key of this pass; earlier passes have returned everything before it.
-    start: Option<Place>,
+    start: Option<SortKey>,
     /// First sort key that is deferred to the next pass.
-    end: Option<Place>,
+    end: Option<SortKey>,
 }
 
 /// Sort key: the rank of the time, which ascends in either order, and the name.
-type Place = (i64, Option<Arc<str>>);
+type SortKey = (i64, Option<Arc<str>>);
 
 /// Readings of one instance with the same name and time.
 struct Group {
@@ -122,7 +122,7 @@ impl Merge {
         readings
     }
 
-    fn is_in_pass(&self, place: &Place) -> bool {
+    fn is_in_pass(&self, place: &SortKey) -> bool {
         self.start.as_ref().is_none_or(|start| place >= start)
             && self.end.as_ref().is_none_or(|end| place < end)
     }

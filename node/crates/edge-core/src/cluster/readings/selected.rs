@@ -22,7 +22,7 @@ const LONG: PageSize = PageSize { instances: 1_000, octets: 256 << 10 };
 /// Page size for a single reading. An instance's readings are final only once the next instance has arrived too.
 const SHORT: PageSize = PageSize { instances: 2, octets: 8 << 10 };
 /// Estimated size in bytes of a reading with its name and time.
-const READING_OCTETS: u32 = 100;
+const READING_BYTES: u32 = 100;
 
 /// Maximum number of readings that a response buffers at a time.
 const HELD_MAX: usize = 200_000;
@@ -45,7 +45,7 @@ impl PageSize {
         let lines = lines.and_then(|lines| u32::try_from(lines.saturating_add(*skip)).ok());
         lines.map_or(LONG, |lines| PageSize {
             instances: LONG.instances.min(SHORT.instances.saturating_add(lines)),
-            octets: LONG.octets.min(SHORT.octets.max(lines.saturating_mul(READING_OCTETS))),
+            octets: LONG.octets.min(SHORT.octets.max(lines.saturating_mul(READING_BYTES))),
         })
     }
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::{num::NonZeroUsize, time::Duration};
 use tokio::time::Instant;
 
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 
 /// Links by sclId, each with its expiry time.
@@ -45,6 +45,6 @@ impl Links {
             Body::Representation(representation) => representation.text("link").map(str::to_owned),
             _ => None,
         };
-        self.0.lock().put(scl.to_owned(), (link, Instant::now() + KEPT_FOR));
+        self.0.lock().put(scl.to_owned(), (link, Instant::now() + CACHE_TTL));
     }
 }

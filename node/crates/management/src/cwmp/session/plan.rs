@@ -3,7 +3,7 @@
 //! Applications wait for changes and commands, so those are sent before the description queries, of which there can be
 //! hundreds. A reboot comes last, because the device would lose any later request.
 
-use super::{Question, Selection, Session, SessionPlan, UNKNOWN_NAME};
+use super::{PendingRpc, Selection, Session, SessionPlan, UNKNOWN_NAME};
 use crate::{
     common::{Command, Fault},
     edit::Outcome,
@@ -42,24 +42,24 @@ impl Session {
             plan.changes.iter().filter_map(|change| change.deleted.clone()).collect();
         for change in plan.changes {
             if change.deleted.is_some() {
-                self.questions.push_back(Question::Delete(change));
+                self.questions.push_back(PendingRpc::Delete(change));
             } else {
-                let names = self.questions_for(change.parameters.iter().map(|(name, _)| name));
+                let names = self.queries_for(change.parameters.iter().map(|(name, _)| name));
                 self.questions.extend(names);
-                self.questions.push_back(Question::Set(change));
+                self.questions.push_back(PendingRpc::Set(change));
             }
         }
-        self.questions.extend(plan.additions.into_iter().map(Question::Add));
+        self.questions.extend(plan.additions.into_iter().map(PendingRpc::Add));
         self.enqueue_orders(plan.commands);
 
         if plan.describe {
-            self.descriptions.push_back(Question::Names(self.findings.root.to_owned(), Selection::Mapped));
+            self.descriptions.push_back(PendingRpc::Names(self.findings.root.to_owned(), Selection::Mapped));
         }
-        let names = self.questions_for(plan.parameters.iter());
+        let names = self.queries_for(plan.parameters.iter());
         self.descriptions.extend(names);
         if !plan.notifications.is_empty() {
             let names = plan.notifications.iter().map(|name| self.findings.full_name(name)).collect();
-            self.descriptions.push_back(Question::Notify(names));
+            self.descriptions.push_back(PendingRpc::Notify(names));
         }
         for path in plan.objects {
             if deleted_objects.iter().any(|object| path.starts_with(object.as_str())) {
@@ -70,7 +70,7 @@ impl Session {
                 self.findings.add_object(&path, Some(Fault { code: UNKNOWN_NAME.to_owned(), text }));
                 continue;
             }
-            self.descriptions.push_back(Question::Names(path, Selection::All));
+            self.descriptions.push_back(PendingRpc::Names(path, Selection::All));
         }
     }
 
@@ -81,12 +81,12 @@ impl Session {
             match command.end_by_timeout(&self.events, &software, self.now) {
                 // The transfer may still be running over a slow connection.
                 Some(end) if end.fault.is_some() && command.kind.transfers() => {
-                    self.questions.push_back(Question::Transfers(command, end));
+                    self.questions.push_back(PendingRpc::Transfers(command, end));
                 }
                 Some(end) => self.outcomes.push(Outcome::Ended(end)),
                 None => {
                     if command.is_cancelled && command.kind.transfers() {
-                        self.questions.push_back(Question::Cancel(command.clone()));
+                        self.questions.push_back(PendingRpc::Cancel(command.clone()));
                     }
                     self.sent_commands.push(command);
                 }
@@ -101,20 +101,20 @@ impl Session {
         self.is_busy =
             self.sent_commands.iter().any(|command| command.forbids_restart(&self.events, self.now));
         // Run one transfer at a time, so that a completion report without a key is unambiguous.
-        let is_asked = self.questions.iter().any(|question| matches!(question, Question::Transfers(..)));
+        let is_asked = self.questions.iter().any(|question| matches!(question, PendingRpc::Transfers(..)));
         let mut transfers = is_asked || self.sent_commands.iter().any(|command| command.kind.transfers());
         orders.retain(|command| !command.kind.transfers() || !mem::replace(&mut transfers, true));
-        self.questions.extend(orders.into_iter().map(Question::Order));
+        self.questions.extend(orders.into_iter().map(PendingRpc::Order));
     }
 
     /// Returns the RPCs that read those of these parameters that the device has.
-    fn questions_for<'a>(&self, names: impl Iterator<Item = &'a String>) -> Vec<Question> {
+    fn queries_for<'a>(&self, names: impl Iterator<Item = &'a String>) -> Vec<PendingRpc> {
         let mut below: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in names {
             let name = self.findings.full_name(name);
             let path = name.rfind('.').map_or("", |dot| &name[..=dot]).to_owned();
             below.entry(path).or_default().push(name);
         }
-        below.into_iter().map(|(path, names)| Question::Names(path, Selection::These(names))).collect()
+        below.into_iter().map(|(path, names)| PendingRpc::Names(path, Selection::These(names))).collect()
     }
 }

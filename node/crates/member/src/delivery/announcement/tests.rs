@@ -4,7 +4,7 @@
 
 use super::super::{
     Config,
-    courier::{Courier, CourierContext},
+    dispatcher::{Dispatcher, DispatcherContext},
     source::{LeaderState, NotifyTiming, Source, SourceError},
 };
 use crate::{
@@ -38,7 +38,7 @@ use std::{
 };
 use tokio::sync::watch;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A shard in memory, and a log of requests to other SCLs.
 struct Shard {
@@ -151,7 +151,7 @@ impl Source for Shard {
         panic!("nothing waits here: {}", at.0);
     }
 
-    fn patience(&self, subscription: &Path) -> Result<NotifyTiming, SourceError> {
+    fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError> {
         panic!("no subscription: {subscription}");
     }
 
@@ -279,21 +279,21 @@ fn delete() -> Operation {
 }
 
 /// Runs a dispatcher until the queue is empty. Returns the requests sorted, because SCLs are contacted concurrently.
-async fn settle(shard: &Arc<Shard>, config: Config) -> (Vec<String>, Arc<CourierContext>) {
+async fn settle(shard: &Arc<Shard>, config: Config) -> (Vec<String>, Arc<DispatcherContext>) {
     let config =
         Config { retry_min: Duration::from_millis(5), retry_max: Duration::from_millis(20), ..config };
-    let context = Arc::new(CourierContext::new(config));
+    let context = Arc::new(DispatcherContext::new(config));
     let _edge = context.edges.attach("edge", 1);
     let (_ring, deliveries) = watch::channel(0);
     let (stop, stopping) = watch::channel(false);
-    let courier = tokio::spawn(Courier::new(shard.clone(), context.clone()).run(deliveries, stopping));
-    eventually(PATIENCE, async || {
+    let dispatcher = tokio::spawn(Dispatcher::new(shard.clone(), context.clone()).run(deliveries, stopping));
+    eventually(TIMEOUT, async || {
         let done = shard.queue(&original()).is_empty();
         done.then_some(()).ok_or_else(|| format!("not done: {:?}", shard.asked.lock()))
     })
     .await;
     stop.send_replace(true);
-    courier.await.unwrap();
+    dispatcher.await.unwrap();
     let mut asked = std::mem::take(&mut *shard.asked.lock());
     asked.sort();
     (asked, context)
@@ -328,21 +328,21 @@ async fn a_failure_is_retried_without_delaying_other_scls() {
 }
 
 /// Starts a dispatcher whose backoff is longer than any test. The first returned sender signals applied changes.
-fn courier_without_patience(
+fn dispatcher_without_retries(
     shard: &Arc<Shard>,
 ) -> (watch::Sender<u32>, watch::Sender<bool>, super::super::Edges) {
     let hour = Duration::from_secs(3600);
     let context =
-        Arc::new(CourierContext::new(Config { retry_min: hour, retry_max: hour, ..Config::default() }));
+        Arc::new(DispatcherContext::new(Config { retry_min: hour, retry_max: hour, ..Config::default() }));
     let edges = context.edges.clone();
     let (ring, deliveries) = watch::channel(0);
     let (stop, stopping) = watch::channel(false);
-    tokio::spawn(Courier::new(shard.clone(), context).run(deliveries, stopping));
+    tokio::spawn(Dispatcher::new(shard.clone(), context).run(deliveries, stopping));
     (ring, stop, edges)
 }
 
 async fn until_asked(shard: &Shard, request: &str) {
-    eventually(PATIENCE, async || {
+    eventually(TIMEOUT, async || {
         let asked = shard.asked.lock();
         let found = asked.iter().any(|asked| asked == request);
         found.then_some(()).ok_or_else(|| format!("{request} is not among {asked:?}"))
@@ -355,7 +355,7 @@ async fn a_new_target_does_not_wait_for_an_unreachable_scl() {
     let away = [StatusCode::BadGateway; 9];
     let shard = Arc::new(Shard::new(Duration::ZERO, &[("gw1", &away)]));
     shard.apply(create(&["gw1"]));
-    let (ring, _stop, edges) = courier_without_patience(&shard);
+    let (ring, _stop, edges) = dispatcher_without_retries(&shard);
     let _edge = edges.attach("edge", 1);
     until_asked(&shard, CREATED).await;
     let representation = announced_to(ResourceType::Container, &["gw1", "gw2"]);
@@ -374,7 +374,7 @@ async fn children_are_announced_immediately_after_their_application() {
     // Both queues are processed concurrently, so the child finds that its parent is not announced yet.
     shard.apply(create_at(&application, ResourceType::Application, &["gw1"]));
     shard.apply(create_at(&child, ResourceType::Container, &["gw1"]));
-    let (_ring, _stop, edges) = courier_without_patience(&shard);
+    let (_ring, _stop, edges) = dispatcher_without_retries(&shard);
     let _edge = edges.attach("edge", 2);
     let created = CREATED.replace("scls/nscl/containers", "scls/nscl/applications/aAnnc/containers");
     until_asked(&shard, &created).await;

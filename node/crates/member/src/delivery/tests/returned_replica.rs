@@ -25,7 +25,7 @@ async fn a_replica_that_returns_delivers_its_notifications() {
     let node = Node::leading(1, |_, _| {}).await;
     let nowhere = banyan_client::Config { nodes: vec!["127.0.0.1:9".to_owned()], ..Default::default() };
     let client = Client::new(nowhere).unwrap();
-    let delivery = Delivery::new(Config::default(), node.shards.clone(), node.desk.clone(), client);
+    let delivery = Delivery::new(Config::default(), node.shards.clone(), node.router.clone(), client);
     let (mut jobs, results) = delivery.edges().attach("edge", 8);
     let (_stop, stopping) = watch::channel(false);
     let delivering = tokio::spawn(async move { delivery.run(stopping).await });

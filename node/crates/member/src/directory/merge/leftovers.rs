@@ -81,7 +81,7 @@ impl Directory {
     }
 
     /// Returns true if a new replica must wait because this node has leftovers in its slots.
-    pub(in crate::directory) fn meets_leftovers(
+    pub(in crate::directory) fn overlaps_leftovers(
         &self,
         shard: &Shard,
         view: &View,

@@ -1,7 +1,7 @@
 //! Merge steps on the shards that this node leads: the upper shard is closed, and the lower shard takes over its
 //! records and slots.
 
-use super::{LOOK, PERIOD, settled};
+use super::{POLL_INTERVAL, PERIOD, settled};
 use crate::directory::{Directory, DirectoryError, Shards, View};
 use banyan_model::placement::{MergeStep, MergeStepKind, ShardId};
 use banyan_proto::{release::Feature, v1};
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 /// Maximum delay between two steps. The shard gets at least as much time for requests as the last step took, up to this
 /// limit.
-const BREATH_MAX: Duration = Duration::from_millis(20);
+const STEP_DELAY_MAX: Duration = Duration::from_millis(20);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -45,7 +45,7 @@ impl Directory {
             let is_waiting = join_all(steps).await.contains(&true);
             tokio::select! {
                 changed = views.changed() => changed.map_err(|_| DirectoryError::Stopped)?,
-                () = sleep(if is_waiting { LOOK } else { PERIOD }) => {}
+                () = sleep(if is_waiting { POLL_INTERVAL } else { PERIOD }) => {}
             }
         }
     }
@@ -68,7 +68,7 @@ impl Directory {
             group.wake().await;
             // Requests block from now on, so the followers should already have caught up. The repeated entry tells them
             // that the first one is committed.
-            if is_closed() || self.are_level(&group.status()) {
+            if is_closed() || self.all_caught_up(&group.status()) {
                 shards.merge(id, MergeStep { since: merge.since, kind: MergeStepKind::Close }).await?;
             }
         }
@@ -90,7 +90,7 @@ impl Directory {
             let start = Instant::now();
             shards.merge(into, step).await?;
             steps += 1;
-            sleep(start.elapsed().min(BREATH_MAX)).await;
+            sleep(start.elapsed().min(STEP_DELAY_MAX)).await;
         }
         if steps > 0 {
             let took = begin.elapsed();

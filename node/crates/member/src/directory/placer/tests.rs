@@ -128,7 +128,7 @@ async fn a_round_queries_each_node_once_and_places_thousands_of_shards_in_few_en
     let members = Members::new(&state);
     let view = View::try_from(state).unwrap();
     let mut reports = MemberReports::default();
-    directory.ask_members(&view, &members, &mut reports).await;
+    directory.poll_members(&view, &members, &mut reports).await;
     assert_eq!(members.questions.into_inner() as u64, NODES);
 
     let mut moves = 0;

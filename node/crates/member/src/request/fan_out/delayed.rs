@@ -10,7 +10,7 @@
 use super::{MemberRequest, RESPONSES, name_child};
 use crate::{
     clock,
-    request::{Desk, parameter_changes::may_change_device},
+    request::{RequestRouter, parameter_changes::may_change_device},
 };
 use banyan_codec::status_name;
 use banyan_model::{
@@ -94,7 +94,7 @@ fn split(target: &Path) -> Option<(Path, &[String])> {
     Some((Path::from_segments(segments[..at + 2].to_vec()), &segments[at + 3..]))
 }
 
-impl Desk {
+impl RequestRouter {
     /// Makes the next attempt.
     ///
     /// # Errors

@@ -48,14 +48,14 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
 
     let all = aggregations(&node);
     let [aggregation] = all.as_slice() else { panic!("{all:?}") };
-    let door = format!("http://nscl.example.net/m2m{aggregation}/collect");
+    let endpoint = format!("http://nscl.example.net/m2m{aggregation}/collect");
     for member in ["a", "b"] {
         let one = stored(&node, &format!("/containers/{member}/contentInstances/subscriptions/s")).await;
-        assert_eq!(one.text("contact"), Some(door.as_str()));
+        assert_eq!(one.text("contact"), Some(endpoint.as_str()));
         assert_eq!((one.get("aggregateURI"), one.get("delayTolerance")), (None, None));
     }
     let Body::Representation(far) = &other.asked()[0].1.body else { panic!("no subscription was sent") };
-    assert_eq!(far.text("contact"), Some(door.as_str()));
+    assert_eq!(far.text("contact"), Some(endpoint.as_str()));
 
     let own = stored(&node, &aggregation.to_string()).await;
     assert_eq!(own.text("contact"), Some("http://na.example.org/n"));
@@ -63,7 +63,7 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
     assert_eq!(own.datetime("delayTolerance"), Some(Timestamp(4_000_000_000_000)));
 
     // Retry at a leader that has no record of the first request.
-    node.desk.inner.fan_outs.forget_all();
+    node.router.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
     assert_eq!(parts(&again), parts(&answer));
     assert_eq!(aggregations(&node), all, "the aggregation is created once");
@@ -74,9 +74,9 @@ async fn member_notifications_are_queued_in_the_group_and_deduplicated() {
     let (node, _) = group_of(None).await;
     node.ask(&subscribe(&[("id", "s")])).await;
     let aggregation = aggregations(&node).remove(0);
-    let door = format!("/m2m{aggregation}/collect");
+    let endpoint = format!("/m2m{aggregation}/collect");
     let one = stored(&node, "/containers/a/contentInstances/subscriptions/s").await;
-    assert_eq!(one.text("contact"), Some(door.as_str()), "without a public URI, the contact is a path");
+    assert_eq!(one.text("contact"), Some(endpoint.as_str()), "without a public URI, the contact is a path");
 
     let shard = node.shard_of("/groups/g");
     let notify = banyan_codec::notify_body(
@@ -89,12 +89,12 @@ async fn member_notifications_are_queued_in_the_group_and_deduplicated() {
     notify.requesting_entity = Entity("/m2m/applications/any-member".to_owned());
     let id = banyan_model::outbox::delivery_id(&path_of("/containers/a/subscriptions/s"), 3, 3);
     for _ in 0..2 {
-        let taken = node.desk.call_as(&door, id, notify.clone(), Instant::now() + PATIENCE).await;
+        let taken = node.router.call_as(&endpoint, id, notify.clone(), Instant::now() + PATIENCE).await;
         assert_eq!(taken.status, StatusCode::Ok, "{}", taken.info);
     }
     assert_eq!(shard.outbox(&aggregation, 10).unwrap().len(), 1);
-    assert!(node.desk.may_notify(&aggregation).await.unwrap());
-    let read = node.desk.call(&door, retrieve("/"), Instant::now() + PATIENCE).await;
+    assert!(node.router.may_notify(&aggregation).await.unwrap());
+    let read = node.router.call(&endpoint, retrieve("/"), Instant::now() + PATIENCE).await;
     assert_eq!(read.status, StatusCode::MethodNotAllowed);
 }
 

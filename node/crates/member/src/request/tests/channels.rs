@@ -97,7 +97,7 @@ async fn waiting_polls_receive_messages_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unconfirmed_message_is_redelivered_only_after_a_delay() {
     let redelivery = Duration::from_millis(300);
-    let node = node_with_a_channel(|_, desk| desk.poll_redelivery = redelivery).await;
+    let node = node_with_a_channel(|_, router| router.poll_redelivery = redelivery).await;
     let began = Instant::now();
     node.notify("one").await;
     let (_, sequence) = message(came(node.poll(PATIENCE)).await);
@@ -121,7 +121,7 @@ async fn losing_leadership_redirects_waiting_polls() {
     let node = node_with_a_channel(|_, _| {}).await;
     let shard = node.shard_of(CHANNEL);
     let poll = node.poll(PATIENCE);
-    until("the poll waits", || node.desk.inner.polls.in_use() > 0).await;
+    until("the poll waits", || node.router.inner.polls.in_use() > 0).await;
     node.shards.stop().await;
     let answer = came(poll).await;
     assert!(matches!(answer, What::NotLeader(_)), "{answer:?}");
@@ -131,8 +131,8 @@ async fn losing_leadership_redirects_waiting_polls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn polls_have_their_own_limits() {
-    let node = node_with_a_channel(|_, desk| {
-        (desk.polls_per_channel_max, desk.polls_max, desk.requests_max) = (2, 4, 8);
+    let node = node_with_a_channel(|_, router| {
+        (router.polls_per_channel_max, router.polls_max, router.requests_max) = (2, 4, 8);
     })
     .await;
     // Any of the three may be the rejected one.
@@ -175,7 +175,7 @@ async fn a_node_notifies_a_channel_by_its_address() {
     assert!(shard.resource(&path_of(CHANNEL)).unwrap().is_some());
     let reference = ("subscriptionReference", Value::Text("s".to_owned()));
     let message = Struct { name: "NotifyCollection", fields: vec![reference] };
-    let contact = node.desk.scl().unwrap().local_path(&format!("/m2m{CHANNEL}/contact")).unwrap();
+    let contact = node.router.scl().unwrap().local_path(&format!("/m2m{CHANNEL}/contact")).unwrap();
     assert_eq!(channel::contacted_at(&contact), Some(path_of(CHANNEL)));
     let notify = RequestPrimitive {
         body: Body::Message(message),

@@ -23,8 +23,8 @@ impl Node {
         let as_id = deferred::request_id(shard.id(), &known);
         let deadline = Instant::now() + Duration::from_secs(10);
         // The second call simulates a new leader that has no record of the first.
-        let first = self.desk.carry_out(as_id, request.clone(), deadline).await.unwrap();
-        let second = self.desk.carry_out(as_id, request, deadline).await.unwrap();
+        let first = self.router.carry_out(as_id, request.clone(), deadline).await.unwrap();
+        let second = self.router.carry_out(as_id, request, deadline).await.unwrap();
         assert_eq!(first, second, "executed once");
         let answer = convert::response_to_bytes(&first);
         let answered = Operation::Answered { place, sequence: entry.sequence, answer };
@@ -80,7 +80,7 @@ async fn an_error_is_reported_in_the_later_response() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_beyond_the_storage_limit_is_rejected_with_retry_after() {
-    let node = Node::leading(1, |_, desk| desk.async_limits.entity.entries_max = 1).await;
+    let node = Node::leading(1, |_, router| router.async_limits.entity.entries_max = 1).await;
     assert_eq!(node.ask(&later(retrieve("/containers/a"), "1")).await.status, StatusCode::Accepted);
     let full = node.ask(&later(retrieve("/containers/b"), "2")).await;
     assert_eq!(full.status, StatusCode::ServiceUnavailable);

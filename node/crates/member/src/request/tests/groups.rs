@@ -56,7 +56,7 @@ pub(super) async fn node_with(
 ) -> (Node, Arc<OtherScl>) {
     let node = Node::leading(4, change).await;
     let other = Arc::new(OtherScl::default());
-    node.desk.connect(other.clone());
+    node.router.connect(other.clone());
     (node, other)
 }
 
@@ -217,7 +217,7 @@ async fn a_retried_fan_out_is_executed_once_even_by_a_new_leader() {
     assert_eq!(other.asked.lock().len(), 1, "the same node contacts another SCL only once");
     assert_eq!(instances(&node, "a").await, 2, "once directly, once through the nested group");
 
-    node.desk.inner.fan_outs.forget_all();
+    node.router.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
     assert_eq!(parts(&again), parts(&response(answers[0].clone())));
     assert_eq!(instances(&node, "a").await, 2, "the members deduplicate the retry");
@@ -527,7 +527,7 @@ fn right_for(id: &str, holder: &str) -> Representation {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_permission_held_by_a_group_follows_its_membership() {
-    let node = Node::leading(4, |_, desk| desk.rights_lease = Duration::from_millis(100)).await;
+    let node = Node::leading(4, |_, router| router.rights_lease = Duration::from_millis(100)).await;
     let application = request(Method::Create, "/applications", {
         let mut application = Representation::new(ResourceType::Application);
         application.set("appId", Value::Text("device".to_owned()));
@@ -560,11 +560,11 @@ async fn a_permission_held_by_a_group_follows_its_membership() {
 }
 
 /// A mock SCL that hosts accessRights: `right` lets the device read, and `gone` is unreachable.
-struct Keeper {
+struct AccessRightHost {
     asked: Mutex<usize>,
 }
 
-impl OutboundClient for Keeper {
+impl OutboundClient for AccessRightHost {
     fn exchange(&self, uri: String, request: RequestPrimitive, _: Instant) -> Exchange {
         *self.asked.lock() += 1;
         assert_eq!((request.method, request.requesting_entity.0.as_str()), (Method::Retrieve, "/m2m"));
@@ -581,8 +581,8 @@ impl OutboundClient for Keeper {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_remote_access_right_is_fetched_once_per_lease_and_grants_nothing_if_unavailable() {
     let node = Node::leading(2, |_, _| {}).await;
-    let keeper = Arc::new(Keeper { asked: Mutex::default() });
-    node.desk.connect(keeper.clone());
+    let keeper = Arc::new(AccessRightHost { asked: Mutex::default() });
+    node.router.connect(keeper.clone());
     for name in ["right", "gone"] {
         let mut container = create_container(name);
         if let Body::Representation(container) = &mut container.body {
@@ -600,11 +600,11 @@ async fn a_remote_access_right_is_fetched_once_per_lease_and_grants_nothing_if_u
 
 /// An SCL that returns the device's accessRight, or `refusal` if that is set.
 #[derive(Default)]
-struct RestartingKeeper {
+struct RestartingHost {
     refusal: Mutex<Option<Refusal>>,
 }
 
-impl OutboundClient for RestartingKeeper {
+impl OutboundClient for RestartingHost {
     fn exchange(&self, _: String, _: RequestPrimitive, _: Instant) -> Exchange {
         let answer = match self.refusal.lock().clone() {
             Some(refusal) => refusal.into(),
@@ -620,9 +620,9 @@ impl OutboundClient for RestartingKeeper {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscription_outlives_the_restart_of_the_scl_that_hosts_its_access_right() {
     let lease = Duration::from_millis(50);
-    let node = Node::leading(2, |_, desk| desk.rights_elsewhere_lease = lease).await;
-    let keeper = Arc::new(RestartingKeeper::default());
-    node.desk.connect(keeper.clone());
+    let node = Node::leading(2, |_, router| router.rights_elsewhere_lease = lease).await;
+    let keeper = Arc::new(RestartingHost::default());
+    node.router.connect(keeper.clone());
     let mut container = create_container("c");
     if let Body::Representation(container) = &mut container.body {
         let uri = "http://gw.example.org/other/accessRights/right".to_owned();
@@ -639,7 +639,7 @@ async fn a_subscription_outlives_the_restart_of_the_scl_that_hosts_its_access_ri
     let answered = async |refusal: Option<Refusal>| {
         *keeper.refusal.lock() = refusal;
         tokio::time::sleep(lease * 2).await;
-        node.desk.may_notify(&path).await.ok()
+        node.router.may_notify(&path).await.ok()
     };
     assert_eq!(answered(None).await, Some(true));
     assert_eq!(answered(Some(Refusal::new(StatusCode::GatewayTimeout, "no answer"))).await, None);

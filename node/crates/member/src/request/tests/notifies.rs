@@ -45,7 +45,7 @@ async fn a_notified_container_mirrors_the_instances_of_the_source() {
     let deadline = Instant::now() + PATIENCE;
     let id = RequestId { session: 8, sequence: 5, acked_below: 5 };
     for _ in 0..2 {
-        let stored = node.desk.call_as(&uri, id, notify.clone(), deadline).await;
+        let stored = node.router.call_as(&uri, id, notify.clone(), deadline).await;
         assert_eq!(stored.status, StatusCode::Ok, "{}", stored.info);
     }
     let copied = kept(&node).await;

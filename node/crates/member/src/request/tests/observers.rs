@@ -35,7 +35,7 @@ impl Node {
             newest,
             with_retained,
         };
-        let arrivals = self.desk.observe(request).await.unwrap().boxed();
+        let arrivals = self.router.observe(request).await.unwrap().boxed();
         Seen { arrivals, contents: HashMap::new(), complete_before: None }
     }
 
@@ -142,7 +142,7 @@ async fn a_container_watch_starts_with_the_newest_instances_and_reports_deletion
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_tenant_cannot_use_up_the_watches_of_a_node() {
-    let node = Node::leading(1, |_, desk| desk.observers_max = 4).await;
+    let node = Node::leading(1, |_, router| router.observers_max = 4).await;
     node.create_container("a").await;
     let mut open = Vec::new();
     for (entity, is_accepted) in [
@@ -157,7 +157,7 @@ async fn one_tenant_cannot_use_up_the_watches_of_a_node() {
             requesting_entity: entity.to_owned(),
             ..Default::default()
         };
-        let watch = node.desk.observe(request).await;
+        let watch = node.router.observe(request).await;
         assert_eq!(watch.is_ok(), is_accepted, "{entity}");
         open.push(watch);
     }
@@ -165,15 +165,15 @@ async fn one_tenant_cannot_use_up_the_watches_of_a_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_requires_read_permission_and_closes_when_leadership_is_lost() {
-    let node = Node::leading(1, |_, desk| desk.observers_max = 1).await;
+    let node = Node::leading(1, |_, router| router.observers_max = 1).await;
     node.create_container("a").await;
     let request = v1::ObserveRequest {
         scope: Some((&path_of("/containers/a")).into()),
         requesting_entity: "/m2m/applications/stranger".to_owned(),
         ..Default::default()
     };
-    let mut strange = node.desk.observe(request.clone()).await.unwrap().boxed();
-    assert!(node.desk.observe(request).await.is_err(), "more than the limit");
+    let mut strange = node.router.observe(request.clone()).await.unwrap().boxed();
+    assert!(node.router.observe(request).await.is_err(), "more than the limit");
     assert!(strange.next().await.unwrap().complete_before_ms.is_some());
     node.store("a", &["1"]).await;
     let refusal = tokio::time::timeout(PATIENCE, strange.next()).await.unwrap().unwrap();

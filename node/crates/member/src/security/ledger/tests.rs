@@ -36,7 +36,7 @@ impl Records for Memory {
 }
 
 struct Applied {
-    outcome: Said,
+    outcome: OutcomeKind,
     closed: Vec<v1::Closed>,
 }
 
@@ -51,7 +51,7 @@ impl Memory {
         find(self, key).unwrap()
     }
 
-    fn bootstrap(&mut self, at: i64, node: M2mNodeId, index: u32, key: u8) -> Said {
+    fn bootstrap(&mut self, at: i64, node: M2mNodeId, index: u32, key: u8) -> OutcomeKind {
         self.apply(at, Kind::AddKmr(v1::AddKmr { record: Some(kmr(at, node, index, key)), bind: None }))
             .outcome
     }
@@ -94,26 +94,26 @@ fn kmr(at: i64, node: M2mNodeId, index: u32, key: u8) -> v1::KmrRecord {
 #[test]
 fn the_first_use_of_a_key_activates_it_and_retires_the_older_ones() {
     let mut keys = Memory::default();
-    assert_eq!(keys.bootstrap(1, NODE, 1, 10), Said::Kmr(1));
+    assert_eq!(keys.bootstrap(1, NODE, 1, 10), OutcomeKind::Kmr(1));
     assert!(
-        matches!(keys.connect(2, 77, Some(1), 20).outcome, Said::Connection(made) if made.expires_ms == 1 + YEAR)
+        matches!(keys.connect(2, 77, Some(1), 20).outcome, OutcomeKind::Connection(made) if made.expires_ms == 1 + YEAR)
     );
-    assert_eq!(keys.bootstrap(3, NODE, 2, 11), Said::Kmr(2));
+    assert_eq!(keys.bootstrap(3, NODE, 2, 11), OutcomeKind::Kmr(2));
     assert_eq!(keys.states(), [(1, KmrState::Active), (2, KmrState::Pending)], "the older one stays valid");
     keys.connect(4, 78, Some(2), 21);
     assert_eq!(keys.states(), [(1, KmrState::Retired), (2, KmrState::Active)]);
-    assert!(matches!(keys.connect(5, 79, Some(1), 22).outcome, Said::Refused(_)));
+    assert!(matches!(keys.connect(5, 79, Some(1), 22).outcome, OutcomeKind::Refused(_)));
 }
 
 #[test]
 fn a_retry_gets_the_same_result_and_an_index_is_assigned_once() {
     let mut keys = Memory::default();
     keys.bootstrap(1, NODE, 1, 10);
-    assert_eq!(keys.bootstrap(2, NODE, 2, 10), Said::Kmr(1), "the same key");
-    assert_eq!(keys.bootstrap(2, NODE, 1, 11), Said::Taken(true));
+    assert_eq!(keys.bootstrap(2, NODE, 2, 10), OutcomeKind::Kmr(1), "the same key");
+    assert_eq!(keys.bootstrap(2, NODE, 1, 11), OutcomeKind::Taken(true));
     keys.connect(3, 77, Some(1), 20);
     assert!(
-        matches!(keys.connect(4, 78, Some(1), 20).outcome, Said::Connection(made) if made.connection == 77)
+        matches!(keys.connect(4, 78, Some(1), 20).outcome, OutcomeKind::Connection(made) if made.connection == 77)
     );
 }
 
@@ -121,12 +121,12 @@ fn a_retry_gets_the_same_result_and_an_index_is_assigned_once() {
 fn an_unused_pending_key_expires_and_leaves_only_its_node_record() {
     let mut keys = Memory::default();
     keys.bootstrap(1, NODE, 1, 10);
-    assert!(matches!(keys.connect(1 + DAY, 77, Some(1), 20).outcome, Said::Refused(_)));
-    assert_eq!(keys.apply(DAY, Kind::Sweep(v1::Sweep {})).outcome, Said::Done(0));
-    assert_eq!(keys.apply(1 + DAY, Kind::Sweep(v1::Sweep {})).outcome, Said::Done(1));
+    assert!(matches!(keys.connect(1 + DAY, 77, Some(1), 20).outcome, OutcomeKind::Refused(_)));
+    assert_eq!(keys.apply(DAY, Kind::Sweep(v1::Sweep {})).outcome, OutcomeKind::Done(0));
+    assert_eq!(keys.apply(1 + DAY, Kind::Sweep(v1::Sweep {})).outcome, OutcomeKind::Done(1));
     assert!(keys.states().is_empty());
     assert_eq!(keys.0.len(), 2, "the node and its sclId");
-    assert_eq!(keys.bootstrap(2 + DAY, NODE, 1, 11), Said::Taken(true), "the index was given before");
+    assert_eq!(keys.bootstrap(2 + DAY, NODE, 1, 11), OutcomeKind::Taken(true), "the index was given before");
 }
 
 #[test]
@@ -139,10 +139,10 @@ fn two_nodes_cannot_have_one_name() {
             alias: vec!["meter-7".to_owned()],
         })
     };
-    assert_eq!(keys.apply(1, bind(NODE, "gw1")).outcome, Said::Done(0));
-    assert!(matches!(keys.apply(1, bind(OTHER, "gw1")).outcome, Said::Refused(_)));
-    assert!(matches!(keys.apply(1, bind(OTHER, "gw2")).outcome, Said::Refused(_)), "the alias is taken");
-    assert!(matches!(keys.apply(1, bind(NODE, &OTHER.to_string())).outcome, Said::Refused(_)));
+    assert_eq!(keys.apply(1, bind(NODE, "gw1")).outcome, OutcomeKind::Done(0));
+    assert!(matches!(keys.apply(1, bind(OTHER, "gw1")).outcome, OutcomeKind::Refused(_)));
+    assert!(matches!(keys.apply(1, bind(OTHER, "gw2")).outcome, OutcomeKind::Refused(_)), "the alias is taken");
+    assert!(matches!(keys.apply(1, bind(NODE, &OTHER.to_string())).outcome, OutcomeKind::Refused(_)));
     assert_eq!(keys.0[&storage_keys::alias(b"meter-7")].as_ref(), NODE.0);
     assert_eq!(keys.apply(2, bind(NODE, "gw9")).closed.len(), 1, "another name ends the sessions");
     assert!(
@@ -158,17 +158,17 @@ fn the_oldest_alias_is_evicted() {
         Kind::BindNode(v1::BindNode { node: NODE.0.to_vec().into(), scl_id: None, alias })
     };
     for number in 0..ALIASES_MAX {
-        assert_eq!(keys.apply(1, bind(&[number])).outcome, Said::Done(0));
+        assert_eq!(keys.apply(1, bind(&[number])).outcome, OutcomeKind::Done(0));
     }
-    assert_eq!(keys.apply(1, bind(&[0])).outcome, Said::Done(0), "named again, it is the newest");
-    assert_eq!(keys.apply(1, bind(&[ALIASES_MAX])).outcome, Said::Done(0));
+    assert_eq!(keys.apply(1, bind(&[0])).outcome, OutcomeKind::Done(0), "named again, it is the newest");
+    assert_eq!(keys.apply(1, bind(&[ALIASES_MAX])).outcome, OutcomeKind::Done(0));
     let known =
         |number: usize| keys.0.contains_key(&storage_keys::alias(format!("b-tid-{number}").as_bytes()));
     assert_eq!((0..=ALIASES_MAX).filter(|number| !known(*number)).collect::<Vec<_>>(), [1]);
     let record: v1::NodeRecord = keys.find(&storage_keys::node(NODE)).unwrap();
     assert_eq!(record.alias.len(), ALIASES_MAX);
     let all: Vec<usize> = (0..=ALIASES_MAX).collect();
-    assert!(matches!(keys.apply(1, bind(&all)).outcome, Said::Refused(_)), "at most so many at once");
+    assert!(matches!(keys.apply(1, bind(&all)).outcome, OutcomeKind::Refused(_)), "at most so many at once");
 }
 
 #[test]
@@ -182,11 +182,11 @@ fn revocation_erases_a_key_with_its_connections_and_bars_a_revoked_node() {
     assert!(keys.find::<v1::KmrRecord>(&storage_keys::kmr(NODE, 1)).unwrap().sealed.is_empty());
     assert!(!keys.0.contains_key(&storage_keys::connection(77)));
     keys.apply(4, revoke(None));
-    assert!(matches!(keys.bootstrap(5, NODE, 2, 11), Said::Refused(_)));
-    assert!(matches!(keys.connect(5, 78, None, 21).outcome, Said::Refused(_)));
+    assert!(matches!(keys.bootstrap(5, NODE, 2, 11), OutcomeKind::Refused(_)));
+    assert!(matches!(keys.connect(5, 78, None, 21).outcome, OutcomeKind::Refused(_)));
     assert!(matches!(
         keys.apply(6, Kind::Revoke(v1::Revoke { node: OTHER.0.to_vec().into(), index: None })).outcome,
-        Said::Refused(_)
+        OutcomeKind::Refused(_)
     ));
 }
 
@@ -255,7 +255,7 @@ fn no_command_sequence_leaves_a_dangling_record() {
         }
         keys.check();
     }
-    assert!(keys.apply(i64::MAX / 2, Kind::Sweep(v1::Sweep {})).outcome != Said::Done(0));
+    assert!(keys.apply(i64::MAX / 2, Kind::Sweep(v1::Sweep {})).outcome != OutcomeKind::Done(0));
     let names = keys.0.keys().filter(|key| matches!(key[9], b'n' | b's')).count();
     assert_eq!(keys.0.len(), names, "nothing but the nodes and their names is left");
 }
@@ -297,7 +297,7 @@ fn token(number: u32) -> Vec<u8> {
 }
 
 impl Memory {
-    fn add_token(&mut self, at: i64, number: u32, entity: &str, expires_ms: i64) -> Said {
+    fn add_token(&mut self, at: i64, number: u32, entity: &str, expires_ms: i64) -> OutcomeKind {
         let label = format!("label {number}");
         let created_by = "ctl".to_owned();
         let record =
@@ -314,18 +314,18 @@ impl Memory {
 #[test]
 fn a_token_lives_until_it_is_revoked_or_expires_and_leaves_nothing() {
     let mut keys = Memory::default();
-    let Said::Token(made) = keys.add_token(1, 1, NA, 0) else { panic!("refused") };
-    assert_eq!(keys.add_token(9, 1, NA, 0), Said::Token(made), "a retry gets the same result");
-    assert!(matches!(keys.add_token(9, 1, "/m2m/applications/other", 0), Said::Refused(_)));
+    let OutcomeKind::Token(made) = keys.add_token(1, 1, NA, 0) else { panic!("refused") };
+    assert_eq!(keys.add_token(9, 1, NA, 0), OutcomeKind::Token(made), "a retry gets the same result");
+    assert!(matches!(keys.add_token(9, 1, "/m2m/applications/other", 0), OutcomeKind::Refused(_)));
     keys.add_token(1, 2, NA, DAY);
 
-    assert_eq!(keys.apply(DAY - 1, Kind::Sweep(v1::Sweep {})).outcome, Said::Done(0));
+    assert_eq!(keys.apply(DAY - 1, Kind::Sweep(v1::Sweep {})).outcome, OutcomeKind::Done(0));
     let swept = keys.apply(DAY, Kind::Sweep(v1::Sweep {}));
-    assert_eq!((swept.outcome, swept.closed), (Said::Done(1), Vec::new()));
+    assert_eq!((swept.outcome, swept.closed), (OutcomeKind::Done(1), Vec::new()));
     let revoked = keys.apply(DAY, Kind::RevokeToken(token(1).into()));
-    assert_eq!(revoked.outcome, Said::Done(1));
+    assert_eq!(revoked.outcome, OutcomeKind::Done(1));
     assert_eq!(revoked.closed, [v1::Closed { token: token(1).into(), ..Default::default() }]);
-    assert!(matches!(keys.apply(DAY, Kind::RevokeToken(token(1).into())).outcome, Said::Refused(_)));
+    assert!(matches!(keys.apply(DAY, Kind::RevokeToken(token(1).into())).outcome, OutcomeKind::Refused(_)));
     assert_eq!(keys.token_records(), 0);
 }
 
@@ -334,31 +334,31 @@ fn tokens_are_limited_per_entity_and_in_total() {
     let mut keys = Memory::default();
     let of_entity = u32::try_from(TOKENS_OF_ENTITY_MAX).unwrap();
     for number in 0..of_entity {
-        assert!(matches!(keys.add_token(1, number, NA, 0), Said::Token(_)));
+        assert!(matches!(keys.add_token(1, number, NA, 0), OutcomeKind::Token(_)));
     }
     let refused = keys.add_token(1, of_entity, NA, 0);
-    assert!(matches!(&refused, Said::Refused(why) if why.contains(NA)), "{refused:?}");
+    assert!(matches!(&refused, OutcomeKind::Refused(why) if why.contains(NA)), "{refused:?}");
     // An entity whose name starts with another's has its own tokens.
-    assert!(matches!(keys.add_token(1, of_entity, "/m2m/applications/na2", 0), Said::Token(_)));
+    assert!(matches!(keys.add_token(1, of_entity, "/m2m/applications/na2", 0), OutcomeKind::Token(_)));
     keys.apply(2, Kind::RevokeToken(token(0).into()));
-    assert!(matches!(keys.add_token(2, 0, NA, 0), Said::Token(_)), "one has gone");
+    assert!(matches!(keys.add_token(2, 0, NA, 0), OutcomeKind::Token(_)), "one has gone");
 
     for number in of_entity + 1..TOKENS_MAX {
         let entity = format!("/m2m/applications/{}", number / of_entity);
-        assert!(matches!(keys.add_token(3, number, &entity, 0), Said::Token(_)), "{number}");
+        assert!(matches!(keys.add_token(3, number, &entity, 0), OutcomeKind::Token(_)), "{number}");
     }
     let refused = keys.add_token(3, TOKENS_MAX, "/m2m/applications/one-more", 0);
-    assert!(matches!(&refused, Said::Refused(why) if why.contains("10000")), "{refused:?}");
+    assert!(matches!(&refused, OutcomeKind::Refused(why) if why.contains("10000")), "{refused:?}");
 }
 
 #[test]
 fn an_invalid_token_is_rejected() {
     let mut keys = Memory::default();
     for entity in ["", "na", "/m2m/applications/a\nb", &"/".repeat(2_000)] {
-        assert!(matches!(keys.add_token(1, 1, entity, 0), Said::Refused(_)), "{entity:?}");
+        assert!(matches!(keys.add_token(1, 1, entity, 0), OutcomeKind::Refused(_)), "{entity:?}");
     }
     let record = v1::TokenRecord { entity: NA.to_owned(), ..Default::default() };
     let short = v1::AddToken { digest: vec![1; 31].into(), record: Some(record) };
-    assert!(matches!(keys.apply(1, Kind::AddToken(short)).outcome, Said::Refused(_)));
+    assert!(matches!(keys.apply(1, Kind::AddToken(short)).outcome, OutcomeKind::Refused(_)));
     assert!(keys.0.is_empty());
 }

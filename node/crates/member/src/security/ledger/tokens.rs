@@ -2,7 +2,7 @@
 //!
 //! A revoked or expired token leaves no record: 256 random bits are never generated twice.
 
-use super::{Ledger, Records, Said, find, refused, storage_keys};
+use super::{Ledger, Records, OutcomeKind, find, refused, storage_keys};
 use banyan_model::Uri;
 use banyan_proto::{convert::ConversionError, v1};
 use bytes::Bytes;
@@ -19,16 +19,16 @@ const LABEL_OCTETS_MAX: usize = 128;
 const DIGEST_OCTETS: usize = 32;
 
 impl<R: Records> Ledger<'_, R> {
-    pub(super) fn add_token(&mut self, add: v1::AddToken) -> Result<Said, ConversionError> {
+    pub(super) fn add_token(&mut self, add: v1::AddToken) -> Result<OutcomeKind, ConversionError> {
         let v1::AddToken { digest, record } = add;
         let record = record.ok_or(ConversionError::Missing("record"))?;
-        if let Err(why) = sound(&digest, &record) {
+        if let Err(why) = validate(&digest, &record) {
             return Ok(refused(why));
         }
         let key = storage_keys::token(&digest);
         if let Some(token) = find::<_, v1::TokenRecord>(self.records, &key)? {
             return Ok(if token.entity == record.entity && token.label == record.label {
-                Said::Token(token)
+                OutcomeKind::Token(token)
             } else {
                 refused("a token with this digest already exists")
             });
@@ -49,16 +49,16 @@ impl<R: Records> Ledger<'_, R> {
         }
         self.put(storage_keys::token_count(), &v1::TokenCount { tokens: tokens + 1 });
         self.put(key, &record);
-        Ok(Said::Token(record))
+        Ok(OutcomeKind::Token(record))
     }
 
-    pub(super) fn revoke_token(&mut self, digest: Bytes) -> Result<Said, ConversionError> {
+    pub(super) fn revoke_token(&mut self, digest: Bytes) -> Result<OutcomeKind, ConversionError> {
         let Some(record) = find::<_, v1::TokenRecord>(self.records, &storage_keys::token(&digest))? else {
             return Ok(refused("there is no such token"));
         };
         self.remove_token(&digest, &record)?;
         self.closed.push(v1::Closed { token: digest, ..Default::default() });
-        Ok(Said::Done(1))
+        Ok(OutcomeKind::Done(1))
     }
 
     /// Removes a token without publishing a revocation; edges already know when a token expires.
@@ -82,7 +82,7 @@ impl<R: Records> Ledger<'_, R> {
     }
 }
 
-fn sound(digest: &[u8], record: &v1::TokenRecord) -> Result<(), String> {
+fn validate(digest: &[u8], record: &v1::TokenRecord) -> Result<(), String> {
     if digest.len() != DIGEST_OCTETS {
         return Err(format!("digest: must be {DIGEST_OCTETS} bytes long"));
     }

@@ -8,13 +8,13 @@ use banyan_model::{Operation, Timestamp, apply};
 use std::{sync::Arc, time::Duration};
 
 /// Delay between two batches of resources that expired together, so that other writes can proceed.
-const BREATH: Duration = Duration::from_millis(20);
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// Delay after a failed proposal.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum sleep time. The wall clock may be adjusted in the meantime, so it is read again.
-const NAP_MAX: Duration = Duration::from_secs(60);
+const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// Timeout for the outcome of a proposal.
-const OUTCOME_MAX: Duration = Duration::from_secs(10);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs while the replica is the leader. The caller cancels the task.
 pub(crate) async fn run(shard: Arc<Inner>) {
@@ -33,21 +33,21 @@ pub(crate) async fn run(shard: Arc<Inner>) {
                 () = shard.signals.due_sooner() => {
                     due = [due, shard.signals.take_due()].into_iter().flatten().min();
                 }
-                () = tokio::time::sleep(due.map_or(NAP_MAX, until).min(NAP_MAX)) => {}
+                () = tokio::time::sleep(due.map_or(SLEEP_MAX, until).min(SLEEP_MAX)) => {}
             }
         }
         shard.group.wake().await;
         // The resource may have been deleted or changed.
         let is_due = |due: Option<Timestamp>| due.is_some_and(|due| due <= clock::now());
         if shard.read(|view| apply::next_due(view)).is_ok_and(is_due) {
-            tokio::time::sleep(if expire(&shard).await { BREATH } else { PAUSE }).await;
+            tokio::time::sleep(if expire(&shard).await { BATCH_DELAY } else { PAUSE }).await;
         }
     }
 }
 
 async fn expire(shard: &Arc<Inner>) -> bool {
     let handle = ShardHandle { inner: shard.clone(), is_confirmed: false };
-    let outcome = tokio::time::timeout(OUTCOME_MAX, handle.operate(Operation::Expire)).await;
+    let outcome = tokio::time::timeout(PROPOSAL_TIMEOUT, handle.operate(Operation::Expire)).await;
     match outcome {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => {

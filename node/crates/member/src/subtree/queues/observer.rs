@@ -39,7 +39,7 @@ pub(crate) struct NewInstances {
 }
 
 /// The watches of one shard.
-pub(crate) struct Observers {
+pub(crate) struct WatchRegistry {
     count: AtomicUsize,
     state: Mutex<State>,
     /// Time of the newest entry whose instances were all announced.
@@ -50,20 +50,20 @@ pub(crate) struct Observers {
 struct State {
     is_leading: bool,
     /// The watches, by the path segments of their scope.
-    by_scope: HashMap<Vec<String>, Vec<Arc<News>>>,
+    by_scope: HashMap<Vec<String>, Vec<Arc<UnreadInstances>>>,
 }
 
 /// New instances that a watch has not read yet.
 #[derive(Default)]
-struct News {
-    containers: Mutex<NewsQueue>,
+struct UnreadInstances {
+    containers: Mutex<UnreadQueue>,
     changed: Notify,
     /// True once the leadership under which the watch was registered has ended.
     is_released: AtomicBool,
 }
 
 #[derive(Default)]
-struct NewsQueue {
+struct UnreadQueue {
     order: VecDeque<Path>,
     /// The first unread sequence of each container.
     sequences: HashMap<Path, u64>,
@@ -106,7 +106,7 @@ pub struct Observer {
     shard: ShardHandle,
     scope: Path,
     entity: Entity,
-    news: Arc<News>,
+    news: Arc<UnreadInstances>,
     /// Time of the newest entry when the watch was registered.
     registered_at: Timestamp,
     /// True while the watch still has to report that it has caught up.
@@ -119,13 +119,13 @@ pub struct Observer {
     last_read: Option<(Path, (Timestamp, u64))>,
 }
 
-impl Default for Observers {
-    fn default() -> Observers {
-        Observers { count: AtomicUsize::new(0), state: Mutex::default(), announced: AtomicI64::new(i64::MIN) }
+impl Default for WatchRegistry {
+    fn default() -> WatchRegistry {
+        WatchRegistry { count: AtomicUsize::new(0), state: Mutex::default(), announced: AtomicI64::new(i64::MIN) }
     }
 }
 
-impl Observers {
+impl WatchRegistry {
     /// Informs the watches on a container or on its ancestors that the container has a new instance.
     pub(crate) fn announce(&self, container: &Path, sequence: u64) {
         if self.count.load(Ordering::Acquire) == 0 {
@@ -169,18 +169,18 @@ impl Observers {
     }
 
     /// Registers a watch. Returns `None` if this replica is not the leader.
-    fn add(&self, scope: &Path) -> Option<Arc<News>> {
+    fn add(&self, scope: &Path) -> Option<Arc<UnreadInstances>> {
         let mut state = self.state.lock();
         if !state.is_leading {
             return None;
         }
-        let news = Arc::new(News::default());
+        let news = Arc::new(UnreadInstances::default());
         state.by_scope.entry(scope.segments().to_vec()).or_default().push(Arc::clone(&news));
         self.count.fetch_add(1, Ordering::AcqRel);
         Some(news)
     }
 
-    fn remove(&self, scope: &Path, news: &Arc<News>) {
+    fn remove(&self, scope: &Path, news: &Arc<UnreadInstances>) {
         self.count.fetch_sub(1, Ordering::AcqRel);
         if let Entry::Occupied(mut entry) = self.state.lock().by_scope.entry(scope.segments().to_vec()) {
             entry.get_mut().retain(|other| !Arc::ptr_eq(other, news));
@@ -191,7 +191,7 @@ impl Observers {
     }
 }
 
-impl News {
+impl UnreadInstances {
     /// Marks a container's instances as unread, starting at `sequence`.
     fn add(&self, container: &Path, sequence: u64) {
         let mut queue = self.containers.lock();

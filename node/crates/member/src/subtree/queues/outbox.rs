@@ -34,10 +34,10 @@ pub struct Backlog {
     pub oldest: Option<Timestamp>,
 }
 
-/// Maximum number of queues that are counted. They are read in batches of `LOOK_MAX` per view, so that entries can be
+/// Maximum number of queues that are counted. They are read in batches of `QUEUES_PER_VIEW` per view, so that entries can be
 /// applied in between.
 const BACKLOG_MAX: u64 = 10_000;
-const LOOK_MAX: usize = 64;
+const QUEUES_PER_VIEW: usize = 64;
 
 impl ShardHandle {
     /// Returns the size of the outbox, counting at most 10,000 queues. Does not wake the shard.
@@ -50,7 +50,7 @@ impl ShardHandle {
         let mut is_more = true;
         while is_more && backlog.queues < BACKLOG_MAX {
             is_more = self.inner.report(|view| {
-                for _ in 0..LOOK_MAX {
+                for _ in 0..QUEUES_PER_VIEW {
                     let Some(head) = first(view, &range)? else { return Ok(false) };
                     let next = match view.get(&Key::outbox_next(&head.queue))? {
                         Some(Record::Pointer(next)) => next,

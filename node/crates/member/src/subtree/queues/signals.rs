@@ -4,7 +4,7 @@
 use super::{
     channel::Channels,
     commands::WaitingCommands,
-    observer::{NewInstances, Observers},
+    observer::{NewInstances, WatchRegistry},
     shard_time::ShardTime,
 };
 use crate::{clock, subtree::Rights};
@@ -29,7 +29,7 @@ const QUEUES_MAX: usize = 16_384;
 const GOVERNED_MAX: usize = 64;
 
 /// Delay after which a pending lease should be confirmed, or the leadership should have ended.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Signals {
     /// True while this replica is the leader. Followers drop hints.
@@ -45,7 +45,7 @@ pub(crate) struct Signals {
     time: ShardTime,
     rights: Arc<dyn Rights>,
     channels: Arc<Channels>,
-    observers: Arc<Observers>,
+    observers: Arc<WatchRegistry>,
     governed: broadcast::Sender<Path>,
 }
 
@@ -167,7 +167,7 @@ impl Signals {
     pub(crate) fn add_all_later(self: &Arc<Self>) {
         let signals = Arc::downgrade(self);
         crate::task::spawn(async move {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             let Some(signals) = signals.upgrade() else { return };
             if signals.leading.load(Ordering::Acquire) {
                 signals.queues.lock().all = true;
@@ -197,7 +197,7 @@ impl Signals {
         &self.channels
     }
 
-    pub(crate) fn observers(&self) -> &Arc<Observers> {
+    pub(crate) fn observers(&self) -> &Arc<WatchRegistry> {
         &self.observers
     }
 

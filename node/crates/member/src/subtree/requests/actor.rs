@@ -1,6 +1,6 @@
 //! The actor of one subtree: handles its writes in order. It never awaits a commit.
 
-use super::write::Job;
+use super::write::WriteJob;
 use crate::subtree::handle::Inner;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub(super) struct SubtreeActor;
 
 pub(super) enum Message {
-    Perform(Box<Job>),
+    Perform(Box<WriteJob>),
     #[cfg(test)]
     Work(Work),
 }

@@ -246,7 +246,7 @@ fn settled(result: Result<Result<(), Refusal>, Lookup>) -> Result<CheckOutcome, 
 }
 
 /// Visibility of a resource for an entity.
-pub(crate) enum Sight {
+pub(crate) enum Visibility {
     Visible,
     Hidden,
     /// The required accessRight is not available locally.
@@ -261,7 +261,7 @@ pub(crate) fn sight(
     governing: &GoverningRight,
     (entity, needed): (&Entity, Option<Flag>),
     leases: &Leases,
-) -> Result<Sight, ViewError> {
+) -> Result<Visibility, ViewError> {
     let circumstances = Circumstances { now: Some(clock::now()), ..Circumstances::default() };
     sight_in(shard, view, governing, (entity, &circumstances), needed, leases)
 }
@@ -274,10 +274,10 @@ pub(crate) fn sight_in(
     requester: (&Entity, &Circumstances),
     needed: Option<Flag>,
     leases: &Leases,
-) -> Result<Sight, ViewError> {
+) -> Result<Visibility, ViewError> {
     let (governing, resolved) = match resolve(shard, view, governing.clone(), leases) {
         Ok(found) => found,
-        Err(Lookup::Missing(source)) => return Ok(Sight::Missing(source)),
+        Err(Lookup::Missing(source)) => return Ok(Visibility::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
     let mut find = |asked: HolderLookup<'_>| lookup(shard, view, Source::asked(&shard.scl, asked), leases);
@@ -286,9 +286,9 @@ pub(crate) fn sight_in(
     match decision
         .map(|decision| if needed.is_some() { decision.outcome.is_ok() } else { decision.tells_of_it() })
     {
-        Ok(true) => Ok(Sight::Visible),
-        Ok(false) => Ok(Sight::Hidden),
-        Err(Lookup::Missing(source)) => Ok(Sight::Missing(source)),
+        Ok(true) => Ok(Visibility::Visible),
+        Ok(false) => Ok(Visibility::Hidden),
+        Err(Lookup::Missing(source)) => Ok(Visibility::Missing(source)),
         Err(Lookup::Failed(error)) => Err(error),
     }
 }

@@ -3,7 +3,7 @@
 //! A step reads a bounded part of the index and then yields, so it can run on the caller's thread. The accessRights
 //! that a step needs from other shards are deduplicated and fetched concurrently.
 
-use super::authorise::{self, Leases, Sight};
+use super::authorise::{self, Leases, Visibility};
 use crate::subtree::{ShardError, ShardHandle, Source};
 use banyan_model::{
     Entity,
@@ -46,7 +46,7 @@ impl ShardHandle {
                 let mut is_hidden = |governing: &GoverningRight| {
                     let sight =
                         authorise::sight(&self.inner, view, governing, (entity, needed), &Leases::new());
-                    sight.map(|sight| matches!(sight, Sight::Hidden))
+                    sight.map(|sight| matches!(sight, Visibility::Hidden))
                 };
                 query::discover_visible(view, scl, search, next.take(), VISITS_MAX, &mut is_hidden)
             })?;
@@ -75,9 +75,9 @@ impl ShardHandle {
             self.read(|view| {
                 for candidate in candidates.drain(..) {
                     match authorise::sight(&self.inner, view, &candidate.governing, requester, &leases)? {
-                        Sight::Visible => uris.push(candidate.uri),
-                        Sight::Hidden => {}
-                        Sight::Missing(source) => {
+                        Visibility::Visible => uris.push(candidate.uri),
+                        Visibility::Hidden => {}
+                        Visibility::Missing(source) => {
                             missing.insert(source);
                             undecided.push(candidate);
                         }

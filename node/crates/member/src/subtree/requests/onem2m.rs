@@ -1,6 +1,6 @@
 //! Reads that prepare a oneM2M request or find a resource's location.
 
-use super::authorise::{self, Leases, Sight};
+use super::authorise::{self, Leases, Visibility};
 use crate::{
     clock,
     subtree::{ShardError, ShardHandle},
@@ -63,9 +63,9 @@ impl ShardHandle {
                 authorise::sight_in(&self.inner, view, &as_policy, requester, None, &leases)
             })?;
             match sight {
-                Sight::Visible => return Ok(true),
-                Sight::Hidden => return Ok(false),
-                Sight::Missing(source) => self.lease(source, &mut leases, deadline).await?,
+                Visibility::Visible => return Ok(true),
+                Visibility::Hidden => return Ok(false),
+                Visibility::Missing(source) => self.lease(source, &mut leases, deadline).await?,
             }
         }
     }

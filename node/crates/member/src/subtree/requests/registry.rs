@@ -5,7 +5,7 @@
 
 use super::{
     actor::{Message, SubtreeActor},
-    write::Job,
+    write::WriteJob,
 };
 use crate::subtree::{Config, ShardError, handle::Inner};
 use banyan_client::{AdmissionLimiter, Capacity, OVERLOADED_RETRY_AFTER};
@@ -22,9 +22,9 @@ use std::{
 };
 
 /// Idle time after which actors are evicted when a shard has reached its actor limit.
-const SPARE: Duration = Duration::from_secs(1);
+const EVICTION_IDLE_TIME: Duration = Duration::from_secs(1);
 
-pub(crate) struct Registry {
+pub(crate) struct SubtreeRegistry {
     state: Mutex<State>,
     /// Permits for requests in flight, by subtree.
     limiter: Arc<AdmissionLimiter<Slot>>,
@@ -47,11 +47,11 @@ struct Subtree {
     used: Instant,
 }
 
-impl Registry {
-    pub(crate) fn new(config: &Config) -> Registry {
+impl SubtreeRegistry {
+    pub(crate) fn new(config: &Config) -> SubtreeRegistry {
         let capacity =
             Capacity { places_each: config.requests_max, ..Capacity::places(config.shard_requests_max) };
-        Registry {
+        SubtreeRegistry {
             state: Mutex::default(),
             limiter: AdmissionLimiter::new(capacity),
             writes: AtomicU64::new(0),
@@ -74,14 +74,14 @@ impl Registry {
     }
 
     /// Puts a job into its subtree's mailbox, if there is a permit.
-    pub(crate) fn send(&self, shard: &Arc<Inner>, job: Job) {
+    pub(crate) fn send(&self, shard: &Arc<Inner>, job: WriteJob) {
         // Errors are delivered outside the lock, because a response callback may run arbitrary code.
         if let Err((job, error)) = self.try_send(shard, Box::new(job)) {
             job.reply.answer(Err(error));
         }
     }
 
-    fn try_send(&self, shard: &Arc<Inner>, mut job: Box<Job>) -> Result<(), (Box<Job>, ShardError)> {
+    fn try_send(&self, shard: &Arc<Inner>, mut job: Box<WriteJob>) -> Result<(), (Box<WriteJob>, ShardError)> {
         let mut state = self.state.lock();
         let subtree = match state.subtree(shard, &self.limiter, &job.subtree) {
             Ok(subtree) => subtree,
@@ -224,9 +224,9 @@ impl State {
         if self.subtrees.len() < shard.config.subtrees_max {
             return Ok(());
         }
-        if self.crowded.is_none_or(|last| last.elapsed() >= SPARE / 10) {
+        if self.crowded.is_none_or(|last| last.elapsed() >= EVICTION_IDLE_TIME / 10) {
             self.crowded = Some(Instant::now());
-            self.forget_unused(limiter, SPARE);
+            self.forget_unused(limiter, EVICTION_IDLE_TIME);
         }
         if self.subtrees.len() < shard.config.subtrees_max {
             return Ok(());

@@ -44,7 +44,7 @@ pub struct Write {
 }
 
 /// A write in the mailbox of its subtree.
-pub(crate) struct Job {
+pub(crate) struct WriteJob {
     pub(crate) subtree: SubtreeRoot,
     request: RequestPrimitive,
     id: RequestId,
@@ -92,15 +92,15 @@ impl Drop for Reply {
     }
 }
 
-impl Job {
-    pub(crate) fn new(shard: &Arc<Inner>, write: Write) -> Job {
+impl WriteJob {
+    pub(crate) fn new(shard: &Arc<Inner>, write: Write) -> WriteJob {
         let Write { subtree, request, id, verified, deadline, answer } = write;
         let reply =
             Reply { shard: shard.clone(), answer: Some(answer), begun: false, proposed: false, permit: None };
         let arrived = Instant::now();
         let leases = Leases::new();
         let trace = banyan_trace::current();
-        Job { subtree, request, id, verified, arrived, deadline, leases, trace, reply }
+        WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, reply }
     }
 
     /// Authorizes and proposes the write, or responds immediately. Does not wait.
@@ -112,7 +112,7 @@ impl Job {
             shard.metrics.refused.late.inc();
             return self.reply.answer(Err(ShardError::busy("the deadline expired before the write started")));
         }
-        let Job { subtree, request, id, verified, arrived, deadline, leases, trace, mut reply } = self;
+        let WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, mut reply } = self;
         reply.begun = true;
         let view = shard.view();
         let decision = if view.answers_for(subtree.slot()) && !shard.owned_slots.is_closed(subtree.slot()) {
@@ -171,7 +171,7 @@ impl Job {
             Ok(Decision::Missing(source, request)) => {
                 reply.begun = false;
                 let request = *request;
-                let job = Job { subtree, request, id, verified, arrived, deadline, leases, trace, reply };
+                let job = WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, reply };
                 crate::task::spawn(job.fetch(shard.clone(), source));
             }
             Err(error) => reply.answer(Err(shard.fail(&error))),

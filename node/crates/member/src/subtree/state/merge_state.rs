@@ -16,7 +16,7 @@
 //! all nodes; a repeated step of an earlier merge has no effect.
 
 use super::{
-    split_state::{BYTES_MAX, RECORDS_MAX, Work},
+    split_state::{BYTES_MAX, RECORDS_MAX, StepContext},
     territory::{Acceptor, SplitState, Step, Taking, Territory},
     view::{self, ViewError},
 };
@@ -95,21 +95,21 @@ pub(crate) fn apply(
     let Some(v1::MergeStep { since, kind: Some(kind) }) = part.merge else { return Ok(None) };
     let is_new = territory.closed_since.is_none_or(|closed| closed < since);
     let next = match kind {
-        Kind::Close(_) if is_new && !territory.is_parting() && territory.taking.is_none() => {
+        Kind::Close(_) if is_new && !territory.is_splitting() && territory.taking.is_none() => {
             Some(Territory { closed_since: Some(since), ..territory.clone() })
         }
         Kind::Reopen(_) if territory.closed_since == Some(since) => {
             Some(Territory { closed_since: None, ..territory.clone() })
         }
-        Kind::Take(upper) if since > territory.taken_since && !territory.is_parting() => {
+        Kind::Take(upper) if since > territory.taken_since && !territory.is_splitting() => {
             let view = &state.view();
             let maxima = (part.records_max.max(1), u64::from(part.bytes_max.max(1)));
             let above = ShardId(upper);
             let closed = Territory::read(above, view)?.filter(|closed| closed.closed_since == Some(since));
             // All replicas were closed before the first such step.
             let closed = closed.ok_or_else(|| ViewError::Corrupt { key: view::territory_key(above) })?;
-            let own = Work { shard, state: view, maxima };
-            let above = Work { shard: above, state: view, maxima };
+            let own = StepContext { shard, state: view, maxima };
+            let above = StepContext { shard: above, state: view, maxima };
             Some(Takeover { own, above, closed, since }.step(territory, batch)?)
         }
         _ => None,
@@ -120,8 +120,8 @@ pub(crate) fn apply(
 }
 
 struct Takeover<'a> {
-    own: Work<'a>,
-    above: Work<'a>,
+    own: StepContext<'a>,
+    above: StepContext<'a>,
     /// The slots of the shard above, which is closed.
     closed: Territory,
     since: u64,
@@ -147,7 +147,7 @@ impl Takeover<'_> {
                 RecordOwner::Slot(slot) if self.closed.has(slot) => self.put(&bytes, value, batch),
                 // The record is left over from a split.
                 RecordOwner::Slot(_) => {}
-                RecordOwner::Both => self.take_answer(bytes, value, batch)?,
+                RecordOwner::Both => self.take_reply(bytes, value, batch)?,
                 RecordOwner::Shard => self.take_total(&bytes, value, batch)?,
             }
         }
@@ -167,7 +167,7 @@ impl Takeover<'_> {
 
     /// Takes over a recorded reply or a session's state. Both shards may know the session, one of them from before a
     /// split. A reply that the client has acknowledged to either shard is not restored.
-    fn take_answer(&self, bytes: Vec<u8>, value: Bytes, batch: &mut Batch) -> Result<(), ViewError> {
+    fn take_reply(&self, bytes: Vec<u8>, value: Bytes, batch: &mut Batch) -> Result<(), ViewError> {
         let key = Key { space: Space::Shard, bytes };
         let session = key.as_reply().map_or_else(|| Key::number(&key.bytes), |(session, _)| Some(session));
         let session = Key::session(session.ok_or_else(|| self.above.corrupt(&key))?);
@@ -225,7 +225,7 @@ impl Takeover<'_> {
     /// Appends the newest message of a queue to this shard's queue. It supersedes all earlier messages.
     fn take_message(&self, mut entry: OutboxEntry, batch: &mut Batch) -> Result<(), ViewError> {
         let counter = Key::outbox_next(&entry.queue);
-        let next = |work: &Work<'_>| match work.record(&counter)? {
+        let next = |work: &StepContext<'_>| match work.record(&counter)? {
             Some(Record::Pointer(next)) => Ok(Some(next)),
             Some(_) => Err(work.corrupt(&counter)),
             None => Ok(None),
@@ -243,7 +243,7 @@ impl Takeover<'_> {
 
     /// Adopts the later of both shards' times, so that time never goes backward for the records of either.
     fn take_time(&self, batch: &mut Batch) -> Result<(), ViewError> {
-        let newest = |work: &Work<'_>| {
+        let newest = |work: &StepContext<'_>| {
             let key = view::newest_key(work.shard);
             match work.state.get(&key)? {
                 Some(bytes) => match <[u8; 8]>::try_from(bytes.as_ref()) {
@@ -263,7 +263,7 @@ impl Takeover<'_> {
     /// Returns the shards that accepted the asynchronous requests of both shards. Request numbers may collide, so the
     /// other shard's requests are distinguished by their slots.
     fn acceptors(&self, territory: &Territory) -> Result<Vec<Acceptor>, ViewError> {
-        let kept = |work: &Work<'_>| work.kept(&Key::kept_of_shard()).map(Option::unwrap_or_default);
+        let kept = |work: &StepContext<'_>| work.kept(&Key::kept_of_shard()).map(Option::unwrap_or_default);
         let own = kept(&self.own)?;
         let above = kept(&self.above)?;
         if own.entries + above.entries == 0 {

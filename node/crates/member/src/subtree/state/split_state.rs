@@ -110,7 +110,7 @@ pub(crate) fn apply(
 ) -> Result<Option<Territory>, ViewError> {
     let view = &state.view();
     let maxima = (part.records_max.max(1), u64::from(part.bytes_max.max(1)));
-    let work = Work { shard, state: view, maxima };
+    let work = StepContext { shard, state: view, maxima };
     let child = ShardId(part.child);
     let at = Slot(part.at);
     let mut next = territory.clone();
@@ -150,7 +150,7 @@ pub(crate) fn apply(
 }
 
 /// Maximum number of records and bytes read in one view.
-const MEASURED_AT_ONCE: usize = 1_000;
+const MEASURED_RECORDS: usize = 1_000;
 const MEASURED_BYTES: u64 = 1 << 20;
 /// Pause after each view, so that others can use the disk.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -169,7 +169,7 @@ pub(crate) fn measure(state: &GroupState, territory: &Territory) -> Result<(u64,
             if let Some(slot) = view::slot_of(key) {
                 share.add(slot, size);
             }
-            if records < MEASURED_AT_ONCE && bytes < MEASURED_BYTES {
+            if records < MEASURED_RECORDS && bytes < MEASURED_BYTES {
                 return ControlFlow::Continue(());
             }
             last = Some(key.to_vec());
@@ -181,14 +181,14 @@ pub(crate) fn measure(state: &GroupState, territory: &Territory) -> Result<(u64,
     }
 }
 
-pub(super) struct Work<'a> {
+pub(super) struct StepContext<'a> {
     pub(super) shard: ShardId,
     pub(super) state: &'a ReadView<'a>,
     /// Maximum number of records and bytes in a step.
     pub(super) maxima: (u32, u64),
 }
 
-impl Work<'_> {
+impl StepContext<'_> {
     /// Visits the shard's own records after `from`, up to the limits of one step. Returns the last key if there are
     /// more.
     pub(super) fn look(

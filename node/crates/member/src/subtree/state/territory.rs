@@ -213,11 +213,11 @@ impl Territory {
     /// snapshot would lack that state. It is also incomplete during a merge, when the other shard's remaining records
     /// are outside this shard's ranges.
     pub(crate) fn is_whole(&self) -> bool {
-        self.taking.is_none() && !self.is_parting()
+        self.taking.is_none() && !self.is_splitting()
     }
 
     /// Returns true while some of the slots are being transferred to a new shard.
-    pub(crate) fn is_parting(&self) -> bool {
+    pub(crate) fn is_splitting(&self) -> bool {
         let step = self.parting.as_ref().map(|parting| &parting.step);
         !matches!(step, None | Some(Step::Removing(_)))
     }

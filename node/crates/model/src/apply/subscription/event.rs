@@ -5,7 +5,7 @@
 
 use crate::apply::{
     Effect, queue, subscription,
-    writer::{SUBSCRIPTIONS, Writer},
+    writer::{SUBSCRIPTIONS, CommandContext},
 };
 use crate::{
     Path, Representation, ResourceType, StatusCode, TreeView, Value,
@@ -23,7 +23,7 @@ use crate::{
 
 /// Queues the events of an update. `named`: attributes that count as changed even if they have their old value.
 pub(in crate::apply) fn updated<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     (before, after): (&Resource, &Resource),
     named: &[&str],
 ) -> Result<(), V::Error> {
@@ -35,13 +35,13 @@ pub(in crate::apply) fn updated<V: TreeView>(
         of.attributes.iter().filter(|attribute| is_changed(attribute.stored) || is_changed(attribute.name));
     let changed: Vec<String> = changed.map(|attribute| attribute.name.to_owned()).collect();
     let view = view::of_resource(&writer.tree(), after.clone())?;
-    tell_all(writer, &after.path, EventKind::Updated, &view, &changed)
+    notify_all(writer, &after.path, EventKind::Updated, &view, &changed)
 }
 
 /// Queues the events for a child that was created or is about to be deleted. `collection` handles the children of
 /// CSEBase.
 pub(in crate::apply) fn child<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     kind: EventKind,
     child: &Resource,
 ) -> Result<(), V::Error> {
@@ -55,12 +55,12 @@ pub(in crate::apply) fn child<V: TreeView>(
         return Ok(());
     }
     let view = view::of_resource(&writer.tree(), child.clone())?;
-    tell_all(writer, &parent, kind, &view, &[])
+    notify_all(writer, &parent, kind, &view, &[])
 }
 
 /// Queues an event for each matching subscription of a resource.
-pub(in crate::apply) fn tell_all<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+pub(in crate::apply) fn notify_all<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     watched: &Path,
     kind: EventKind,
     view: &Representation,
@@ -72,7 +72,7 @@ pub(in crate::apply) fn tell_all<V: TreeView>(
             && !is_itself()
             && event::selects(writer.scl, &subscription.representation, kind, view, changed)
         {
-            let has_room = tell(writer, &subscription, kind, view, changed)?;
+            let has_room = notify_one(writer, &subscription, kind, view, changed)?;
             count(writer, subscription, has_room)?;
         }
     }
@@ -80,8 +80,8 @@ pub(in crate::apply) fn tell_all<V: TreeView>(
 }
 
 /// Queues the final events of a subscription that was terminated with this status.
-pub(in crate::apply) fn farewell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+pub(in crate::apply) fn enqueue_final<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     status: Option<StatusCode>,
 ) -> Result<(), V::Error> {
@@ -90,7 +90,7 @@ pub(in crate::apply) fn farewell<V: TreeView>(
         None | Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
         Some(StatusCode::Deleted) if event::asks_for(&subscription.representation, EventKind::Deleted) => {
             if let Some(view) = view::at(&writer.tree(), &address::parent(&subscription.path))? {
-                tell(writer, subscription, EventKind::Deleted, &view, &[])?;
+                notify_one(writer, subscription, EventKind::Deleted, &view, &[])?;
             }
         }
         Some(_) => {}
@@ -105,7 +105,7 @@ pub(in crate::apply) fn farewell<V: TreeView>(
 
 /// Removes the pending events for a subscription's targets, except for `kept_targets`.
 pub(in crate::apply) fn drop_queues<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     kept_targets: &[&str],
 ) -> Result<(), V::Error> {
@@ -117,7 +117,7 @@ pub(in crate::apply) fn drop_queues<V: TreeView>(
 
 /// Removes a queue whose target accepts no deliveries, and terminates its subscription if that still exists.
 pub(in crate::apply) fn give_up<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     queue: &Path,
 ) -> Result<(), V::Error> {
     let Some(Message::Event(last)) = waiting::last(&writer.staged, queue)?.map(|entry| entry.message) else {
@@ -134,8 +134,8 @@ pub(in crate::apply) fn give_up<V: TreeView>(
 }
 
 /// Queues an event for each target. Returns false if a queue is full.
-fn tell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn notify_one<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     kind: EventKind,
     view: &Representation,
@@ -171,7 +171,7 @@ fn tell<V: TreeView>(
 
 /// Counts a notification, and terminates the subscription if its counter runs out or a queue is full.
 fn count<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     mut subscription: Resource,
     has_room: bool,
 ) -> Result<(), V::Error> {
@@ -191,7 +191,7 @@ fn count<V: TreeView>(
 
 /// Returns an event without a resource.
 fn event_of<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     subscription: &Resource,
     target: &str,
     kind: EventKind,

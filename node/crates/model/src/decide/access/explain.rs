@@ -51,20 +51,20 @@ fn rule(
         GoverningRight::Default(right) => {
             lines.push(format!(
                 "there is no accessRightID: the default access right lets in {}",
-                let_in(right)
+                allowed_entities(right)
             ));
         }
         GoverningRight::AccessRight { uri, otherwise } => {
             let of = of.map_or(String::new(), |of| format!(", the accessRightID of {of}"));
             lines.push(if resolved.is_some_and(is_right) { format!("the accessRight {uri} holds{of}") } else { format!(
                     "there is no accessRight {uri}{of}, or it cannot be retrieved: the default access right allows {}",
-                    let_in(otherwise)
+                    allowed_entities(otherwise)
                 ) });
         }
         GoverningRight::Policies { uris, privileges, otherwise } => {
             let half = if *privileges == Privileges::OverItself { "the selfPermissions of " } else { "" };
             let uris = uris.join(", ");
-            let owners = let_in(otherwise);
+            let owners = allowed_entities(otherwise);
             lines.push(format!(
                 "{half}the accessRights {uris} apply; if none exists, the default access right allows {owners}"
             ));
@@ -81,7 +81,7 @@ fn rule(
     }
 }
 
-fn let_in(right: &DefaultRight) -> String {
+fn allowed_entities(right: &DefaultRight) -> String {
     let owners = right.owners.iter().map(|owner| owner.0.clone());
     let announcer = right.announcer.iter().map(|scl| format!("{} with its applications", scl.0));
     let all: Vec<String> = owners.chain(announcer).collect();

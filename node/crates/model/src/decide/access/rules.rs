@@ -91,7 +91,7 @@ impl<E> RightsCheck<'_, E> {
 
     fn is_in_group(&mut self, rule: &StoredRule<'_>) -> Result<bool, E> {
         for group in rule.groups(self.scl) {
-            if self.leads_to(group)? {
+            if self.holder_includes(group)? {
                 return Ok(true);
             }
         }

@@ -113,11 +113,11 @@ pub(super) fn at_create(
         ResourceType::NotificationChannel | ResourceType::CommunicationChannel => {
             // These URIs are absolute because they are shared with remote parties.
             let origin = origin(scl, policy, request);
-            let door = |segment| Value::Text(format!("{origin}{}", scl.address(&path.child(segment))));
-            representation.set("contactURI", door(channel::CONTACT));
+            let endpoint = |segment| Value::Text(format!("{origin}{}", scl.address(&path.child(segment))));
+            representation.set("contactURI", endpoint(channel::CONTACT));
             let data = Struct {
                 name: "LongPollingChannelData",
-                fields: vec![("longPollingURI", door(channel::POLL))],
+                fields: vec![("longPollingURI", endpoint(channel::POLL))],
             };
             representation.set("channelData", Value::Struct(data));
         }

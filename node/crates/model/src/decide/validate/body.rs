@@ -10,7 +10,7 @@ use crate::{
 pub(super) fn child(body: Body) -> Result<Representation, Refusal> {
     match body {
         Body::Representation(representation) => Ok(representation),
-        other => Err(unfit(other, "a representation of the new resource")),
+        other => Err(unexpected_body(other, "a representation of the new resource")),
     }
 }
 
@@ -37,7 +37,7 @@ pub(super) fn resource(body: Body, resource_type: ResourceType) -> Result<Repres
             representation.resource_type.name(),
             format_args!("the addressed resource is of type {}", resource_type.name()),
         )),
-        other => Err(unfit(other, "a representation of the addressed resource")),
+        other => Err(unexpected_body(other, "a representation of the addressed resource")),
     }
 }
 
@@ -55,7 +55,7 @@ pub(super) fn element(body: Body, field: &'static FieldDef) -> Result<Value, Ref
         }
         Body::Attribute { value, .. } if fits(field.shape, &value) => Ok(value),
         Body::Attribute { .. } => Err(Refusal::attribute(name, "the value has the wrong type")),
-        other => Err(unfit(other, &format!("only the element {name}"))),
+        other => Err(unexpected_body(other, &format!("only the element {name}"))),
     }
 }
 
@@ -89,11 +89,11 @@ pub(super) fn notification(body: Body, takes_requests: bool) -> Result<Struct, R
         {
             Ok(message)
         }
-        other => Err(unfit(other, "notify, notifyCollection or responseNotify")),
+        other => Err(unexpected_body(other, "notify, notifyCollection or responseNotify")),
     }
 }
 
-pub(super) fn unfit(body: Body, expected: &str) -> Refusal {
+pub(super) fn unexpected_body(body: Body, expected: &str) -> Refusal {
     match body {
         Body::Malformed(refusal) => refusal,
         Body::None => Refusal::new(StatusCode::BadRequest, format!("missing body: expected {expected}")),

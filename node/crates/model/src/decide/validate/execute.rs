@@ -37,7 +37,7 @@ impl Write<'_> {
             Some(Value::Struct(defaults)) => Some(defaults),
             _ => None,
         };
-        let path = path.child("execInstances").child(self.drawn_name());
+        let path = path.child("execInstances").child(self.generated_name());
         let mut representation = Representation::new(ResourceType::ExecInstance);
         if let Some(at) = self.expiration(None)? {
             representation.set("expirationTime", Value::Datetime(at));

@@ -43,15 +43,15 @@ pub(super) fn chosen_name(
 /// Number of path segments to reserve below a resource that can be nested. The longest path needed is part of an
 /// attribute of a subscription to its contentInstances
 /// (`contentInstances/subscriptions/<s>/filterCriteria/attributeAccessor`); one segment is spare.
-const BELOW: usize = 6;
+const RESERVED_SEGMENTS: usize = 6;
 
 /// Rejects resources that are nested so deeply that their parts could not be addressed.
-pub(super) fn has_room(path: &Path, resource_type: ResourceType) -> Result<(), Refusal> {
+pub(super) fn check_depth(path: &Path, resource_type: ResourceType) -> Result<(), Refusal> {
     let def = resource_type.def();
     let takes_its_like = def.category != Category::Collection && def.create_in != MethodSupport::No;
     let depth = path.segments().len();
-    if (resource_type.is_container() || takes_its_like) && depth + BELOW > SEGMENTS_MAX {
-        let most = SEGMENTS_MAX - BELOW;
+    if (resource_type.is_container() || takes_its_like) && depth + RESERVED_SEGMENTS > SEGMENTS_MAX {
+        let most = SEGMENTS_MAX - RESERVED_SEGMENTS;
         let attribute = resource_type.id_attribute().map_or("id", |attribute| attribute.field.name);
         let why = format_args!("is nested too deeply: its path has {depth} segments, {most} are allowed");
         return Err(Refusal::attribute(attribute, why));

@@ -7,7 +7,7 @@
 //! This crate does not parse documents: the caller parses the representation, and replaces the document with the result
 //! if [`carries_instances`] returns true.
 
-use super::{body::unfit, name};
+use super::{body::unexpected_body, name};
 use crate::{
     Body, Path, Refusal, Representation, ResourceType, Value,
     value::{Content, ContentForm, Struct},
@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 
 /// The instance attributes that are copied; the destination container sets the others.
-const KEPT: [&str; 5] = ["creationTime", "delayTolerance", "searchStrings", "contentTypes", "content"];
+const COPIED_ATTRIBUTES: [&str; 5] = ["creationTime", "delayTolerance", "searchStrings", "contentTypes", "content"];
 
 /// Returns true for an instance or a contentInstances collection whose instances can be stored unchanged. Instances
 /// without content (metaDataOnly) cannot.
@@ -55,7 +55,7 @@ pub(super) fn instances_to_store(collection: &Path, body: Body) -> Result<Vec<Re
             }
             Ok(all)
         }
-        other => Err(unfit(other, "notify or notifyCollection")),
+        other => Err(unexpected_body(other, "notify or notifyCollection")),
     }
 }
 
@@ -103,7 +103,7 @@ fn storable_instance(collection: &Path, mut original: Representation) -> Represe
     {
         instance.set("id", Value::Text(id));
     }
-    for name in KEPT {
+    for name in COPIED_ATTRIBUTES {
         if let Some(value) = original.remove(name) {
             instance.set(name, value);
         }

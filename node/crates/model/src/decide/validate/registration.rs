@@ -99,7 +99,7 @@ fn of_scl<E>(
         let why = format_args!("has more than {LINK_SEGMENTS_MAX} segments");
         return Ok(Err(Refusal::attribute("link", why)));
     }
-    if means_this(scl, &link) {
+    if overlaps_this_scl(scl, &link) {
         return Ok(Err(link_refusal("refers to this SCL")));
     }
     let listing = lookup(SubtreeLookup::Overlapping(&link))?;
@@ -113,7 +113,7 @@ fn of_scl<E>(
 
 /// Returns true if a link is equal to, below or above this SCL's own. Always false in open mode, where every authority
 /// denotes this SCL and the two cannot be distinguished.
-fn means_this(scl: &Scl, link: &str) -> bool {
+fn overlaps_this_scl(scl: &Scl, link: &str) -> bool {
     let Some(Uri { scheme, authority, path, .. }) = Uri::parse(link) else { return false };
     !scl.authorities.is_empty()
         && scl.is_ours(scheme, authority)

@@ -211,11 +211,11 @@ fn a_channel_is_assigned_its_contact_and_polling_uris() {
             let Ok(Operation::Create { representation: made, .. }) = send_to(&scl, &policy, request) else {
                 panic!("{collection}")
             };
-            let door = |door| format!("{expected}/m2m/{collection}/ch/{door}");
-            assert_eq!(made.text("contactURI"), Some(door("contact").as_str()));
+            let endpoint = |endpoint| format!("{expected}/m2m/{collection}/ch/{endpoint}");
+            assert_eq!(made.text("contactURI"), Some(endpoint("contact").as_str()));
             let Some(Value::Struct(data)) = made.get("channelData") else { panic!("{made:?}") };
             assert_eq!(data.name, "LongPollingChannelData");
-            assert_eq!(data.get("longPollingURI"), Some(&text(&door("poll"))));
+            assert_eq!(data.get("longPollingURI"), Some(&text(&endpoint("poll"))));
         }
     }
 }

@@ -189,7 +189,7 @@ impl Members {
 
     /// Returns the replica count and id of the least loaded free member that can replace `from` without adding zone
     /// conflicts.
-    pub(super) fn relief(&self, shard: &Shard, from: NodeId) -> Option<(usize, NodeId)> {
+    pub(super) fn rebalance_target(&self, shard: &Shard, from: NodeId) -> Option<(usize, NodeId)> {
         self.least_loaded(shard, &self.other_zones(shard, Some(from)), self.conflicts(shard, from, from))
     }
 

@@ -32,7 +32,7 @@ fn changes(
 
 /// Executes plans until nothing changes, treating moves as instantaneous. Returns the final shards and each plan's
 /// changes.
-fn carried_out(
+fn run_to_convergence(
     mut shards: Vec<Shard>,
     nodes: &BTreeMap<NodeId, NodeEligibility>,
     limits: MoveLimits,
@@ -77,7 +77,7 @@ fn check(name: &str) {
         })
         .collect();
     let founded = ShardMap::found(count.parse().unwrap(), &founders, factor).shards;
-    let (shards, rounds) = carried_out(founded, &nodes, limits(factor));
+    let (shards, rounds) = run_to_convergence(founded, &nodes, limits(factor));
     let list =
         |replicas: &[NodeId]| replicas.iter().map(|node| node.0.to_string()).collect::<Vec<_>>().join(" ");
     let mut plan = String::new();
@@ -246,7 +246,7 @@ proptest! {
         let founders: Vec<NodeId> = (1..=founders).map(NodeId).collect();
         let founded = ShardMap::found(count, &founders, factor).shards;
         let limits = MoveLimits { factor, moves_per_node_max, moves_max };
-        let (shards, rounds) = carried_out(founded.clone(), &nodes, limits);
+        let (shards, rounds) = run_to_convergence(founded.clone(), &nodes, limits);
 
         let stays = |node: &NodeId| nodes.get(node).is_some_and(|node| node.keeps);
         let sound = |shard: &Shard| shard.replicas.iter().filter(|node| stays(node)).count();
@@ -291,7 +291,7 @@ fn a_new_node_costs_no_more_moves_than_its_share() {
         let founded = ShardMap::found(count, &(1..=founders).map(NodeId).collect::<Vec<_>>(), 3).shards;
         let stays = NodeEligibility { zone: String::new(), takes: true, keeps: true, leads: true };
         let nodes = (1..=founders + 1).map(|node| (NodeId(node), stays.clone())).collect();
-        let (_, rounds) = carried_out(founded, &nodes, limits(3));
+        let (_, rounds) = run_to_convergence(founded, &nodes, limits(3));
         let moved = rounds.iter().flatten().filter(|(_, to)| !to.leaving.is_empty()).count() as u64;
         assert!(moved <= count * 3 / (founders + 1), "{moved} moves of {count} shards on {founders} nodes");
     }

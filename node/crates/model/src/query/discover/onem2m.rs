@@ -86,7 +86,7 @@ impl<V: TreeView> Step<'_, V> {
         governing: GoverningRight,
     ) -> Result<(), V::Error> {
         let Some(shown) = ShownResource::new(self.tree.scl, "", view) else { return Ok(()) };
-        if !self.is_in_reach(filter, &shown.path, 0)
+        if !self.is_within_depth(filter, &shown.path, 0)
             || shown.path == self.search.prefix
             || !filter.matches(&shown, |subject| self.relatives(subject, &shown.path, view.resource_type))?
         {
@@ -100,7 +100,7 @@ impl<V: TreeView> Step<'_, V> {
 
     /// Returns true if a resource `below` levels under `path` is addressable in oneM2M and within the filter's depth
     /// limit.
-    pub(super) fn is_in_reach(&self, filter: &Filter, path: &Path, below: usize) -> bool {
+    pub(super) fn is_within_depth(&self, filter: &Filter, path: &Path, below: usize) -> bool {
         let depth = |path| address::steps(path).map(|steps| steps.len());
         let levels = depth(path)
             .zip(depth(&self.search.prefix))

@@ -74,7 +74,7 @@ pub fn plan<V: TreeView>(
         let action = match (original, &announcement.stands) {
             (None, Some(standing)) => Action::Delete { uri: standing.uri.clone() },
             (None, None) => Action::Find,
-            (Some(_), None) if application.is_to_come(scl) => Action::Wait,
+            (Some(_), None) if application.is_pending(scl) => Action::Wait,
             (Some(original), None) => {
                 let body = body(tree.scl, original, path, origin, true);
                 Action::Create { body, sent: standing(original, String::new()) }
@@ -148,7 +148,7 @@ impl ParentApplication {
     }
 
     /// Returns true if the application's announcement at this SCL is still pending.
-    fn is_to_come(&self, scl: &str) -> bool {
+    fn is_pending(&self, scl: &str) -> bool {
         self.scls.iter().any(|wanted_scl| wanted_scl == scl) && self.standing(scl).is_none()
     }
 

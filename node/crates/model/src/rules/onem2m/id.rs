@@ -35,7 +35,7 @@ const COLLECTIONS: [(&str, char); 17] = [
 ];
 const INSTANCES: char = 'i';
 /// Prefix of the AE-ID of an application whose id is not a valid AE-ID. No AE can register with such a name.
-const FOREIGN: &str = "Cetsi-";
+const ETSI_PREFIX: &str = "Cetsi-";
 /// The originator that represents the operator. No application has it as its AE-ID.
 pub const ADMINISTRATOR: &str = "CAdmin";
 
@@ -60,15 +60,15 @@ pub fn is_name(text: &str) -> bool {
 /// Returns the AE-ID of an application.
 pub fn ae_id(application: &str) -> String {
     let is_own = application.starts_with(['C', 'S'])
-        && !application.starts_with(FOREIGN)
+        && !application.starts_with(ETSI_PREFIX)
         && application != ADMINISTRATOR
         && is_name(application);
-    if is_own { application.to_owned() } else { FOREIGN.chars().chain(escaped(application)).collect() }
+    if is_own { application.to_owned() } else { ETSI_PREFIX.chars().chain(escaped(application)).collect() }
 }
 
 /// Returns the id of the application with this AE-ID; `None` if the text is not a valid AE-ID.
 pub fn application_id(ae_id: &str) -> Option<String> {
-    let application = match ae_id.strip_prefix(FOREIGN) {
+    let application = match ae_id.strip_prefix(ETSI_PREFIX) {
         Some(foreign) => unescaped(foreign)?,
         None => ae_id.to_owned(),
     };

@@ -40,7 +40,7 @@ fn key_exchange_of(identity: &[u8]) -> Vec<u8> {
 }
 
 fn scanned(octets: &[u8]) -> Vec<PskIdentities> {
-    Scan::default().read(octets)
+    HandshakeScanner::default().read(octets)
 }
 
 fn names(shown: &[PskIdentities]) -> Vec<Vec<&str>> {
@@ -91,7 +91,7 @@ proptest! {
     fn arbitrary_input_causes_no_panic(
         octets in prop::collection::vec(any::<u8>(), 0..2_000), piece in 1_usize..200,
     ) {
-        let mut scan = Scan::default();
+        let mut scan = HandshakeScanner::default();
         for part in octets.chunks(piece) {
             scan.read(part);
         }
@@ -117,7 +117,7 @@ proptest! {
     fn fragmentation_does_not_change_the_result(fragment in 1_usize..400, piece in 1_usize..100) {
         let messages = [hello_of(&[3, 4], &[b"one", b"two"]), key_exchange_of(b"three")].concat();
         let sent: Vec<u8> = messages.chunks(fragment).flat_map(|part| record(HANDSHAKE, part)).collect();
-        let mut scan = Scan::default();
+        let mut scan = HandshakeScanner::default();
         let shown: Vec<PskIdentities> = sent.chunks(piece).flat_map(|part| scan.read(part)).collect();
         prop_assert_eq!(names(&shown), [vec!["one", "two"], vec!["three"]]);
     }

@@ -32,7 +32,7 @@ const FIRST_KIND: u8 = 1;
 const CAP: u8 = 2;
 const LAST_KIND: u8 = 11;
 /// Numbers in a header are stored with these bits inverted.
-const TURNED: i64 = i64::MAX;
+const INVERTED_BITS: i64 = i64::MAX;
 
 struct Head {
     at: u64,
@@ -86,7 +86,7 @@ fn parse_head(at: u64, head: &[u8; HEAD_BYTES]) -> Option<Head> {
         return None;
     }
     let (lsn, stable) = rest.split_first_chunk()?;
-    let number = |bytes: [u8; 8]| i64::from_le_bytes(bytes) ^ TURNED;
+    let number = |bytes: [u8; 8]| i64::from_le_bytes(bytes) ^ INVERTED_BITS;
     Some(Head { at, lsn: number(*lsn), stable: number(stable.try_into().ok()?) })
 }
 

@@ -6,7 +6,7 @@
 use super::*;
 use crate::subtree::state::split_state::{
     ELSEWHERE,
-    tests::{AT, NEW, OLD, One, operation, part},
+    tests::{AT, NEW, OLD, TestReplica, operation, part},
 };
 use banyan_model::{
     Command, Entity, Path, RequestId, Timestamp,
@@ -18,17 +18,17 @@ use rand::{SeedableRng, rngs::StdRng};
 
 /// An unsplit shard, and the two halves of an identical shard in a separate store.
 struct Pair {
-    whole: One,
-    old: One,
-    new: One,
+    whole: TestReplica,
+    old: TestReplica,
+    new: TestReplica,
     requests: u64,
 }
 
 impl Pair {
     fn new(stores: &[Store; 2], rng: &mut StdRng) -> Pair {
         let shard = Shard::founded(OLD, Slot(0), Slot(u64::MAX), Vec::new());
-        let whole = One::of(&stores[0], &shard);
-        let old = One::of(&stores[1], &shard);
+        let whole = TestReplica::of(&stores[0], &shard);
+        let old = TestReplica::of(&stores[1], &shard);
         let mut requests = 0;
         for _ in 0..150 {
             requests += 1;
@@ -44,7 +44,7 @@ impl Pair {
             old.apply(&part(voters()));
         }
         old.state.make_durable().unwrap();
-        let new = One::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new()));
+        let new = TestReplica::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new()));
         old.apply(&part(v1::Part { born: true, ..Default::default() }));
         Pair { whole, old, new, requests }
     }
@@ -82,9 +82,9 @@ fn step(since: u64, kind: MergeStepKind) -> Bytes {
 }
 
 /// Returns the time of the newest message to sclBase's subtree.
-fn last_message(one: &One) -> Option<Timestamp> {
+fn last_message(one: &TestReplica) -> Option<Timestamp> {
     let state = one.state.view();
-    let work = Work { shard: OLD, state: &state, maxima: (1, 1) };
+    let work = StepContext { shard: OLD, state: &state, maxima: (1, 1) };
     let queue = Path::parse("/applications").unwrap();
     let Some(Record::Pointer(next)) = work.record(&Key::outbox_next(&queue)).unwrap() else { return None };
     match work.record(&Key::outbox(&queue, next - 1)).unwrap() {
@@ -138,7 +138,7 @@ fn a_merged_shard_equals_one_that_was_never_split() {
         }
         assert!(whole.len() > 100, "{}", whole.len());
         assert_eq!(last_message(&pair.old), last_message(&pair.whole), "seed {seed}: a message");
-        let newest = |one: &One| one.state.view().get(&view::newest_key(OLD)).unwrap();
+        let newest = |one: &TestReplica| one.state.view().get(&view::newest_key(OLD)).unwrap();
         assert_eq!(newest(&pair.old), newest(&pair.whole), "seed {seed}: the time");
     }
 }

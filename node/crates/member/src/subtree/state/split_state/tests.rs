@@ -27,18 +27,18 @@ const APPLICATIONS: u32 = 24;
 pub(in crate::subtree::state) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A replica over its own store, or over that of the shard from which it was split.
-pub(in crate::subtree::state) struct One {
+pub(in crate::subtree::state) struct TestReplica {
     pub(in crate::subtree::state) replica: Arc<dyn Replica>,
     pub(in crate::subtree::state) state: GroupState,
 }
 
-impl One {
-    pub(in crate::subtree::state) fn of(store: &Store, shard: &Shard) -> One {
+impl TestReplica {
+    pub(in crate::subtree::state) fn of(store: &Store, shard: &Shard) -> TestReplica {
         let id = "nscl".to_owned();
         let base = "/m2m".to_owned();
         let scl = Arc::new(Scl { id, base, authorities: Vec::new(), founded_at: Timestamp(1) });
         let state = store.state(GroupId(shard.id.0));
-        One { replica: SimulatedReplica::new(shard.clone(), scl, state.clone()).replica(), state }
+        TestReplica { replica: SimulatedReplica::new(shard.clone(), scl, state.clone()).replica(), state }
     }
 
     pub(in crate::subtree::state) fn apply(&self, entry: &Bytes) -> Bytes {
@@ -145,9 +145,9 @@ fn check(seed: u64) {
     let config = banyan_storage::Config::default;
     let stores = [0, 1].map(|at: usize| Store::open(&folders[at].path().join("data"), config()).unwrap());
     let shard = Shard::founded(OLD, Slot(0), Slot(u64::MAX), Vec::new());
-    let whole = One::of(&stores[0], &shard);
-    let old = One::of(&stores[1], &shard);
-    let mut new: Option<One> = None;
+    let whole = TestReplica::of(&stores[0], &shard);
+    let old = TestReplica::of(&stores[1], &shard);
+    let mut new: Option<TestReplica> = None;
     let mut sent = Vec::new();
     let mut requests = 0;
     let mut steps = 0;
@@ -172,7 +172,7 @@ fn check(seed: u64) {
             if matches!(progress, SplitProgress::Parted(_)) && !was_parted {
                 // As a node does before it starts the new replica.
                 old.state.make_durable().unwrap();
-                new = Some(One::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new())));
+                new = Some(TestReplica::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new())));
             }
             continue;
         }
@@ -235,9 +235,9 @@ fn check(seed: u64) {
         }
     }
     assert!(seen.iter().all(|count| *count > 20), "{seen:?}");
-    let kept = |one: &One, shard: ShardId| {
+    let kept = |one: &TestReplica, shard: ShardId| {
         let state = one.state.view();
-        let work = Work { shard, state: &state, maxima: (1, 1) };
+        let work = StepContext { shard, state: &state, maxima: (1, 1) };
         work.kept(&Key::kept_of_shard()).unwrap().unwrap_or_default()
     };
     let whole = kept(&whole, OLD);

@@ -4,7 +4,7 @@
 use super::{
     Call, Cse,
     address::{Address, REQUEST},
-    answer::{Answer, Code},
+    answer::{OneM2mResponse, Code},
     head::Head,
     notify::Notification,
     originator::Originator,
@@ -43,11 +43,11 @@ struct Note {
 
 impl Call {
     /// Rejects a non-blocking request. Called for operations that take more than one request to the cluster.
-    pub(super) fn refuse_non_blocking(&self) -> Result<(), Answer> {
+    pub(super) fn reject_non_blocking(&self) -> Result<(), OneM2mResponse> {
         if self.parameters.response_type == ResponseType::Blocking {
             return Ok(());
         }
-        Err(Answer::refusal(
+        Err(OneM2mResponse::refusal(
             Code::NOT_IMPLEMENTED,
             "rt: non-blocking requests are not supported for NOTIFY, for rcn 4, 5 and 8, or for DELETE with content",
         ))
@@ -58,7 +58,7 @@ impl Call {
         &self,
         address: &Address,
         mut request: RequestPrimitive,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
         let is_notified = self.parameters.response_type == ResponseType::Notified;
         let targets = if is_notified { self.result_targets().await? } else { Vec::new() };
         let id = format!("{:032x}", rand::random::<u128>());
@@ -67,7 +67,7 @@ impl Call {
             Note { head: self.parameters.head.clone(), entity: self.originator.entity.0.clone(), targets };
         if let Some(onem2m) = &mut request.onem2m {
             onem2m.note = serde_json::to_vec(&note)
-                .map_err(|error| Answer::refusal(Code::INTERNAL_ERROR, error.to_string()))?
+                .map_err(|error| OneM2mResponse::refusal(Code::INTERNAL_ERROR, error.to_string()))?
                 .into();
         }
         let response = self.cse.send(address, request).await;
@@ -76,13 +76,13 @@ impl Call {
             return Err(self.refusal(response));
         }
         let code = if is_notified { Code::ACCEPTED_TO_NOTIFY } else { Code::ACCEPTED_TO_FETCH };
-        Ok(Answer::new(code, json!({ "m2m:uri": format!("{REQUEST}{id}") })))
+        Ok(OneM2mResponse::new(code, json!({ "m2m:uri": format!("{REQUEST}{id}") })))
     }
 
     /// Returns the request resource with a correlationID. Only the request's originator can retrieve it.
-    pub(super) async fn state_of_request(&self, id: &str) -> Result<Answer, Answer> {
+    pub(super) async fn state_of_request(&self, id: &str) -> Result<OneM2mResponse, OneM2mResponse> {
         if self.parameters.head.operation != Operation::Retrieve {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_ALLOWED,
                 "a request resource is read-only, and is deleted when it expires",
             ));
@@ -96,8 +96,8 @@ impl Call {
         let Some(at) = state.last_modified.filter(|_| state.status == StatusCode::Ok) else {
             return Err(self.refusal(state));
         };
-        let failure = |why| Answer::refusal(Code::INTERNAL_ERROR, why);
-        let (call, _) = self.cse.noted(state.info.as_bytes()).map_err(failure)?;
+        let failure = |why| OneM2mResponse::refusal(Code::INTERNAL_ERROR, why);
+        let (call, _) = self.cse.restore_call(state.info.as_bytes()).map_err(failure)?;
         let (head, name, time) = (&call.parameters.head, format!("{REQUEST}{id}"), self.dialect().time(at));
         let mut resource = json!({
             "rn": name, "ri": name, "pi": self.cse.names.id, "ty": number::REQUEST, "ct": time, "lt": time,
@@ -110,30 +110,30 @@ impl Call {
                 resource["rs"] = if answer.code.is_success() { COMPLETED } else { FAILED }.into();
                 answer
             }
-            _ => Answer::new(Code::ACCEPTED_TO_FETCH, Json::Null),
+            _ => OneM2mResponse::new(Code::ACCEPTED_TO_FETCH, Json::Null),
         };
         resource["ors"] = call.primitive(answer, &format!("/{}", self.cse.names.id));
-        Ok(Answer::ok(json!({ "m2m:req": resource })))
+        Ok(OneM2mResponse::ok(json!({ "m2m:req": resource })))
     }
 
-    async fn result_targets(&self) -> Result<Vec<String>, Answer> {
+    async fn result_targets(&self) -> Result<Vec<String>, OneM2mResponse> {
         let named = &self.parameters.head.result_targets;
         if named.len() > TARGETS_MAX {
-            return Err(Answer::wrong(format!("X-M2M-RTU: has more than {TARGETS_MAX} targets")));
+            return Err(OneM2mResponse::bad_request(format!("X-M2M-RTU: has more than {TARGETS_MAX} targets")));
         }
         let named = if named.is_empty() { std::slice::from_ref(&self.originator.id) } else { named };
         let targets = try_join_all(named.iter().map(|target| self.target("X-M2M-RTU", target))).await?;
         if targets.iter().all(|target| event::is_served(target)) {
             Ok(targets)
         } else {
-            Err(Answer::refusal(
+            Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
                 "X-M2M-RTU: notifications are only sent as JSON over HTTP or coap://",
             ))
         }
     }
 
-    async fn stored_result(&self, encoded: Bytes) -> Result<Answer, String> {
+    async fn stored_result(&self, encoded: Bytes) -> Result<OneM2mResponse, String> {
         let response = convert::response_from_bytes(encoded).map_err(|error| error.to_string())?;
         Ok(self.result(response).await.unwrap_or_else(|refusal| refusal))
     }
@@ -147,7 +147,7 @@ impl Cse {
         result: &OneM2mResult,
         notification: Notification,
     ) -> Result<Delivery, String> {
-        let (call, targets) = self.noted(&result.note)?;
+        let (call, targets) = self.restore_call(&result.note)?;
         let primitive =
             call.primitive(call.stored_result(result.answer.clone()).await?, &format!("/{}", self.names.id));
         let notification = notification.with(json!({ "m2m:rsp": primitive }), call.parameters.is_old);
@@ -162,7 +162,7 @@ impl Cse {
     }
 
     /// Restores the request from its stored note, and returns it with the targets for its result.
-    fn noted(self: &Arc<Cse>, note: &[u8]) -> Result<(Call, Vec<String>), String> {
+    fn restore_call(self: &Arc<Cse>, note: &[u8]) -> Result<(Call, Vec<String>), String> {
         let Note { head, entity, targets } =
             serde_json::from_slice(note).map_err(|error| error.to_string())?;
         let originator = Originator {

@@ -1,6 +1,6 @@
 //! Queries to the cluster members, the same ones that `banyan ctl` sends.
 //!
-//! Regardless of the number of users, each query is sent at most once per [`FRESH`].
+//! Regardless of the number of users, each query is sent at most once per [`CACHE_TTL`].
 
 use crate::{
     cache::Cache,
@@ -24,14 +24,14 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 /// Maximum age of a cached response.
-const FRESH: Duration = Duration::from_millis(900);
-/// Maximum age of the cached cluster status, per group, if the total exceeds [`FRESH`]. The query's cost grows with the
+const CACHE_TTL: Duration = Duration::from_millis(900);
+/// Maximum age of the cached cluster status, per group, if the total exceeds [`CACHE_TTL`]. The query's cost grows with the
 /// number of groups, because every member reports all its replicas.
-const FRESH_PER_GROUP: Duration = Duration::from_micros(100);
+const CACHE_TTL_PER_GROUP: Duration = Duration::from_micros(100);
 /// Timeout for a member's response, so that an unresponsive member does not delay the others.
-const WITHIN: Duration = Duration::from_secs(3);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for an explanation, which may need a shard leader and accessRights from other SCLs.
-const EXPLAINED_WITHIN: Duration = Duration::from_secs(12);
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The status of the cluster.
 struct Status {
@@ -40,7 +40,7 @@ struct Status {
     overview: Overview,
 }
 
-pub(crate) struct Questions {
+pub(crate) struct ClusterQueries {
     client: Client,
     status: Cache<Status>,
     edges: Cache<Value>,
@@ -48,9 +48,9 @@ pub(crate) struct Questions {
     subscriptions: Cache<Value>,
 }
 
-impl Questions {
-    pub(crate) fn new(client: Client) -> Questions {
-        Questions {
+impl ClusterQueries {
+    pub(crate) fn new(client: Client) -> ClusterQueries {
+        ClusterQueries {
             client,
             status: Cache::default(),
             edges: Cache::default(),
@@ -70,7 +70,7 @@ impl Questions {
     }
 
     async fn with_status(&self, answer: impl FnOnce(&Overview) -> Response) -> Response {
-        let status = self.status.get_or_ask(|before| ask_status(self.client.clone(), before)).await;
+        let status = self.status.get_or_fetch(|before| fetch_status(self.client.clone(), before)).await;
         let overview = &status.overview;
         if overview.cluster.cluster.is_none() {
             return refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding");
@@ -81,7 +81,7 @@ impl Questions {
     /// Returns the output of `banyan ctl edges -o json`.
     pub(crate) async fn edges(&self) -> Response {
         let client = self.client.clone();
-        cached(&self.edges, async move { value!({ "edges": client.edges(WITHIN).await }) }).await
+        cached(&self.edges, async move { value!({ "edges": client.edges(MEMBER_TIMEOUT).await }) }).await
     }
 
     /// Returns the requests stored for other SCLs.
@@ -90,7 +90,7 @@ impl Questions {
         let ask = async move {
             let question =
                 |mut admin: AdminClient<Channel>| async move { admin.stored(StoredQuestion {}).await };
-            let answers = client.ask_members(WITHIN, question).await;
+            let answers = client.ask_members(MEMBER_TIMEOUT, question).await;
             let silent = answers.iter().filter(|answer| answer.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
@@ -115,7 +115,7 @@ impl Questions {
                 let below = wire.clone();
                 async move { admin.subscriptions(SubscriptionsQuestion { below }).await }
             };
-            let answers = client.ask_members(WITHIN, question).await;
+            let answers = client.ask_members(MEMBER_TIMEOUT, question).await;
             let silent = answers.iter().filter(|answer| answer.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
@@ -164,7 +164,7 @@ impl Questions {
             let request = request.clone();
             async move { admin.explain(request).await }
         };
-        match self.client.ask_any_member(EXPLAINED_WITHIN, question).await {
+        match self.client.ask_any_member(EXPLAIN_TIMEOUT, question).await {
             Some(Ok(explanation)) => {
                 let allowed = explanation.refused.is_empty();
                 let answer = value!({
@@ -181,26 +181,26 @@ impl Questions {
 }
 
 async fn cached(cache: &Cache<Value>, ask: impl Future<Output = Value> + Send + 'static) -> Response {
-    json(StatusCode::OK, &*cache.get_or_ask(|_| async { (ask.await, FRESH) }).await)
+    json(StatusCode::OK, &*cache.get_or_fetch(|_| async { (ask.await, CACHE_TTL) }).await)
 }
 
 /// Returns the cluster status and how long to cache it.
-async fn ask_status(client: Client, before: Option<Arc<Status>>) -> (Status, Duration) {
+async fn fetch_status(client: Client, before: Option<Arc<Status>>) -> (Status, Duration) {
     let question = |directory: Option<&DirectoryState>| {
         let request = cluster::status_after(directory);
         move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
     };
     let directory = before.as_ref().and_then(|before| before.directory.clone());
     // Query one member first, so that changed metadata is not sent by every member.
-    let first = client.ask_any_member(WITHIN, question(directory.as_ref())).await.and_then(Result::ok);
+    let first = client.ask_any_member(MEMBER_TIMEOUT, question(directory.as_ref())).await.and_then(Result::ok);
     let has_answered = first.is_some();
     let directory = first.and_then(|status| status.directory).or(directory);
     let asked_at = Instant::now();
-    let answers = client.ask_members(WITHIN, question(directory.as_ref())).await;
+    let answers = client.ask_members(MEMBER_TIMEOUT, question(directory.as_ref())).await;
     let statuses: Vec<_> = answers.into_iter().flatten().collect();
     let directory = cluster::directory(&statuses).or(directory);
     let cluster = Cluster::of(directory.clone().filter(|_| has_answered || !statuses.is_empty()), &statuses);
-    let lifetime = FRESH.max(FRESH_PER_GROUP.mul_f64(cluster.groups.len() as f64));
+    let lifetime = CACHE_TTL.max(CACHE_TTL_PER_GROUP.mul_f64(cluster.groups.len() as f64));
     let overview = Overview::new(cluster, asked_at, before.as_ref().map(|before| &before.overview));
     (Status { directory, overview }, lifetime)
 }

@@ -20,13 +20,13 @@ const BOOTSTRAP: &str = "/m2m/bootstrap";
 const CONNECTION: &str = "/m2m/connection";
 
 /// Handler for the bootstrap listener: one resource with one method.
-pub(super) struct BootstrapDoor {
+pub(super) struct BootstrapHandler {
     pub(super) guard: Arc<Guard>,
     pub(super) client: Client,
     pub(super) metrics: Arc<Metrics>,
 }
 
-impl Service for BootstrapDoor {
+impl Service for BootstrapHandler {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let head = Head::of(&request);
         if let Err(rejection) = count(&self.guard, &self.client, peer) {
@@ -45,7 +45,7 @@ impl Service for BootstrapDoor {
 }
 
 /// Handler for an mId listener: sets up the service connection, then passes requests to the binding.
-pub(super) struct MidDoor {
+pub(super) struct MidHandler {
     pub(super) guard: Arc<Guard>,
     pub(super) binding: Arc<CountingService<WebService>>,
     pub(super) client: Client,
@@ -59,7 +59,7 @@ pub(super) struct MidDoor {
     pub(super) sources: Arc<HashMap<IpAddr, String>>,
 }
 
-impl Service for MidDoor {
+impl Service for MidHandler {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let head = Head::of(&request);
         let is_connection = request.uri().path() == CONNECTION;

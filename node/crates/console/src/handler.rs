@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use std::sync::Arc;
 
 /// Sends requests to the SCL and trusts the entity in `From` without authentication. The edge implements this trait.
-pub trait Door: Send + Sync + 'static {
+pub trait SclHandler: Send + Sync + 'static {
     /// Returns the SCL, or `None` if the edge is not connected to the cluster yet.
     fn reached(&self) -> Option<SclAccess<'_>>;
 
@@ -17,7 +17,7 @@ pub trait Door: Send + Sync + 'static {
     fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send;
 }
 
-impl<D: Door> Door for Arc<D> {
+impl<D: SclHandler> SclHandler for Arc<D> {
     fn reached(&self) -> Option<SclAccess<'_>> {
         D::reached(self)
     }
@@ -49,8 +49,8 @@ pub(crate) fn changes(method: &Method, address: &PathAndQuery) -> bool {
 }
 
 /// Sends a request to the SCL; `path` is its address without the console's prefix.
-pub(crate) async fn forward<D: Door>(
-    door: &D,
+pub(crate) async fn forward<D: SclHandler>(
+    handler: &D,
     scl: &Scl,
     mut request: Request<Incoming>,
     path: PathAndQuery,
@@ -69,7 +69,7 @@ pub(crate) async fn forward<D: Door>(
     // The browser's Host header names the console, which may not be one of the SCL's authorities.
     let host = scl.authorities.first().and_then(|own| HeaderValue::from_str(own).ok());
     request.headers_mut().insert(header::HOST, host.unwrap_or(HeaderValue::from_static("localhost")));
-    let mut response = door.call(request, peer).await;
+    let mut response = handler.call(request, peer).await;
     reply::guard(&mut response, POLICY);
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

@@ -8,14 +8,14 @@ use super::{CONNECTION_REQUESTS, PUBLIC_ADDRESS};
 use crate::common::{
     DATAGRAM_SCHEME,
     sessions::OpenSession,
-    writer::{News, ObjectNews, Statement},
+    writer::{SessionReport, ObjectUpdate, DeviceReport},
 };
 use banyan_management::cwmp::{ObjectReport, Session, UNKNOWN_NAME};
 use banyan_model::query::{DeviceState, WantedObject};
 use http::Uri;
 
 /// URI schemes of addresses that an operator assigned to a device. These addresses are never overwritten.
-const OF_OPERATORS: [&str; 2] = ["tel:", "sms:"];
+const OPERATOR_SCHEMES: [&str; 2] = ["tel:", "sms:"];
 
 /// Returns the objects to read from a device, starting with those that have no parameters yet or that applications are
 /// changing. A session may end early, so the remaining objects start at a random position each time.
@@ -32,7 +32,7 @@ pub(super) fn objects_to_read(state: &DeviceState, describes: bool) -> Vec<Strin
 
 /// Returns the report of a finished session. `takes_datagrams` means that a device behind NAT can be woken at its
 /// public address.
-pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> News {
+pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> SessionReport {
     let OpenSession { device, session, state, describes, .. } = open;
     let is_scl = device.segments().len() == 2;
     let url = session.value(&format!("{CONNECTION_REQUESTS}URL"));
@@ -40,10 +40,10 @@ pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> News {
     let address = trigger_address(url, public_address, state.trigger_address.as_deref());
     let objects = state.objects.iter().filter_map(|object| {
         let report = report(&session, object)?;
-        Some(ObjectNews { object: object.clone(), report, changed_values: changes_in(object, &state) })
+        Some(ObjectUpdate { object: object.clone(), report, changed_values: changes_in(object, &state) })
     });
     let tables = if describes { session.tables().to_vec() } else { Vec::new() };
-    let statement = Statement {
+    let statement = DeviceReport {
         trigger_address: address.filter(|_| is_scl),
         objects: if describes { session.objects() } else { Vec::new() },
         position: session.position(),
@@ -51,7 +51,7 @@ pub(super) fn of_session(open: OpenSession, takes_datagrams: bool) -> News {
         described_software: describes.then(|| session.software().to_owned()),
         device,
     };
-    News { objects: objects.collect(), tables, statement }
+    SessionReport { objects: objects.collect(), tables, statement }
 }
 
 /// Returns the new content of an object in the tree; `None` to keep the current content.
@@ -91,7 +91,7 @@ fn trigger_address(
     stored_address: Option<&str>,
 ) -> Option<String> {
     if stored_address
-        .is_some_and(|address| OF_OPERATORS.iter().any(|scheme| address.trim().starts_with(scheme)))
+        .is_some_and(|address| OPERATOR_SCHEMES.iter().any(|scheme| address.trim().starts_with(scheme)))
     {
         return None;
     }

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Tail {
-    pub(super) async fn ask_again_and_again(&self, edge: &Edge) -> Result<(), DataError> {
+    pub(super) async fn poll_for_readings(&self, edge: &Edge) -> Result<(), DataError> {
         let container = self.address.path(&edge.base);
         // Readings that arrive before the existing ones are printed are polled again, and deduplicated below.
         let newest = newest_instance(edge, &container).await?;

@@ -5,7 +5,7 @@ use super::{
     attempt::{QueueAction, attempt},
     counters::Queues,
     source::{LeaderState, Source},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use crate::subtree::Due;
 use banyan_model::{Path, deferred, dependent::Dependent};
@@ -25,14 +25,14 @@ use tokio::{
 /// Maximum number of messages to other subtrees in flight. They need no edge, so they do not wait for one.
 const MESSAGES_MAX: usize = 64;
 /// Delay before checking again whether the leader lease is confirmed.
-const NOT_YET: Duration = Duration::from_millis(200);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum delay before a queue is checked again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Longest `Retry-After` that is accepted from a contact.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// State shared by all dispatchers of a node.
-pub(super) struct CourierContext {
+pub(super) struct DispatcherContext {
     pub(super) config: Config,
     pub(super) edges: Edges,
     pub(super) counters: Arc<Counters>,
@@ -42,10 +42,10 @@ pub(super) struct CourierContext {
     requests: Arc<Semaphore>,
 }
 
-impl CourierContext {
-    pub(super) fn new(config: Config) -> CourierContext {
+impl DispatcherContext {
+    pub(super) fn new(config: Config) -> DispatcherContext {
         let edges = Edges::default();
-        CourierContext {
+        DispatcherContext {
             notifies: Arc::new(Semaphore::new(config.deliveries_max.clamp(1, Semaphore::MAX_PERMITS))),
             messages: Arc::new(Semaphore::new(MESSAGES_MAX)),
             requests: Arc::new(Semaphore::new(config.carry_out_max.clamp(1, Semaphore::MAX_PERMITS))),
@@ -63,9 +63,9 @@ impl CourierContext {
     }
 }
 
-pub(super) struct Courier<S> {
+pub(super) struct Dispatcher<S> {
     source: Arc<S>,
-    context: Arc<CourierContext>,
+    context: Arc<DispatcherContext>,
     queues: BTreeMap<Path, Queue>,
     /// Queues by due time, separately for notifications, messages and asynchronous requests. Each kind has its own
     /// concurrency limit, so that no kind delays the others.
@@ -81,7 +81,7 @@ pub(super) struct Courier<S> {
 /// A queue that may hold entries.
 #[derive(Default)]
 struct Queue {
-    tries: Tries,
+    tries: FailedAttempts,
     /// Failures since the last early retry. The backoff grows with this count.
     pauses: u32,
     /// Number of early retries that failed.
@@ -92,12 +92,12 @@ struct Queue {
     /// Entries that were added during a delivery, or during the interval between two notifications.
     more: Option<Due>,
     /// Time of the next attempt, and the reason for waiting.
-    waits: Option<(Instant, Waits)>,
+    waits: Option<(Instant, WaitReason)>,
 }
 
 /// Reason why a queue waits.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Waits {
+enum WaitReason {
     /// The queue waits for its turn, or backs off after a failure.
     Turn,
     /// The queue waits for the subscription's minimum time between two notifications.
@@ -106,9 +106,9 @@ enum Waits {
     Held,
 }
 
-impl<S: Source> Courier<S> {
-    pub(super) fn new(source: Arc<S>, context: Arc<CourierContext>) -> Courier<S> {
-        Courier {
+impl<S: Source> Dispatcher<S> {
+    pub(super) fn new(source: Arc<S>, context: Arc<DispatcherContext>) -> Dispatcher<S> {
+        Dispatcher {
             source,
             context,
             queues: BTreeMap::new(),
@@ -190,13 +190,13 @@ impl<S: Source> Courier<S> {
         // A newly elected leader may be unable to list its queues yet, so check again soon.
         self.look = match (before, self.source.leading()) {
             (_, LeaderState::No) | (LeaderState::Ready, LeaderState::Ready) => None,
-            _ => Some(now + NOT_YET),
+            _ => Some(now + LEASE_POLL_INTERVAL),
         };
         for (path, due) in queues {
             match self.queues.get_mut(&path) {
                 Some(queue) if queue.running => queue.more = Some(queue.more.unwrap_or_default().and(due)),
                 // A newer announcement may concern other SCLs than the one that the queue waits for.
-                Some(_) if announces(&path) => self.schedule(now, path, Waits::Turn),
+                Some(_) if announces(&path) => self.schedule(now, path, WaitReason::Turn),
                 Some(queue) => {
                     if let Some((at, waits)) = queue.waits
                         && let Some(sooner) = self.sooner(now, at, waits, due)
@@ -206,7 +206,7 @@ impl<S: Source> Courier<S> {
                 }
                 None => {
                     self.queues.insert(path.clone(), Queue::default());
-                    self.schedule(now, path, Waits::Turn);
+                    self.schedule(now, path, WaitReason::Turn);
                 }
             }
         }
@@ -219,33 +219,33 @@ impl<S: Source> Courier<S> {
         let now = Instant::now();
         for path in queues {
             let Some(queue) = self.queues.get_mut(path) else { continue };
-            let (Some(failed), Some((at, Waits::Turn))) = (queue.failed, queue.waits) else { continue };
+            let (Some(failed), Some((at, WaitReason::Turn))) = (queue.failed, queue.waits) else { continue };
             if queue.pauses <= queue.hastened {
                 continue;
             }
             (queue.pauses, queue.hastened) = (0, queue.hastened + 1);
             let sooner = (failed + self.context.config.retry_min).max(now);
             if sooner < at {
-                self.schedule(sooner, path.clone(), Waits::Turn);
+                self.schedule(sooner, path.clone(), WaitReason::Turn);
             }
         }
     }
 
     /// Returns the earlier time at which added entries make a waiting queue due, or `None` to keep its schedule.
-    fn sooner(&self, now: Instant, at: Instant, waits: Waits, due: Due) -> Option<Instant> {
+    fn sooner(&self, now: Instant, at: Instant, waits: WaitReason, due: Due) -> Option<Instant> {
         let by = due.by.map(|by| now + self.source.until(by).min(WAIT_MAX));
         let sooner = match waits {
             // New entries do not shorten the backoff after a failure.
-            Waits::Turn => None,
-            Waits::Pause => by,
-            Waits::Held if due.soon => Some(now),
-            Waits::Held => by,
+            WaitReason::Turn => None,
+            WaitReason::Pause => by,
+            WaitReason::Held if due.soon => Some(now),
+            WaitReason::Held => by,
         };
         sooner.filter(|sooner| *sooner < at)
     }
 
     /// Schedules a queue, replacing its previous due time if it has one.
-    fn schedule(&mut self, at: Instant, path: Path, waits: Waits) {
+    fn schedule(&mut self, at: Instant, path: Path, waits: WaitReason) {
         let Some(queue) = self.queues.get_mut(&path) else { return };
         let before = queue.waits.replace((at, waits));
         let queues = self.queues_like(&path);
@@ -274,7 +274,7 @@ impl<S: Source> Courier<S> {
             })
             .collect();
         for child in children {
-            self.schedule(now, child, Waits::Turn);
+            self.schedule(now, child, WaitReason::Turn);
         }
     }
 
@@ -326,28 +326,28 @@ impl<S: Source> Courier<S> {
             QueueAction::Lost if self.source.leading() == LeaderState::No => {
                 self.queues.remove(&path);
             }
-            QueueAction::Lost => self.schedule(now + NOT_YET, path, Waits::Turn),
+            QueueAction::Lost => self.schedule(now + LEASE_POLL_INTERVAL, path, WaitReason::Turn),
             QueueAction::Rest if more.is_none() => {
                 self.queues.remove(&path);
             }
-            QueueAction::Rest => self.schedule(now, path, Waits::Turn),
+            QueueAction::Rest => self.schedule(now, path, WaitReason::Turn),
             QueueAction::Again(pause) => {
-                (queue.tries, queue.pauses, queue.hastened) = (Tries::default(), 0, 0);
+                (queue.tries, queue.pauses, queue.hastened) = (FailedAttempts::default(), 0, 0);
                 if is_application(&path) {
                     self.wake_children(&path, now);
                 }
-                self.wait(now, now + pause, path, Waits::Pause, more);
+                self.wait(now, now + pause, path, WaitReason::Pause, more);
             }
-            QueueAction::Held(held) => self.wait(now, now + held.min(WAIT_MAX), path, Waits::Held, more),
+            QueueAction::Held(held) => self.wait(now, now + held.min(WAIT_MAX), path, WaitReason::Held, more),
             QueueAction::Tried(pause) => {
                 queue.tries.fail(false);
-                self.schedule(now + pause, path, Waits::Turn);
+                self.schedule(now + pause, path, WaitReason::Turn);
             }
             QueueAction::Failed { .. } | QueueAction::Refused { .. }
                 if more.is_some() && announces(&path) =>
             {
                 queue.tries.fail(is_refusal);
-                self.schedule(now, path, Waits::Turn);
+                self.schedule(now, path, WaitReason::Turn);
             }
             QueueAction::Failed { retry_after } | QueueAction::Refused { retry_after } => {
                 queue.tries.fail(is_refusal);
@@ -355,12 +355,12 @@ impl<S: Source> Courier<S> {
                 queue.failed = retry_after.is_none().then_some(now);
                 let pause = self.context.pause(queue.pauses);
                 let requested_pause = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-                self.schedule(now + pause.max(requested_pause), path, Waits::Turn);
+                self.schedule(now + pause.max(requested_pause), path, WaitReason::Turn);
             }
         }
     }
 
-    fn wait(&mut self, now: Instant, at: Instant, path: Path, waits: Waits, more: Option<Due>) {
+    fn wait(&mut self, now: Instant, at: Instant, path: Path, waits: WaitReason, more: Option<Due>) {
         let sooner = more.and_then(|due| self.sooner(now, at, waits, due));
         self.schedule(sooner.unwrap_or(at), path, waits);
     }

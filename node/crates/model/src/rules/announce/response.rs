@@ -40,7 +40,7 @@ pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> 
         (Action::Wait, _) => Verdict::Again,
         (Action::Create { sent, .. }, _) if ok => {
             let uri = match &answer.resource_uri {
-                Some(uri) => of_authority(link, uri),
+                Some(uri) => resolve_uri(link, uri),
                 None => step.uri(scl, link),
             };
             Verdict::Done(AnnouncementOutcome::Stands(LiveAnnouncement { uri, ..sent.clone() }))
@@ -122,7 +122,7 @@ fn is_transient(status: StatusCode) -> bool {
 }
 
 /// Returns a resourceURI of the other SCL; a relative one gets the authority at which that SCL was reached.
-fn of_authority(link: &str, uri: &str) -> String {
+fn resolve_uri(link: &str, uri: &str) -> String {
     if !uri.starts_with('/') {
         return uri.to_owned();
     }

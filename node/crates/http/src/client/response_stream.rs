@@ -19,7 +19,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Length of the status line prefix that is stored: `HTTP/1.1 1`.
-const KEPT: usize = 10;
+const STATUS_PREFIX_BYTES: usize = 10;
 
 /// Response extension that reports whether the header of the connection's last response was truncated.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +32,7 @@ impl BrokenHeader {
 }
 
 /// A client connection without pipelining: each request is written after the previous response.
-pub(super) struct AnswerStream {
+pub(super) struct ResponseStream {
     stream: Box<dyn Stream>,
     position: Position,
     broken_header: BrokenHeader,
@@ -68,7 +68,7 @@ impl Position {
                         Position::Body
                     };
                 }
-                (Position::StatusLine(line), octet) if line.len() < KEPT => line.push(*octet),
+                (Position::StatusLine(line), octet) if line.len() < STATUS_PREFIX_BYTES => line.push(*octet),
                 (Position::StatusLine(_), _) | (Position::Fields { .. }, b'\r') => {}
                 // The final response follows a 1xx status.
                 (Position::Fields { is_line_empty: true, is_interim, .. }, b'\n') => {
@@ -82,9 +82,9 @@ impl Position {
     }
 }
 
-impl AnswerStream {
-    pub(super) fn new(stream: Box<dyn Stream>) -> AnswerStream {
-        AnswerStream { stream, position: Position::START, broken_header: BrokenHeader::default() }
+impl ResponseStream {
+    pub(super) fn new(stream: Box<dyn Stream>) -> ResponseStream {
+        ResponseStream { stream, position: Position::START, broken_header: BrokenHeader::default() }
     }
 }
 
@@ -100,7 +100,7 @@ fn is_end(read: &io::Result<()>, octets: usize) -> bool {
     }
 }
 
-impl AsyncRead for AnswerStream {
+impl AsyncRead for ResponseStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = into.filled().len();
@@ -121,7 +121,7 @@ impl AsyncRead for AnswerStream {
     }
 }
 
-impl AsyncWrite for AnswerStream {
+impl AsyncWrite for ResponseStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         if this.position == Position::Body {
@@ -139,7 +139,7 @@ impl AsyncWrite for AnswerStream {
     }
 }
 
-impl Connection for AnswerStream {
+impl Connection for ResponseStream {
     fn connected(&self) -> Connected {
         Connected::new().extra(self.broken_header.clone())
     }
@@ -171,7 +171,7 @@ mod tests {
             there.write_all(answer.as_bytes()).await.unwrap();
             drop(there);
             let mut read = String::new();
-            AnswerStream::new(Box::new(here)).read_to_string(&mut read).await.unwrap();
+            ResponseStream::new(Box::new(here)).read_to_string(&mut read).await.unwrap();
             assert_eq!(read, format!("{answer}{added}"));
         }
     }
@@ -179,7 +179,7 @@ mod tests {
     #[tokio::test]
     async fn the_header_of_each_response_on_a_connection_is_tracked() {
         let (here, mut there) = tokio::io::duplex(64);
-        let mut stream = AnswerStream::new(Box::new(here));
+        let mut stream = ResponseStream::new(Box::new(here));
         let mut octets = [0; 64];
         for _ in 0..2 {
             stream.write_all(b"GET").await.unwrap();
