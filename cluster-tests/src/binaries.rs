@@ -26,7 +26,7 @@ impl Binaries {
 ///
 /// # Panics
 /// The binaries have already been built.
-pub fn use_folder(folder: &Path) {
+pub fn use_directory(folder: &Path) {
     BUILT.set(Binaries::in_directory(folder)).expect("the binaries are chosen before their first use");
 }
 

@@ -121,22 +121,22 @@ fn reason(panic: &(dyn Any + Send)) -> String {
 
 /// Returns the faults that are possible on this machine, and the network that they need.
 fn possible_faults(mut kinds: Vec<Fault>) -> (Option<Arc<Lan>>, Vec<Fault>) {
-    if !kinds.iter().any(|kind| Fault::OF_LINES.contains(kind)) {
+    if !kinds.iter().any(|kind| Fault::NETWORK_FAULTS.contains(kind)) {
         return (None, kinds);
     }
     let lan = match Lan::new(NODES + EDGES) {
         Ok(lan) => Arc::new(lan),
         Err(why) => {
             skip::report("namespaces", format_args!("no network faults are injected: {why}"));
-            kinds.retain(|kind| !Fault::OF_LINES.contains(kind));
+            kinds.retain(|kind| !Fault::NETWORK_FAULTS.contains(kind));
             return (None, kinds);
         }
     };
-    if let Err(why) = lan.make_bad(0, 1, 1) {
+    if let Err(why) = lan.degrade_link(0, 1, 1) {
         skip::report("traffic-control", format_args!("no loss or delay is injected: {why}"));
         kinds.retain(|kind| *kind != Fault::BadLines);
     }
-    lan.mend();
+    lan.repair();
     (Some(lan), kinds)
 }
 

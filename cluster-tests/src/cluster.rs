@@ -9,12 +9,12 @@ mod addresses;
 mod config;
 mod files;
 mod processes;
-mod questions;
+mod queries;
 
 pub use addresses::{CoapAddresses, Mid, free_ports};
 pub use config::Config;
 pub use processes::Release;
-pub use questions::is_ready;
+pub use queries::is_ready;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

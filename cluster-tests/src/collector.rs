@@ -22,7 +22,7 @@ const STEPS_MAX: usize = 100_000;
 
 /// An exported span.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct Span {
     /// `service.name` of the exporting process.
     pub program: String,
     /// Name of the span.
@@ -37,7 +37,7 @@ pub struct Step {
 
 #[derive(Default)]
 struct ReceivedSteps {
-    steps: Vec<Step>,
+    steps: Vec<Span>,
     count: u64,
 }
 
@@ -86,11 +86,11 @@ impl Collector {
         &self,
         trace: &str,
         within: Duration,
-        enough: impl Fn(&[Step]) -> bool,
-    ) -> Result<Vec<Step>, Vec<Step>> {
+        enough: impl Fn(&[Span]) -> bool,
+    ) -> Result<Vec<Span>, Vec<Span>> {
         let until = tokio::time::Instant::now() + within;
         loop {
-            let all: Vec<Step> =
+            let all: Vec<Span> =
                 self.received_steps.lock().steps.iter().filter(|step| step.trace == trace).cloned().collect();
             match (enough(&all), tokio::time::Instant::now() > until) {
                 (true, _) => return Ok(all),
@@ -121,7 +121,7 @@ impl TraceService for Service {
             for span in exported.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 received_steps.count += 1;
                 if received_steps.steps.len() < STEPS_MAX {
-                    received_steps.steps.push(Step {
+                    received_steps.steps.push(Span {
                         program: program.clone(),
                         name: span.name,
                         trace: HEXLOWER.encode(&span.trace_id),

@@ -1,6 +1,6 @@
 //! Simulated TR-069 (CWMP) devices, for tests and load generation.
 //!
-//! A [`CwmpBox`] behaves like a real device, optionally with the quirks in [`Habits`]: it sends an Inform to the edge,
+//! A [`CwmpBox`] behaves like a real device, optionally with the quirks in [`Quirks`]: it sends an Inform to the edge,
 //! responds to the edge's remote procedure calls, and executes the requested tasks after the session. It is an
 //! independent implementation of the protocol and shares no code with the product. Its log of [`Effect`]s shows whether
 //! an action was executed twice.
@@ -19,7 +19,7 @@ mod config;
 mod connection_requests;
 mod data_model;
 mod edge_connection;
-mod habits;
+mod quirks;
 mod login;
 mod message;
 mod procedures;
@@ -45,7 +45,7 @@ use crate::process::POLL;
 
 pub use self::config::Config;
 pub use self::data_model::{Kind, Parameter};
-pub use self::habits::Habits;
+pub use self::quirks::Quirks;
 
 const MANUFACTURER: &str = "ACME";
 const OUI: &str = "00D09E";
@@ -127,7 +127,7 @@ pub enum SessionError {
 /// A simulated device. It has one session at a time.
 #[derive(Debug)]
 pub struct CwmpBox {
-    habits: Habits,
+    habits: Quirks,
     state: Mutex<State>,
     /// Wakes [`CwmpBox::run`] when a change must be reported immediately.
     changed: Notify,
@@ -137,7 +137,7 @@ pub struct CwmpBox {
 #[derive(Debug)]
 struct State {
     root: &'static str,
-    habits: Habits,
+    habits: Quirks,
     /// The data model with factory defaults.
     factory: Arc<DataModel>,
     model: Arc<DataModel>,

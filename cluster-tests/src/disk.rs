@@ -103,14 +103,14 @@ impl Disk {
     /// A file cannot be read or written.
     pub fn lose_unsynced(&self) -> std::io::Result<u64> {
         let mut files = HashMap::new();
-        by_birth(&self.folder, &mut files)?;
+        index_by_inode(&self.folder, &mut files)?;
         let mut lost_writes = 0;
         for record in fs::read_dir(self.replaced_data_folder())? {
             let record = record?.path();
             let name = record.file_name().unwrap_or_default().to_string_lossy().into_owned();
             // A file that has been deleted needs no restoring.
             if let Some(file) = files.get(&name) {
-                lost_writes += put_back(&fs::read(&record)?, &File::options().write(true).open(file)?)?;
+                lost_writes += undo_writes(&fs::read(&record)?, &File::options().write(true).open(file)?)?;
             }
             fs::remove_file(record)?;
         }
@@ -151,7 +151,7 @@ impl Disk {
     }
 
     /// Clears all disk faults, and releases delayed syncs.
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         for place in [SYNC_ERRNO, SYNC_FAILS, SYNCS_SPARED, WRITE_ERRNO, WRITE_FAILS, SYNC_DELAY_MS] {
             self.put(place, 0);
         }
@@ -178,12 +178,12 @@ impl Disk {
 }
 
 /// Indexes the regular files below a directory by the names that the shim uses: inode and creation time.
-fn by_birth(folder: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Result<()> {
+fn index_by_inode(folder: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
         if metadata.is_dir() {
-            by_birth(&entry.path(), files)?;
+            index_by_inode(&entry.path(), files)?;
         } else if metadata.is_file() {
             let birth = metadata.created()?.duration_since(UNIX_EPOCH).map_err(std::io::Error::other)?;
             files.insert(
@@ -197,7 +197,7 @@ fn by_birth(folder: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Res
 
 /// Undoes writes in reverse order. For each write, the shim's `record` has its time, position and length, the previous
 /// file size, the number of overwritten bytes, and those bytes.
-fn put_back(record: &[u8], file: &File) -> std::io::Result<u64> {
+fn undo_writes(record: &[u8], file: &File) -> std::io::Result<u64> {
     let mut writes = Vec::new();
     let mut rest = record;
     while let Some((head, tail)) = rest.split_first_chunk::<40>() {
@@ -286,7 +286,7 @@ mod tests {
         assert_eq!([(); 3].map(|()| write(&disk, &inside)), [true, false, true]);
         disk.fail_writes(Failure::Full, u64::MAX);
         assert!(!write(&disk, &inside) && !write(&disk, &inside), "every time");
-        disk.mend();
+        disk.repair();
         disk.delay_syncs(Duration::from_millis(20));
         assert!(write(&disk, &inside));
         let injected = disk.injected();

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::network::{NOBODY, PREFIX, ip, output, remove_orphans};
+use crate::network::{UNUSED_MAC, PREFIX, ip, output, remove_orphans};
 
 /// Name of a member's interface in its namespace.
 const OWN: &str = "eth0";
@@ -138,7 +138,7 @@ impl Lan {
         if from != to && self.dropped_routes.lock().insert((from, to)) {
             let place = &self.places[from];
             let address = self.address(to);
-            let neighbour = ["neigh", "replace", &address, "lladdr", NOBODY, "dev", OWN, "nud", "permanent"];
+            let neighbour = ["neigh", "replace", &address, "lladdr", UNUSED_MAC, "dev", OWN, "nud", "permanent"];
             ip(&[&["-n", place], &neighbour[..]].concat()).expect("the neighbor entry can be replaced");
         }
     }
@@ -159,7 +159,7 @@ impl Lan {
     ///
     /// # Errors
     /// This machine does not support traffic control or nftables.
-    pub fn make_bad(&self, place: usize, loss_percent: u8, delay_percent: u8) -> Result<(), String> {
+    pub fn degrade_link(&self, place: usize, loss_percent: u8, delay_percent: u8) -> Result<(), String> {
         if !self.bad_places.lock().insert(place) {
             return Ok(());
         }
@@ -190,7 +190,7 @@ impl Lan {
     ///
     /// # Panics
     /// `ip` fails.
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         for place in std::mem::take(&mut *self.bad_places.lock()) {
             let name = &self.places[place];
             // If setting up the degraded link failed, only some of its rules exist.
@@ -238,7 +238,7 @@ mod tests {
         lan.drop_traffic(0, 1);
         assert!(!reaches(0, 1) && !reaches(1, 0), "one direction is enough");
         assert!(reaches(0, 2) && reaches(1, 2), "others are reached");
-        lan.mend();
+        lan.repair();
         assert!(reaches(0, 1));
         lan.partition(&[0], &[1, 2]);
         assert!(!reaches(0, 1) && !reaches(2, 0) && reaches(1, 2));
@@ -258,11 +258,11 @@ mod tests {
             start.elapsed()
         };
         let good = measure();
-        if let Err(why) = lan.make_bad(1, 0, 100) {
+        if let Err(why) = lan.degrade_link(1, 0, 100) {
             return banyan_testkit::skip::report("traffic-control", why);
         }
         let bad = measure();
-        lan.mend();
+        lan.repair();
         let mended = measure();
         assert!(bad > std::time::Duration::from_secs(1), "40 responses, 32 ms each: {bad:?}, before {good:?}");
         assert!(mended < bad / 2, "{mended:?}");

@@ -12,7 +12,7 @@ pub(crate) const PREFIX: &str = "banyan-";
 /// Addresses are from 198.18.0.0/15, which is reserved for network tests; each namespace has eight of them.
 const PLACES: u32 = 1 << 14;
 /// An unused link-layer address.
-pub(crate) const NOBODY: &str = "02:00:00:00:00:01";
+pub(crate) const UNUSED_MAC: &str = "02:00:00:00:00:01";
 
 /// How a link is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Cut {
 
 /// A network namespace. Dropping this value removes it, and processes that still run there lose their network.
 #[derive(Debug)]
-pub struct Place {
+pub struct Namespace {
     name: String,
     /// Interfaces on the outside: WAN, LAN.
     outside: [String; 2],
@@ -33,12 +33,12 @@ pub struct Place {
     cut: Option<Cut>,
 }
 
-impl Place {
+impl Namespace {
     /// Creates a namespace with both links up.
     ///
     /// # Errors
     /// This machine does not support network namespaces.
-    pub fn new() -> Result<Place, String> {
+    pub fn new() -> Result<Namespace, String> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let process = std::process::id();
@@ -46,7 +46,7 @@ impl Place {
         // Names of interfaces have at most 15 characters.
         let outside = ["w", "l"].map(|kind| format!("by{kind}{process:x}-{number}"));
         let first = process.wrapping_add(number) % PLACES * 8;
-        let place = Place { name: format!("{PREFIX}{process}-{number}"), outside, first, cut: None };
+        let place = Namespace { name: format!("{PREFIX}{process}-{number}"), outside, first, cut: None };
         ip(&["netns", "add", &place.name])?;
         // From here on, dropping `place` cleans up.
         place.inside(&["link", "set", "lo", "up"])?;
@@ -88,7 +88,7 @@ impl Place {
             Cut::Down => self.inside(&["link", "set", "wan", "down"]).expect("the link can be set down"),
             Cut::Silent => {
                 // Frames to an unused address: every receiver drops them.
-                let to = |at| [self.address(at), NOBODY.to_owned()];
+                let to = |at| [self.address(at), UNUSED_MAC.to_owned()];
                 let neighbour = |dev: &str, [to, nobody]: [String; 2]| {
                     ["neigh", "replace", &to, "lladdr", &nobody, "dev", dev, "nud", "permanent"]
                         .map(str::to_owned)
@@ -103,7 +103,7 @@ impl Place {
     ///
     /// # Panics
     /// The WAN is not cut, or `ip` fails.
-    pub fn mend(&mut self) {
+    pub fn repair(&mut self) {
         match self.cut.take().expect("the link is cut") {
             Cut::Down => self.inside(&["link", "set", "wan", "up"]).expect("the link can be set up"),
             Cut::Silent => {
@@ -128,7 +128,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Namespace {
     fn drop(&mut self) {
         // Interfaces outlive a deleted namespace while a process still runs in it. Some may not have been created.
         for name in &self.outside {
@@ -176,14 +176,14 @@ mod tests {
 
     #[test]
     fn the_wan_is_reachable_until_it_is_cut_and_again_after_repair() {
-        let mut place = match Place::new() {
+        let mut place = match Namespace::new() {
             Ok(place) => place,
             Err(why) => return banyan_testkit::skip::report("namespaces", why),
         };
         let listener =
             std::net::TcpListener::bind((place.wan_address(), 0)).expect("the WAN has our address");
         let port = listener.local_addr().expect("it is bound").port();
-        let reaches = |place: &Place| {
+        let reaches = |place: &Namespace| {
             let connect = format!("exec 3<>/dev/tcp/{}/{port}", place.wan_address());
             let mut command = place.command(std::path::Path::new("timeout"));
             command.args(["1", "bash", "-c", &connect]).output().expect("bash runs").status.success()
@@ -192,7 +192,7 @@ mod tests {
             assert!(reaches(&place), "before it is cut: {cut:?}");
             place.cut(cut);
             assert!(!reaches(&place), "{cut:?}");
-            place.mend();
+            place.repair();
         }
         assert!(reaches(&place), "after the repair");
         let name = place.name.clone();

@@ -123,12 +123,12 @@ impl Subscriber {
     }
 
     /// Delays each response by this time from now on.
-    pub fn answer_after(&self, delay: Duration) {
+    pub fn respond_after(&self, delay: Duration) {
         self.state.behaviour.lock().delay = delay;
     }
 
     /// Responds with this status from now on.
-    pub fn answer_with(&self, status: u16) {
+    pub fn respond_with(&self, status: u16) {
         self.state.behaviour.lock().status = status;
     }
 
@@ -213,7 +213,7 @@ mod tests {
             r#"<m2m:notify xmlns:m2m="http://uri.etsi.org/m2m"><m2m:statusCode>STATUS_OK</m2m:statusCode><representation>{}</representation><subscriptionReference>/m2m/s</subscriptionReference></m2m:notify>"#,
             STANDARD.encode(xml)
         );
-        subscriber.answer_with(503);
+        subscriber.respond_with(503);
         let mut sender = Device::new([subscriber.server.authority.clone()], "");
         assert_eq!(sender.create("/notify", &notify).await.unwrap().status, 503);
         let received =

@@ -62,7 +62,7 @@ async fn main() -> ExitCode {
     };
     let seed = arguments.seed.unwrap_or_else(rand::random);
     let success = match &arguments.planted {
-        None => keeps_promises(&binaries, &arguments, seed).await,
+        None => guarantees_hold(&binaries, &arguments, seed).await,
         Some(PlantedBugs(bugs)) => catches(&binaries, bugs, &arguments, seed).await,
     };
     if success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -71,7 +71,7 @@ async fn main() -> ExitCode {
 impl Arguments {
     fn kinds(&self) -> Vec<Fault> {
         if self.faults.is_empty() {
-            Fault::OF_PROCESSES.into_iter().chain(Fault::OF_LINES).collect()
+            Fault::PROCESS_FAULTS.into_iter().chain(Fault::NETWORK_FAULTS).collect()
         } else {
             self.faults.clone()
         }
@@ -86,7 +86,7 @@ impl Arguments {
     }
 }
 
-async fn keeps_promises(binaries: &Binaries, arguments: &Arguments, seed: u64) -> bool {
+async fn guarantees_hold(binaries: &Binaries, arguments: &Arguments, seed: u64) -> bool {
     let Arguments { seconds, round_seconds, .. } = arguments;
     let further_options = arguments.further_options();
     let command = format!(

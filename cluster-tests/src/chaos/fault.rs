@@ -82,7 +82,7 @@ pub enum Fault {
 
 impl Fault {
     /// Faults that are possible on every machine.
-    pub const OF_PROCESSES: [Fault; 21] = [
+    pub const PROCESS_FAULTS: [Fault; 21] = [
         Fault::DrainNode,
         Fault::DrainNode,
         Fault::SplitShard,
@@ -107,7 +107,7 @@ impl Fault {
     ];
 
     /// Faults that need a separate network for the cluster.
-    pub const OF_LINES: [Fault; 9] = [
+    pub const NETWORK_FAULTS: [Fault; 9] = [
         Fault::PartLeader,
         Fault::PartLeader,
         Fault::DeafLeader,
@@ -151,7 +151,7 @@ impl Faults {
         let leader = cluster.leader(paths.choose(&mut self.rng).expect("the round has at least one path")).await;
         let other = (leader + self.rng.random_range(1..cluster.len())) % cluster.len();
         let start = Instant::now();
-        self.break_and_mend(fault, cluster, leader, other).await;
+        self.inject_and_repair(fault, cluster, leader, other).await;
         cluster.start_all();
         cluster.wait_ready().await;
         eprintln!("{fault:?} (leader was node-{leader}), all ready after {:.1?}", start.elapsed());
@@ -163,7 +163,7 @@ impl Faults {
         (0..cluster.len()).for_each(|node| cluster.disk(node).set_clock_ahead(0));
     }
 
-    async fn break_and_mend(&mut self, fault: Fault, cluster: &mut Cluster, leader: usize, other: usize) {
+    async fn inject_and_repair(&mut self, fault: Fault, cluster: &mut Cluster, leader: usize, other: usize) {
         let all: Vec<usize> = (0..cluster.len()).collect();
         match fault {
             Fault::KillNode => {
@@ -210,19 +210,19 @@ impl Faults {
                     _ => cluster.disk(node).fail_writes(disk::Failure::Full, u64::MAX),
                 }
                 self.pause(500..2_000).await;
-                cluster.disk(node).mend();
+                cluster.disk(node).repair();
                 cluster.end_if_disk_failed(node, before).await;
             }
             Fault::SlowDisks => {
                 self.slow_disks(cluster, &all);
                 self.pause(1_000..3_000).await;
-                all.iter().for_each(|&node| cluster.disk(node).mend());
+                all.iter().for_each(|&node| cluster.disk(node).repair());
             }
             Fault::SilentDisk => {
                 cluster.disk(leader).delay_syncs(Duration::from_secs(600));
                 self.pause(500..3_000).await;
                 cluster.kill_node(leader);
-                cluster.disk(leader).mend();
+                cluster.disk(leader).repair();
             }
             Fault::CutPower => {
                 cluster.cut_power(&[leader]);
@@ -232,7 +232,7 @@ impl Faults {
                 self.slow_disks(cluster, &all);
                 self.pause(100..1_000).await;
                 let lost_writes = cluster.cut_power(&all);
-                all.iter().for_each(|&node| cluster.disk(node).mend());
+                all.iter().for_each(|&node| cluster.disk(node).repair());
                 eprintln!("the power cut discarded {lost_writes} unsynced writes");
             }
             Fault::ClockJump => {
@@ -242,9 +242,9 @@ impl Faults {
             Fault::RollingRestart => self.restart_all(cluster).await,
             Fault::DrainNode => {
                 if let Some(node) = self.drained_node.take() {
-                    ask(cluster, &["node", "undrain", cluster.node_rpc(node)]).await;
+                    run_ctl(cluster, &["node", "undrain", cluster.node_rpc(node)]).await;
                 }
-                ask(cluster, &["node", "drain", cluster.node_rpc(other), "--wait-s", "0"]).await;
+                run_ctl(cluster, &["node", "drain", cluster.node_rpc(other), "--wait-s", "0"]).await;
                 self.drained_node = Some(other);
                 self.pause(0..1_000).await;
             }
@@ -261,10 +261,10 @@ impl Faults {
                 for place in 0..lan.len() {
                     let loss_percent = self.rng.random_range(0..8);
                     let delay_percent = self.rng.random_range(0..40);
-                    lan.make_bad(place, loss_percent, delay_percent).expect("traffic control worked at startup");
+                    lan.degrade_link(place, loss_percent, delay_percent).expect("traffic control worked at startup");
                 }
                 self.pause(2_000..5_000).await;
-                lan.mend();
+                lan.repair();
             }
             Fault::PartLeader
             | Fault::DeafLeader
@@ -276,7 +276,7 @@ impl Faults {
                 let lan = self.lan.clone().expect("partitions are enabled only with a LAN");
                 partition(&lan, cluster.len(), fault, leader, other);
                 self.pause(1_000..4_000).await;
-                lan.mend();
+                lan.repair();
             }
         }
     }
@@ -317,7 +317,7 @@ impl Faults {
                 1 => self.set_clock(cluster, other),
                 _ => {
                     if let Some(lan) = self.lan.as_ref().filter(|_| self.kinds.contains(&Fault::BadLines)) {
-                        lan.make_bad(other, 3, 30).expect("traffic control worked at startup");
+                        lan.degrade_link(other, 3, 30).expect("traffic control worked at startup");
                     }
                 }
             }
@@ -325,9 +325,9 @@ impl Faults {
             self.pause(0..500).await;
             cluster.start_node(node);
             cluster.wait_node(node).await;
-            cluster.disk(other).mend();
+            cluster.disk(other).repair();
             if let Some(lan) = &self.lan {
-                lan.mend();
+                lan.repair();
             }
         }
     }
@@ -371,7 +371,7 @@ fn partition(lan: &Lan, nodes: usize, fault: Fault, leader: usize, other: usize)
 
 /// Retries a `ctl` command on each node in turn until the metadata group's leader accepts it, because an election may
 /// be in progress.
-async fn ask(cluster: &Cluster, words: &[&str]) {
+async fn run_ctl(cluster: &Cluster, words: &[&str]) {
     let mut refusals = Vec::new();
     for round in 0..20 {
         match cluster.ctl(words, round % cluster.len()).await {

@@ -18,7 +18,7 @@ use crate::invariant::instances;
 use crate::oracle::{Answer, Write, judge, stored_within};
 
 const MEMBERS: usize = 3;
-const REST: Duration = Duration::from_millis(150);
+const WRITE_DELAY: Duration = Duration::from_millis(150);
 
 /// The group and its writer.
 pub(super) struct Group {
@@ -104,7 +104,7 @@ async fn write(
         if answer != Answer::Acknowledged {
             device.switch_edge();
         }
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(WRITE_DELAY).await;
     }
     (histories, tally)
 }

@@ -16,9 +16,9 @@ use crate::subscriber::{Notification, Subscriber};
 
 const WRITERS: u64 = 2;
 /// Delay between a writer's writes, which keeps all instances of a round small enough for one response.
-const REST: Duration = Duration::from_millis(40);
+const WRITE_DELAY: Duration = Duration::from_millis(40);
 /// Interval at which a small container is read.
-const LOOK: Duration = Duration::from_millis(150);
+const READ_INTERVAL: Duration = Duration::from_millis(150);
 /// Timeout, after the last fault of a round, for the subscriber to receive everything. Notifications to a contact back
 /// off after a failure.
 const NOTIFIED_WITHIN: Duration = Duration::from_secs(60);
@@ -54,7 +54,7 @@ impl Instances {
             let device = context.device(&application);
             Writer::new(number, device, &collection, context.rng(salt + number))
         });
-        let writers = Writers::start(writing, 2 * REST, REST);
+        let writers = Writers::start(writing, 2 * WRITE_DELAY, WRITE_DELAY);
 
         let mut device = context.device(&application);
         let stop = Arc::clone(&context.stop);
@@ -75,7 +75,7 @@ impl Instances {
                         device.switch_edge();
                     }
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(READ_INTERVAL).await;
             }
             (listings, tally)
         });

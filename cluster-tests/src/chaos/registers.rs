@@ -11,7 +11,7 @@ use rand::seq::IndexedRandom;
 use tokio::task::JoinHandle;
 
 use super::report::{Report, Tally};
-use super::round_context::{ANSWER_WITHIN, RoundContext, SERVES_WITHIN, is_running};
+use super::round_context::{RESPONSE_TIMEOUT, RoundContext, SERVES_WITHIN, is_running};
 use crate::body;
 use crate::cluster::Cluster;
 use crate::device::{Device, Reply};
@@ -61,7 +61,7 @@ impl Registers {
         }
         let repaired_at = Instant::now();
         for (edge, number) in cluster.edges().into_iter().zip(CLIENTS..) {
-            let mut client = Client::new(number, Device::new([edge], "").with_timeout(ANSWER_WITHIN), start);
+            let mut client = Client::new(number, Device::new([edge], "").with_timeout(RESPONSE_TIMEOUT), start);
             for register in &self.paths {
                 for write in [false, true, false] {
                     while !client.operate(register, write).await {

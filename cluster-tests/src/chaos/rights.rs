@@ -20,7 +20,7 @@ use crate::oracle::{Answer, judge};
 const ROOMS: usize = 3;
 /// Lease of an accessRight that is cached from another shard (`rights_lease_ms`).
 const LEASE: Duration = Duration::from_millis(1_000);
-const REST: Duration = Duration::from_millis(30);
+const REQUEST_DELAY: Duration = Duration::from_millis(30);
 
 /// The task that updates the accessRight, and the tasks that test it.
 pub(super) struct Rights {
@@ -105,7 +105,7 @@ impl GuardingRight {
             let version = version.ok().filter(|reply| reply.status == 200);
             let Some(etag) = version.as_ref().and_then(|reply| reply.header("etag")) else {
                 device.switch_edge();
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(REQUEST_DELAY).await;
                 continue;
             };
             let headers = [("content-type", "application/xml"), ("if-match", etag)];
@@ -122,7 +122,7 @@ impl GuardingRight {
                 tokio::time::sleep(LEASE + Duration::from_millis(rng.random_range(200..900))).await;
             } else {
                 device.switch_edge();
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(REQUEST_DELAY).await;
             }
         }
         (changes, tally)
@@ -154,7 +154,7 @@ async fn visit(
                 device.switch_edge();
             }
         }
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(REQUEST_DELAY).await;
     }
     (attempts, tally)
 }

@@ -14,7 +14,7 @@ use crate::repeat::Seed;
 
 /// Response timeout, shorter than the edge's own deadline. A request that hangs in a frozen node then has an unknown
 /// outcome while its client continues, which makes the history harder to linearize.
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout, after the last fault, for everything to be available through every edge.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
@@ -35,7 +35,7 @@ impl RoundContext<'_> {
 
     /// Returns a device with a short timeout.
     pub(super) fn device(&self, from: &str) -> Device {
-        self.cluster.device(from).with_timeout(ANSWER_WITHIN)
+        self.cluster.device(from).with_timeout(RESPONSE_TIMEOUT)
     }
 
     pub(super) fn rng(&self, caller: u64) -> StdRng {

@@ -180,7 +180,7 @@ impl Cluster {
     ///
     /// # Panics
     /// The node is not running, or is still running after `within`.
-    pub fn wait_end(&mut self, index: usize, within: Duration) -> ExitStatus {
+    pub fn wait_for_exit(&mut self, index: usize, within: Duration) -> ExitStatus {
         let mut process = self.nodes[index].process.take().expect("only a running node can exit");
         process.wait(within).expect("the node exits")
     }
@@ -255,7 +255,7 @@ impl Cluster {
     pub fn cut_power(&mut self, nodes: &[usize]) -> u64 {
         nodes.iter().for_each(|&node| self.signal_node(node, Signal::Kill));
         nodes.iter().for_each(|&node| {
-            self.wait_end(node, Duration::from_secs(10));
+            self.wait_for_exit(node, Duration::from_secs(10));
         });
         nodes.iter().map(|&node| self.disk(node).lose_unsynced().expect("the test's own files can be modified")).sum()
     }

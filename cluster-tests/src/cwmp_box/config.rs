@@ -1,7 +1,7 @@
 //! Device settings, and the parameters that every device has.
 
 use super::data_model::{DataModel, Kind, Parameter};
-use super::habits::Habits;
+use super::quirks::Quirks;
 use super::{MANUFACTURER, OUI, PRODUCT_CLASS};
 
 /// Factory settings of a device.
@@ -22,7 +22,7 @@ pub struct Config {
     /// Additional parameters by their full names, or overrides for the built-in ones. `{i}` in a name defines a table.
     pub parameters: Vec<(String, Parameter)>,
     /// The device's deviations from the standard.
-    pub habits: Habits,
+    pub habits: Quirks,
 }
 
 impl Default for Config {
@@ -35,7 +35,7 @@ impl Default for Config {
             password: "open sesame".to_owned(),
             firmware: "1.0".to_owned(),
             parameters: Vec::new(),
-            habits: Habits::default(),
+            habits: Quirks::default(),
         }
     }
 }

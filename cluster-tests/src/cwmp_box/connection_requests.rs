@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::habits::Habits;
+use super::quirks::Quirks;
 use crate::cluster::free_ports;
 
 /// Maximum number of pending connection requests.
@@ -46,7 +46,7 @@ pub(super) struct Port {
 impl Port {
     /// # Panics
     /// The loopback has no free port.
-    pub(super) async fn open(habits: Habits) -> Port {
+    pub(super) async fn open(habits: Quirks) -> Port {
         let listener = TcpListener::bind(("127.0.0.1", free_ports(1)[0])).await.expect("a free port");
         let authority = listener.local_addr().expect("a bound listener has an address").to_string();
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
@@ -70,7 +70,7 @@ impl Port {
 async fn serve(
     mut stream: TcpStream,
     device: mpsc::Sender<ConnectionRequest>,
-    habits: Habits,
+    habits: Quirks,
 ) -> std::io::Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -88,7 +88,7 @@ async fn serve(
     stream.shutdown().await
 }
 
-fn read(head: &str, habits: Habits, answer: oneshot::Sender<Answer>) -> ConnectionRequest {
+fn read(head: &str, habits: Quirks, answer: oneshot::Sender<Answer>) -> ConnectionRequest {
     let mut lines = head.lines();
     let mut words = lines.next().unwrap_or_default().split(' ').map(str::to_owned);
     let method = words.next().unwrap_or_default();
@@ -107,7 +107,7 @@ fn read(head: &str, habits: Habits, answer: oneshot::Sender<Answer>) -> Connecti
 }
 
 impl Answer {
-    fn written(&self, habits: Habits) -> String {
+    fn written(&self, habits: Quirks) -> String {
         let status = match self {
             Answer::Accepted => "200 OK",
             Answer::Challenge(challenge) if habits.folded_challenge => {
@@ -132,10 +132,10 @@ mod tests {
 
     #[test]
     fn some_devices_require_a_capitalized_authorization_header() {
-        let exact = Habits { exact_authorization: true, ..Habits::default() };
+        let exact = Quirks { exact_authorization: true, ..Quirks::default() };
         for (header, habits, expected) in [
-            ("Authorization: Digest a=1", Habits::default(), "Digest a=1"),
-            ("authorization: Digest a=1", Habits::default(), "Digest a=1"),
+            ("Authorization: Digest a=1", Quirks::default(), "Digest a=1"),
+            ("authorization: Digest a=1", Quirks::default(), "Digest a=1"),
             ("Authorization: Digest a=1", exact, "Digest a=1"),
             ("authorization: Digest a=1", exact, ""),
         ] {
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_folded_challenge_has_no_terminating_blank_line() {
-        let folded = Habits { folded_challenge: true, ..Habits::default() };
+        let folded = Quirks { folded_challenge: true, ..Quirks::default() };
         let challenge = Answer::Challenge("Digest realm=\"r\", nonce=\"n\"".to_owned());
         let expected =
             "HTTP/1.1 401 Unauthorized\nWWW-Authenticate: Digest\n   realm=\"r\",\n   nonce=\"n\"\n";

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::iter::once;
 use std::ops::Bound;
 
-use super::habits::Habits;
+use super::quirks::Quirks;
 use super::message::code;
 
 /// Placeholder for the row number in a template's names.
@@ -38,7 +38,7 @@ impl Kind {
         }
     }
 
-    fn has(self, value: &str, habits: Habits) -> bool {
+    fn has(self, value: &str, habits: Quirks) -> bool {
         match self {
             Kind::Text | Kind::Base64 => true,
             Kind::Boolean if habits.numeric_booleans => matches!(value, "0" | "1"),
@@ -160,7 +160,7 @@ impl DataModel {
     }
 
     /// Returns the fault code if the server cannot set this value. `kind` is the type that the server specified.
-    pub(super) fn refusal(&self, name: &str, kind: &str, value: &str, habits: Habits) -> Option<u16> {
+    pub(super) fn refusal(&self, name: &str, kind: &str, value: &str, habits: Quirks) -> Option<u16> {
         match self.get(name) {
             None => Some(code::INVALID_NAME),
             Some(parameter) if !parameter.is_writable => Some(code::NOT_WRITABLE),

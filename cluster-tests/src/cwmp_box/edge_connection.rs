@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::SessionError;
-use super::habits::Habits;
+use super::quirks::Quirks;
 use super::login::{Account, Challenge};
 use crate::http::{Connection, Error};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Chunk size in bytes, for devices that use chunked encoding.
 const CHUNK: usize = 500;
 
@@ -28,7 +28,7 @@ pub(super) struct EdgeConnection {
     authority: String,
     path: String,
     account: Account,
-    habits: Habits,
+    habits: Quirks,
     connection: Option<Connection>,
     cookie: Option<String>,
     /// The last challenge; its nonce is valid for many requests.
@@ -45,7 +45,7 @@ impl EdgeConnection {
     pub(super) fn new(
         url: &str,
         account: Account,
-        habits: Habits,
+        habits: Quirks,
         challenge: Option<Challenge>,
     ) -> Result<EdgeConnection, SessionError> {
         let (authority, path) = split_url(url).ok_or(SessionError::Address)?;
@@ -77,8 +77,8 @@ impl EdgeConnection {
                 Some(connection) if connection.is_open() => connection,
                 _ => Connection::open(&self.authority, CONNECT_WITHIN).await?,
             };
-            let answer = timeout(ANSWER_WITHIN, connection.send(&request, false)).await;
-            let answer = answer.map_err(|_| Error::TimedOut(ANSWER_WITHIN))??;
+            let answer = timeout(RESPONSE_TIMEOUT, connection.send(&request, false)).await;
+            let answer = answer.map_err(|_| Error::TimedOut(RESPONSE_TIMEOUT))??;
             if let Some(cookie) = answer.header("set-cookie") {
                 self.cookie = Some(cookie.to_owned());
             }
@@ -121,9 +121,9 @@ impl EdgeConnection {
         if let Some(cookie) = cookie {
             let pair = cookie.split(';').next().unwrap_or_default();
             let cookie = match self.habits {
-                Habits { cookie_with_attributes: true, .. } => cookie.to_owned(),
-                Habits { cookie_among_others: true, .. } => format!("SERVERID=e1; {pair}"),
-                Habits { old_cookie: true, .. } => {
+                Quirks { cookie_with_attributes: true, .. } => cookie.to_owned(),
+                Quirks { cookie_among_others: true, .. } => format!("SERVERID=e1; {pair}"),
+                Quirks { old_cookie: true, .. } => {
                     let (name, value) = pair.split_once('=').unwrap_or_default();
                     format!("$Version=\"1\"; {name}=\"{value}\"; $Path=\"/\"")
                 }

@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 use rand::RngExt;
 
-use super::habits::Habits;
+use super::quirks::Quirks;
 
 /// Realm of a device.
 const REALM: &str = "device";
@@ -59,7 +59,7 @@ impl Challenge {
         method: &str,
         uri: &str,
         count: u32,
-        habits: Habits,
+        habits: Quirks,
     ) -> String {
         if self.is_basic {
             return account.basic();
@@ -91,7 +91,7 @@ impl Challenge {
 }
 
 /// Returns the challenge for the sender of a connection request.
-pub(super) fn challenge(nonce: &str, habits: Habits) -> String {
+pub(super) fn challenge(nonce: &str, habits: Quirks) -> String {
     if habits.basic_challenge {
         return format!("Basic realm=\"{REALM}\"");
     }
@@ -113,7 +113,7 @@ pub(super) fn is_admitted(
     path: &str,
     nonce: &str,
     account: &Account,
-    habits: Habits,
+    habits: Quirks,
 ) -> bool {
     if account.user.is_empty() {
         return false;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use roxmltree::{Document, Node};
 
 use super::data_model::{Kind, Parameter};
-use super::habits::Habits;
+use super::quirks::Quirks;
 
 const SOAP: &str = "http://schemas.xmlsoap.org/soap/envelope/";
 const SCHEMA: &str = "http://www.w3.org/2001/XMLSchema";
@@ -108,7 +108,7 @@ pub(super) struct Fault {
     pub(super) parameters: Vec<(String, u16)>,
 }
 
-impl Habits {
+impl Quirks {
     /// Writes a message.
     pub(super) fn message(self, id: &str, name: &str, content: &str) -> String {
         let (soap, cwmp) = self.prefixes();

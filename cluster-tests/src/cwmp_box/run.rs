@@ -51,7 +51,7 @@ impl CwmpBox {
             self.habits.exits_at_restart && events.iter().any(|event| event.code == "1 BOOT")
         };
         loop {
-            events = refuse_during(self.serve(events, &exits), &mut port.requests).await;
+            events = reject_during(self.serve(events, &exits), &mut port.requests).await;
             if events.is_empty() {
                 events = self.idle(&mut port.requests, &path, &nonce).await;
             }
@@ -141,7 +141,7 @@ impl CwmpBox {
 }
 
 /// Runs `work` to completion, and meanwhile responds to connection requests with 503.
-async fn refuse_during<T>(
+async fn reject_during<T>(
     work: impl Future<Output = T>,
     requests: &mut mpsc::Receiver<ConnectionRequest>,
 ) -> T {

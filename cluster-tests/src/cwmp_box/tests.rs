@@ -42,7 +42,7 @@ impl Acs {
         Acs { server, record }
     }
 
-    fn device(&self, habits: Habits) -> CwmpBox {
+    fn device(&self, habits: Quirks) -> CwmpBox {
         CwmpBox::new(Config { edge: self.server.authority.clone(), habits, ..Config::default() })
     }
 
@@ -88,13 +88,13 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
     let mut record = record.lock();
     let mut response = Response::new(Full::default());
     let is_inform = element(&body, "Inform").is_some();
-    let is_digest = |path| is_admitted(login, "POST", path, NONCE, &account, Habits::default());
+    let is_digest = |path| is_admitted(login, "POST", path, NONCE, &account, Quirks::default());
     let has_login = login == account.basic() || is_digest("/") || is_digest("");
     let goes_on = login.is_empty() && record.informed && !is_inform;
     if !has_login && !goes_on {
         record.refused += 1;
         *response.status_mut() = StatusCode::UNAUTHORIZED;
-        let challenge = challenge(NONCE, Habits::default()).parse().unwrap();
+        let challenge = challenge(NONCE, Quirks::default()).parse().unwrap();
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         return response;
     }
@@ -159,7 +159,7 @@ fn names(names: &[&str]) -> String {
 #[tokio::test]
 async fn a_device_responds_to_parameter_rpcs() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let all = ["Device.DeviceInfo.MemoryStatus.", "Device.DeviceInfo.ModelName"];
     let attributes = "SetParameterAttributes <ParameterList><SetParameterAttributesStruct>\
         <Name>Device.DeviceInfo.</Name><NotificationChange>1</NotificationChange>\
@@ -199,7 +199,7 @@ async fn a_device_responds_to_parameter_rpcs() {
 #[tokio::test]
 async fn values_are_set_together_or_not_at_all() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let interval = "Device.ManagementServer.PeriodicInformInterval";
     let wrong = set(&[
         (interval, "unsignedInt", "60"),
@@ -218,7 +218,7 @@ async fn values_are_set_together_or_not_at_all() {
 #[tokio::test]
 async fn a_device_executes_commands_after_the_session() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     acs.ask("Reboot <CommandKey>r1</CommandKey>");
     acs.ask("ScheduleInform <DelaySeconds>0</DelaySeconds><CommandKey>i1</CommandKey>");
     acs.ask("ScheduleInform <DelaySeconds>600</DelaySeconds><CommandKey>i2</CommandKey>");
@@ -243,7 +243,7 @@ async fn events_and_reports_are_resent_until_the_edge_acknowledges_them() {
     let files = FileServer::start().await;
     files.protect("u", "p");
     files.put("/firmware", "2.0\nbinary");
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let url = files.url("/firmware");
     acs.ask(&download("d1", &url, 0));
     device.session(["2 PERIODIC"]).await.unwrap();
@@ -273,7 +273,7 @@ async fn a_failed_transfer_reports_its_fault_code() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
     files.protect("u", "secret");
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let upload = format!(
         "Upload <CommandKey>u1</CommandKey><FileType>2 Vendor Log File</FileType><URL>{}</URL><Username>u</Username>\
          <Password>secret</Password><DelaySeconds>0</DelaySeconds>",
@@ -296,7 +296,7 @@ async fn a_failed_transfer_reports_its_fault_code() {
 #[tokio::test]
 async fn a_delayed_transfer_is_queued_and_can_be_canceled() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     answer_to(&acs, &device, &download("d1", "http://127.0.0.1:1/", 600)).await;
     assert_eq!(device.act().await, []);
     let queued = answer_to(&acs, &device, "GetAllQueuedTransfers").await;
@@ -310,7 +310,7 @@ async fn a_delayed_transfer_is_queued_and_can_be_canceled() {
 async fn software_is_installed_updated_and_removed() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let url = files.url("/app");
     let id = "12345678-1234-1234-1234-123456789abc";
     let version = "Device.SoftwareModules.DeploymentUnit.1.Version";
@@ -358,7 +358,7 @@ async fn changes_are_reported_only_if_notification_is_enabled() {
 
 /// Runs a session with one RPC on a device with these quirks, and returns the authenticated requests.
 async fn session_with(
-    habits: Habits,
+    habits: Quirks,
     question: &str,
 ) -> (Result<Vec<String>, SessionError>, Vec<(HeaderMap, String)>) {
     let acs = Acs::start().await;
@@ -371,24 +371,24 @@ async fn session_with(
 
 #[tokio::test]
 async fn http_quirks_affect_the_requests() {
-    let on = Habits::default();
+    let on = Quirks::default();
     // The quirk, the header, and its value in the request that carries the RPC response (`None`: the header is absent).
     let checks = [
         (on, "cookie", Some("session=1")),
-        (Habits { no_cookie: true, ..on }, "cookie", None),
-        (Habits { cookie_with_attributes: true, ..on }, "cookie", Some("session=1; Path=/")),
-        (Habits { cookie_among_others: true, ..on }, "cookie", Some("SERVERID=e1; session=1")),
-        (Habits { old_cookie: true, ..on }, "cookie", Some("$Version=\"1\"; session=\"1\"; $Path=\"/\"")),
-        (Habits { latin: true, ..on }, "content-type", Some("ISO-8859-1")),
+        (Quirks { no_cookie: true, ..on }, "cookie", None),
+        (Quirks { cookie_with_attributes: true, ..on }, "cookie", Some("session=1; Path=/")),
+        (Quirks { cookie_among_others: true, ..on }, "cookie", Some("SERVERID=e1; session=1")),
+        (Quirks { old_cookie: true, ..on }, "cookie", Some("$Version=\"1\"; session=\"1\"; $Path=\"/\"")),
+        (Quirks { latin: true, ..on }, "content-type", Some("ISO-8859-1")),
         (on, "authorization", Some("nc=00000003")),
-        (Habits { login_once: true, ..on }, "authorization", None),
-        (Habits { constant_nc: true, ..on }, "authorization", Some("nc=00000001")),
-        (Habits { empty_uri: true, ..on }, "authorization", Some("uri=\"\"")),
-        (Habits { basic: true, ..on }, "authorization", Some("Basic ")),
-        (Habits { digest_without_qop: true, ..on }, "authorization", Some("Digest nonce=")),
-        (Habits { chunks: true, ..on }, "transfer-encoding", Some("chunked")),
-        (Habits { new_connection_after_challenge: true, ..on }, "authorization", Some("nc=00000003")),
-        (Habits { empty_request_first: true, ..on }, "authorization", Some("nc=00000004")),
+        (Quirks { login_once: true, ..on }, "authorization", None),
+        (Quirks { constant_nc: true, ..on }, "authorization", Some("nc=00000001")),
+        (Quirks { empty_uri: true, ..on }, "authorization", Some("uri=\"\"")),
+        (Quirks { basic: true, ..on }, "authorization", Some("Basic ")),
+        (Quirks { digest_without_qop: true, ..on }, "authorization", Some("Digest nonce=")),
+        (Quirks { chunks: true, ..on }, "transfer-encoding", Some("chunked")),
+        (Quirks { new_connection_after_challenge: true, ..on }, "authorization", Some("nc=00000003")),
+        (Quirks { empty_request_first: true, ..on }, "authorization", Some("nc=00000004")),
     ];
     for (habits, name, expected) in checks {
         let (result, requests) = session_with(habits, "GetRPCMethods").await;
@@ -405,37 +405,37 @@ async fn http_quirks_affect_the_requests() {
 
 #[tokio::test]
 async fn message_quirks_affect_the_responses() {
-    let on = Habits::default();
+    let on = Quirks::default();
     let one = format!("GetParameterValues {}", names(&["Device.DeviceInfo.ProvisioningCode"]));
     let unknown = format!("GetParameterValues {}", names(&["Device.DeviceInfo.ModelName", "Device.Nothing"]));
     let enable = "Device.ManagementServer.PeriodicInformEnable";
     let boolean = format!("GetParameterValues {}", names(&[enable]));
     let below = "GetParameterNames <ParameterPath>Device.</ParameterPath><NextLevel>1</NextLevel>".to_owned();
     let checks = [
-        (Habits { lists_everything: true, ..on }, &below, "<Name>Device.DeviceInfo.ModelName</Name>"),
-        (Habits { odd_prefixes: true, ..on }, &one, "<c_w-mp:GetParameterValuesResponse>"),
-        (Habits { no_namespaces: true, ..on }, &one, "<soap-env:Envelope><soap-env:Header>"),
-        (Habits { no_id: true, ..on }, &one, "cwmp-1-2\"><soap-env:Body>"),
-        (Habits { spaces_in_keys: true, ..on }, &one, "<Name> Device.DeviceInfo.ProvisioningCode </Name>"),
-        (Habits { no_empty_values: true, ..on }, &one, "ProvisioningCode</Name></ParameterValueStruct>"),
-        (Habits { nameless_types: true, ..on }, &one, "<Value xsi:type=\"xsd:\">"),
-        (Habits { control_characters: true, ..on }, &one, "\u{1}</Value>"),
-        (Habits { numeric_booleans: true, ..on }, &boolean, ">1</Value>"),
-        (Habits { numeric_booleans: true, ..on }, &set(&[(enable, "boolean", "true")]), ">9007<"),
-        (Habits { empty_list_for_unknown_name: true, ..on }, &unknown, "ParameterValueStruct[0]"),
-        (Habits { names_max: 1, ..on }, &unknown, ">9002<"),
-        (Habits { names_max: 2, ..on }, &unknown, ">9005<"),
+        (Quirks { lists_everything: true, ..on }, &below, "<Name>Device.DeviceInfo.ModelName</Name>"),
+        (Quirks { odd_prefixes: true, ..on }, &one, "<c_w-mp:GetParameterValuesResponse>"),
+        (Quirks { no_namespaces: true, ..on }, &one, "<soap-env:Envelope><soap-env:Header>"),
+        (Quirks { no_id: true, ..on }, &one, "cwmp-1-2\"><soap-env:Body>"),
+        (Quirks { spaces_in_keys: true, ..on }, &one, "<Name> Device.DeviceInfo.ProvisioningCode </Name>"),
+        (Quirks { no_empty_values: true, ..on }, &one, "ProvisioningCode</Name></ParameterValueStruct>"),
+        (Quirks { nameless_types: true, ..on }, &one, "<Value xsi:type=\"xsd:\">"),
+        (Quirks { control_characters: true, ..on }, &one, "\u{1}</Value>"),
+        (Quirks { numeric_booleans: true, ..on }, &boolean, ">1</Value>"),
+        (Quirks { numeric_booleans: true, ..on }, &set(&[(enable, "boolean", "true")]), ">9007<"),
+        (Quirks { empty_list_for_unknown_name: true, ..on }, &unknown, "ParameterValueStruct[0]"),
+        (Quirks { names_max: 1, ..on }, &unknown, ">9002<"),
+        (Quirks { names_max: 2, ..on }, &unknown, ">9005<"),
     ];
     for (habits, question, expected) in checks {
         let (result, requests) = session_with(habits, question).await;
         assert!(result.is_ok(), "{habits:?}: {result:?}");
         assert!(requests.last().unwrap().1.contains(expected), "{habits:?}: {requests:?}");
     }
-    let empty = Habits { empty_request_for_unknown_rpc: true, ..on };
+    let empty = Quirks { empty_request_for_unknown_rpc: true, ..on };
     assert_eq!(session_with(empty, "SetVouchers").await.1.last().unwrap().1, "");
     for habits in [
-        Habits { hangs_up_at_unknown_name: true, ..on },
-        Habits { names_max: 1, hangs_up_above_names_max: true, ..on },
+        Quirks { hangs_up_at_unknown_name: true, ..on },
+        Quirks { names_max: 1, hangs_up_above_names_max: true, ..on },
     ] {
         let (result, _) = session_with(habits, &unknown).await;
         assert!(matches!(result, Err(SessionError::HungUp)), "{habits:?}: {result:?}");
@@ -444,15 +444,15 @@ async fn message_quirks_affect_the_responses() {
 
 #[tokio::test]
 async fn session_quirks_affect_the_message_sequence() {
-    let on = Habits::default();
+    let on = Quirks::default();
     let reboot = "Reboot <CommandKey>r1</CommandKey>";
     // The quirk, the RPCs that the device handles in one session, and the number of its Informs in two sessions.
-    let checks: [(Habits, &[&str], usize); 4] = [
+    let checks: [(Quirks, &[&str], usize); 4] = [
         (on, &["Reboot", "GetRPCMethods"], 2),
-        (Habits { restarts_at_once: true, ..on }, &["Reboot"], 2),
-        (Habits { old_nonce: true, ..on }, &["Reboot", "GetRPCMethods"], 2),
+        (Quirks { restarts_at_once: true, ..on }, &["Reboot"], 2),
+        (Quirks { old_nonce: true, ..on }, &["Reboot", "GetRPCMethods"], 2),
         // The first RPC is lost with the first Inform.
-        (Habits { second_inform: true, ..on }, &["GetRPCMethods"], 3),
+        (Quirks { second_inform: true, ..on }, &["GetRPCMethods"], 3),
     ];
     for (habits, answered, informs) in checks {
         let acs = Acs::start().await;
@@ -473,20 +473,20 @@ async fn session_quirks_affect_the_message_sequence() {
 
 #[tokio::test]
 async fn transfer_quirks_affect_the_reports() {
-    let on = Habits::default();
+    let on = Quirks::default();
     let files = FileServer::start().await;
     files.put("/firmware", "2.0");
     let checks = [
         (on, "1 BOOT, 7 TRANSFER COMPLETE, M Download d1", Some("<CommandKey>d1</CommandKey>")),
-        (Habits { no_transfer_complete: true, ..on }, "1 BOOT", None),
-        (Habits { no_transfer_events: true, ..on }, "1 BOOT", Some("<CommandKey>d1</CommandKey>")),
+        (Quirks { no_transfer_complete: true, ..on }, "1 BOOT", None),
+        (Quirks { no_transfer_events: true, ..on }, "1 BOOT", Some("<CommandKey>d1</CommandKey>")),
         (
-            Habits { empty_transfer_complete: true, ..on },
+            Quirks { empty_transfer_complete: true, ..on },
             "1 BOOT, 7 TRANSFER COMPLETE, M Download d1",
             Some("<CommandKey></CommandKey>"),
         ),
         (
-            Habits { downloads_fail: true, ..on },
+            Quirks { downloads_fail: true, ..on },
             "7 TRANSFER COMPLETE, M Download d1",
             Some("<FaultCode>9010"),
         ),
@@ -518,14 +518,14 @@ async fn call(url: &str, login: &str) -> (u16, Option<Challenge>) {
 
 #[tokio::test]
 async fn a_connection_request_makes_a_running_device_start_a_session() {
-    let on = Habits::default();
+    let on = Quirks::default();
     // A caller that sends only the fields that the challenge requires works with all of these quirks.
     for habits in [
         on,
-        Habits { challenge_without_qop: true, ..on },
-        Habits { challenge_with_opaque: true, challenge_without_commas: true, ..on },
-        Habits { basic_challenge: true, ..on },
-        Habits { short_cnonce: true, ..on },
+        Quirks { challenge_without_qop: true, ..on },
+        Quirks { challenge_with_opaque: true, challenge_without_commas: true, ..on },
+        Quirks { basic_challenge: true, ..on },
+        Quirks { short_cnonce: true, ..on },
     ] {
         let acs = Acs::start().await;
         let device = acs.device(habits);
@@ -568,7 +568,7 @@ async fn acs_events(acs: &Acs, count: usize) -> Vec<String> {
 #[tokio::test]
 async fn a_running_device_informs_periodically_and_after_a_restart() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     device.change("Device.ManagementServer.PeriodicInformInterval", "1");
     acs.ask("Reboot <CommandKey>r1</CommandKey>");
     tokio::select! {

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::columns::{Column, Way};
+use crate::columns::{Column, AccessMethod};
 use crate::wait::within;
 
 /// A poll counts as accepted if it has had no response for this long.
@@ -132,7 +132,7 @@ impl Client {
         }
     }
 
-    /// Returns the latest value. For `Way::Readings`, returns the readings as JSON.
+    /// Returns the latest value. For `AccessMethod::Readings`, returns the readings as JSON.
     pub(crate) async fn read(&mut self, target: &Target) -> Result<Vec<u8>, Failure> {
         match &mut self.protocol {
             Protocol::Web(web) => within(web.read(target)).await,
@@ -203,5 +203,5 @@ impl Client {
 
 /// Returns the name of the container that a column writes to. LwM2M derives it from the object.
 pub(crate) fn container_name(column: Column) -> &'static str {
-    if column.way == Way::LwM2m { "object10241" } else { "c" }
+    if column.way == AccessMethod::LwM2m { "object10241" } else { "c" }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use Transport::{Dtls, Tcp, Tls, TlsCertificate, TlsPsk, Udp};
-use Way::*;
+use AccessMethod::*;
 
 /// The kind of server that a listener belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum Transport {
 
 /// An access method: how a client writes, reads or subscribes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum AccessMethod {
     Http,
     Readings,
     Events,
@@ -46,14 +46,14 @@ pub(crate) enum Way {
     Admin,
 }
 
-const WEB: &[Way] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll];
-const ETSI: &[Way] = &[Http, Readings, Events, LongPoll];
-const MQTT: &[Way] = &[MqttPublish, MqttSubscribe, WebSocketPublish, WebSocketSubscribe];
-const COAP: &[Way] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
-const GATEWAY_COAP: &[Way] = &[Coap, CoapObserve, LwM2m];
+const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll];
+const ETSI: &[AccessMethod] = &[Http, Readings, Events, LongPoll];
+const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, WebSocketPublish, WebSocketSubscribe];
+const COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
+const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
 
 /// All listeners, by setting name. A test compares this table with the settings that the binaries print.
-pub(crate) const LISTENERS: &[(Role, &str, Transport, &[Way])] = &[
+pub(crate) const LISTENERS: &[(Role, &str, Transport, &[AccessMethod])] = &[
     (Role::Edge, "listen", Tcp, WEB),
     (Role::Edge, "listen_tls", Tls, WEB),
     (Role::Edge, "mqtt.listen", Tcp, MQTT),
@@ -81,7 +81,7 @@ pub(crate) struct Column {
     pub(crate) role: Role,
     pub(crate) listener: &'static str,
     pub(crate) transport: Transport,
-    pub(crate) way: Way,
+    pub(crate) way: AccessMethod,
 }
 
 pub(crate) fn columns() -> impl Iterator<Item = Column> {

@@ -8,14 +8,14 @@ use tokio::time::{sleep, timeout};
 use crate::client::{Failure, Reason};
 
 /// Returns the timeout for every expected event.
-pub(crate) fn patience() -> Duration {
+pub(crate) fn event_timeout() -> Duration {
     Duration::from_secs(value_of("BANYAN_GUARDS_TIMEOUT_S", 45))
 }
 
 /// Runs an operation with a timeout.
 pub(crate) async fn within<T>(operation: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let timed_out = |_| Err(Failure::new(Reason::Timeout, format!("timed out after {:?}", patience())));
-    timeout(patience(), Box::pin(operation)).await.unwrap_or_else(timed_out)
+    let timed_out = |_| Err(Failure::new(Reason::Timeout, format!("timed out after {:?}", event_timeout())));
+    timeout(event_timeout(), Box::pin(operation)).await.unwrap_or_else(timed_out)
 }
 
 /// Retries an operation while the server responds that it is busy, as it may on a loaded machine.
@@ -32,7 +32,7 @@ pub(crate) async fn unless_busy<T>(
 /// Retries until an attempt succeeds, or returns the last error after the timeout. The backoff grows until it is long
 /// enough for a rate limit of one request per second to refill its whole burst.
 pub(crate) async fn eventually<T, E>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> Result<T, E> {
-    let deadline = Instant::now() + patience();
+    let deadline = Instant::now() + event_timeout();
     let mut delay = Duration::from_millis(300);
     loop {
         let is_last = Instant::now() > deadline;

@@ -12,7 +12,7 @@ use cluster_tests::subscriber::{Subscriber, contents};
 use crate::support::{application, beside, cluster, expect};
 
 const REQUESTS: usize = 24;
-const ANSWERED: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
 fn an_accepted_request_is_executed_once_and_gets_a_response_after_the_leader_is_killed() {
@@ -48,7 +48,7 @@ fn an_accepted_request_is_executed_once_and_gets_a_response_after_the_leader_is_
         let mut locations = Vec::new();
         for number in 0..REQUESTS {
             let received = subscriber
-                .wait(&format!("/answer/{number}"), ANSWERED, |answers| !answers.is_empty())
+                .wait(&format!("/answer/{number}"), RESPONSE_TIMEOUT, |answers| !answers.is_empty())
                 .await
                 .unwrap_or_else(|_| panic!("request {number} was never answered"));
             for answer in &received {

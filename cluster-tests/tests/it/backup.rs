@@ -44,7 +44,7 @@ fn path(folder: &Path) -> &str {
 }
 
 /// Creates resources of several types in several shards; returns their paths.
-async fn furnish(owner: &mut Device, subscriber: &Subscriber) -> Vec<String> {
+async fn populate(owner: &mut Device, subscriber: &Subscriber) -> Vec<String> {
     let flags = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
     let own = [body::permission("own", &flags, &[OWNER])];
     let group = format!(
@@ -152,7 +152,7 @@ fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
         let mut old = cluster(Config { keys: true, ..Config::default() }).await;
         let (device, collection) = application(&old, "measured").await;
         let mut owner = old.device(OWNER);
-        let paths = furnish(&mut owner, &subscriber).await;
+        let paths = populate(&mut owner, &subscriber).await;
         output_of(&["token", "create", "--for", device.from(), "--node", old.node_rpc(0)]);
         let notified = subscriber
             .wait("/owner", LIMIT, |all| {
@@ -235,7 +235,7 @@ fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
 }
 
 /// Checks that the node fails to start and logs all of `words`.
-fn refuses(cluster: &mut Cluster, what: &str, words: &[&str]) {
+fn assert_start_fails(cluster: &mut Cluster, what: &str, words: &[&str]) {
     let (status, log) = cluster.start_node_to_fail(0, LIMIT);
     assert_eq!(status.code(), Some(1), "{what}: the node must exit with code 1:\n{log}");
     for word in words {
@@ -257,7 +257,7 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
         let file = one.folder().join("node-0.toml");
         let text = fs::read_to_string(&file).expect("the configuration is there");
         fs::write(&file, format!("restore = {:?}\n{text}", path(&backup))).expect("it can be written");
-        refuses(&mut one, "a node with a cluster", &["belongs to cluster", "empty data folder"]);
+        assert_start_fails(&mut one, "a node with a cluster", &["belongs to cluster", "empty data folder"]);
         fs::write(&file, text).expect("it can be written");
         one.start_node(0);
         one.wait_node(0).await;
@@ -278,7 +278,7 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
                 Some(bytes) => fs::write(&victim, bytes).expect("the backup can be written"),
                 None => fs::remove_file(&victim).expect("it is there"),
             }
-            refuses(&mut new, what, &["shard-2.snapshot", word]);
+            assert_start_fails(&mut new, what, &["shard-2.snapshot", word]);
             let verified = ctl(&["verify", path(&backup)]);
             let stdout = String::from_utf8_lossy(&verified.stdout);
             assert!(
@@ -291,9 +291,9 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
         let text = fs::read_to_string(&manifest).expect("the backup is there");
         fs::write(&manifest, text.replace("\"format\":1", "\"format\":2"))
             .expect("the backup can be written");
-        refuses(&mut new, "a newer backup", &["has format 2, this release knows up to 1"]);
+        assert_start_fails(&mut new, "a newer backup", &["has format 2, this release knows up to 1"]);
         fs::remove_file(&manifest).expect("it is there");
-        refuses(&mut new, "an interrupted backup", &["interrupted"]);
+        assert_start_fails(&mut new, "an interrupted backup", &["interrupted"]);
         fs::write(&manifest, text).expect("the backup can be written");
 
         // The failed attempts do not prevent a valid restore.

@@ -21,7 +21,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Checks that the node exits with an error before the timeout, and logs one of `words`.
-fn refuses(cluster: &mut Cluster, what: &str, words: &[&str]) {
+fn assert_start_fails(cluster: &mut Cluster, what: &str, words: &[&str]) {
     let (status, log) = cluster.start_node_to_fail(0, WITHIN);
     assert!(!status.success(), "{what}: the node must fail");
     assert_ne!(status.code(), None, "{what}: the node must exit, not die from a signal:\n{log}");
@@ -58,7 +58,7 @@ fn an_unusable_data_directory_stops_the_node_with_a_reason() {
         let newer: String = text.chars().map(|c| if c.is_ascii_digit() { '9' } else { c }).collect();
         assert_ne!(text, newer, "the format file holds a number");
         fs::write(&header, newer).expect("the format file can be written");
-        refuses(&mut cluster, "a newer folder", &["newer", "format"]);
+        assert_start_fails(&mut cluster, "a newer folder", &["newer", "format"]);
 
         for (what, victim) in [("a corrupt state", "db"), ("a corrupt log", ".raftlog")] {
             restore(&keep, &data);
@@ -74,7 +74,7 @@ fn an_unusable_data_directory_stops_the_node_with_a_reason() {
                 *byte ^= 0x5a;
             }
             fs::write(&damaged, bytes).expect("the file can be written");
-            refuses(
+            assert_start_fails(
                 &mut cluster,
                 what,
                 &["corrupt", "damaged", "cannot be read", "not readable", "checksum"],

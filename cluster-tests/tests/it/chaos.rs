@@ -16,14 +16,14 @@ use crate::support::alone;
 #[test]
 fn guarantees_hold_under_process_faults() {
     let seed = Seed::of("chaos::guarantees_hold_under_process_faults");
-    chaos(&seed, Fault::OF_PROCESSES.into());
+    chaos(&seed, Fault::PROCESS_FAULTS.into());
 }
 
 #[test]
 fn guarantees_hold_under_network_faults() {
     let seed = Seed::of("chaos::guarantees_hold_under_network_faults");
     let others = [Fault::KillLeader, Fault::DrainNode];
-    chaos(&seed, Fault::OF_LINES.into_iter().chain(others).collect());
+    chaos(&seed, Fault::NETWORK_FAULTS.into_iter().chain(others).collect());
 }
 
 /// A short run draws only a few faults, so the faults that affect subscribers most get their own run.
@@ -59,13 +59,13 @@ fn chaos(seed: &Seed, kinds: Vec<Fault>) {
         for (kind, tally) in &report.operations {
             assert!(tally.acknowledged > 0, "no operation succeeded between the faults: {kind}");
         }
-        lies_are_caught(&report.history);
+        assert_forgeries_are_detected(&report.history);
     });
 }
 
 /// Checks that the checker rejects the same history with one forged response, which shows that this run could have
 /// detected a violation.
-fn lies_are_caught(history: &[Operation]) {
+fn assert_forgeries_are_detected(history: &[Operation]) {
     for (what, lie) in [
         ("a stale read", with_a_stale_read(history)),
         ("a lost write", with_a_lost_write(history)),

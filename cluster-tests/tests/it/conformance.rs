@@ -27,13 +27,13 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use self::case::Case;
-use self::harvest::Harvest;
+use self::harvest::XmlSamples;
 use self::node::Form;
 use self::play::{Deployment, play};
 use crate::support::{alone, cluster};
 
 /// Number of cases that run concurrently.
-const AT_ONCE: usize = 12;
+const CONCURRENCY: usize = 12;
 /// Timeout for a case.
 const CASE_WITHIN: Duration = Duration::from_secs(40);
 const SUITE_WITHIN: Duration = Duration::from_secs(600);
@@ -84,9 +84,9 @@ struct CaseResult {
 
 async fn run(name: &'static str, edges: Vec<String>, coap: Option<String>) {
     let only = std::env::var("BANYAN_CASES").ok();
-    let deployment = Arc::new(Deployment { name, edges, coap, harvest: Harvest::default() });
+    let deployment = Arc::new(Deployment { name, edges, coap, harvest: XmlSamples::default() });
     let started = Instant::now();
-    let slots = Arc::new(Semaphore::new(AT_ONCE));
+    let slots = Arc::new(Semaphore::new(CONCURRENCY));
     let mut running = JoinSet::new();
     for (number, case) in case::all(only.as_deref()).into_iter().enumerate() {
         if deployment.coap.is_some() && !coap::can_play(&case) {

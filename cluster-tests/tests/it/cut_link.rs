@@ -16,7 +16,7 @@ use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::{Device, Reply};
-use cluster_tests::network::{Cut, Place};
+use cluster_tests::network::{Cut, Namespace};
 use cluster_tests::process::Process;
 use cluster_tests::repeat::value_of;
 use cluster_tests::subscriber::contents;
@@ -68,14 +68,14 @@ fn requests_sent_while_packets_are_dropped_survive_a_leader_crash() {
 fn cut_link(cut: Cut, killed: KilledProcess) {
     let lasts = Duration::from_secs(value_of("BANYAN_CUT_SECONDS", 20));
     waiting(lasts + Duration::from_secs(420), || async move {
-        match Place::new() {
+        match Namespace::new() {
             Ok(place) => run(place, cut, killed, lasts).await,
             Err(why) => banyan_testkit::skip::report("namespaces", why),
         }
     });
 }
 
-async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration) {
+async fn run(mut place: Namespace, cut: Cut, killed: KilledProcess, lasts: Duration) {
     let config = Config {
         keys: true,
         mid_address: place.wan_address(),
@@ -121,10 +121,10 @@ async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration)
         let reply = sender.send(0).await.expect("a response");
         assert_eq!(reply.status, 202, "{} has an answer during the cut: {}", sender.name, reply.text());
     }
-    shows_what_waits(&nscl);
+    assert_ctl_lists_stored_requests(&nscl);
     let before = arrived(&gateway, &nscl).await.values().map(Vec::len).sum::<usize>();
     assert_eq!(before, 0, "nothing crosses a link that is cut");
-    place.mend();
+    place.repair();
     let mended = Instant::now();
 
     let mut last = [Duration::ZERO; 2];
@@ -169,7 +169,7 @@ async fn run(mut place: Place, cut: Cut, killed: KilledProcess, lasts: Duration)
 }
 
 /// Checks that `banyan ctl` shows the stored requests, whichever node it uses.
-fn shows_what_waits(nscl: &Cluster) {
+fn assert_ctl_lists_stored_requests(nscl: &Cluster) {
     let mut ctl = Command::new(&binaries::build().node);
     ctl.env("BANYAN_PROFILE", "");
     let output = ctl.args(["ctl", "saf", "--node", &nscl.node_rpcs()[0]]).output().expect("ctl runs");
@@ -329,7 +329,7 @@ struct Gateway {
 }
 
 impl Gateway {
-    fn start(folder: &Path, place: &Place, nscl: &Cluster) -> Gateway {
+    fn start(folder: &Path, place: &Namespace, nscl: &Cluster) -> Gateway {
         let kmr = folder.join("kmr.hex");
         std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
         let dia = format!("{}:{PORT}", place.lan_address());
@@ -350,7 +350,7 @@ impl Gateway {
     }
 
     /// Starts the gateway. Reusing the directory restarts the same gateway.
-    fn process(folder: &Path, place: &Place) -> Process {
+    fn process(folder: &Path, place: &Namespace) -> Process {
         let mut command: Command = place.command(&binaries::build().node);
         command.arg("gateway").arg("--config").arg(folder.join("gateway.toml"));
         command.env("RUST_LOG", "info,banyan::gateway=debug,banyan::delivery=debug");

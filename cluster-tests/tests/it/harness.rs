@@ -14,7 +14,7 @@ use cluster_tests::process::cpu_time;
 use crate::support::{application, beside, cluster, expect};
 
 /// Creates a fake binary that listens on the `admin` address in its configuration and responds to every request with 200.
-fn pretender(folder: &Path) -> Binaries {
+fn fake_binaries(folder: &Path) -> Binaries {
     let load = env!("CARGO_BIN_EXE_load");
     script(
         folder,
@@ -36,7 +36,7 @@ fn script(folder: &Path, text: &str) -> Binaries {
 fn processes_are_awaited_killed_restarted_and_cleaned_up() {
     beside(Duration::from_secs(60), || async {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut cluster = Cluster::start(&pretender(folder.path()), Config::default()).await;
+        let mut cluster = Cluster::start(&fake_binaries(folder.path()), Config::default()).await;
         let admins = cluster.node_admins();
         assert_eq!(cluster.pids().len(), 5);
         assert!(is_ready(&admins[1]).await);

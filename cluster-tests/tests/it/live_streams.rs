@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::{alone, application, cluster};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// An edge that sends nothing for this long is considered dead. Edges send a keepalive comment after 15 s.
 const SILENCE_MAX: Duration = Duration::from_secs(16);
 
@@ -42,7 +42,7 @@ impl Browser {
             .header("Last-Event-ID", &self.last_event_id)
             .body(Bytes::new())
             .expect("a request");
-        let answer = self.client.open(request, PATIENCE).await.ok()?;
+        let answer = self.client.open(request, TIMEOUT).await.ok()?;
         (answer.status() == StatusCode::OK).then(|| answer.into_body())
     }
 
@@ -118,7 +118,7 @@ fn tail(cluster: &Cluster, container: &str, from: &str) -> Process {
 
 /// Waits until `tail` has printed `last`, and returns all printed numbers.
 async fn printed(tail: &Process, last: u64) -> Vec<u64> {
-    eventually(PATIENCE, async || {
+    eventually(TIMEOUT, async || {
         let log = tail.log();
         let numbers: Vec<u64> = log.lines().filter_map(|line| line.parse().ok()).collect();
         if numbers.last() == Some(&last) { Ok(numbers) } else { Err(log) }
@@ -163,7 +163,7 @@ fn a_live_stream_has_every_value_once_while_edges_and_leaders_are_killed() {
         end.send(true).expect("the writer listens");
         let count = writer.await.expect("it does not panic");
         last.send(Some(count)).expect("the reader listens");
-        let read = timeout(PATIENCE, reader).await.expect("in time").expect("it does not panic");
+        let read = timeout(TIMEOUT, reader).await.expect("in time").expect("it does not panic");
         let (numbers, connections) = read;
         assert_eq!(numbers, (0..=count).collect::<Vec<_>>(), "each once, in order");
         assert_eq!(printed(&tail, count).await, numbers, "on the command line, too");

@@ -33,7 +33,7 @@ use tempfile::TempDir;
 
 use crate::support::{cluster, expect};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An edge that manages devices. Its users are `a`, `b`, ... with the password `open sesame`; each acts as the scl of
 /// the same name.
@@ -57,13 +57,13 @@ impl Edge {
         );
         std::fs::write(folder.path().join("edge.toml"), settings).expect("the directory can be written");
         let mut edge = Edge { process: None, folder, devices, http };
-        edge.let_in(users);
+        edge.write_credentials(users);
         edge.run().await;
         edge
     }
 
     /// Writes the credentials file for these users.
-    fn let_in(&self, users: &[&str]) {
+    fn write_credentials(&self, users: &[&str]) {
         let login = |user: &&str| {
             format!(
                 "[[credentials]]\nuser = {user:?}\npassword = \"open sesame\"\nentity = \"/m2m/scls/{user}\"\n"
@@ -94,7 +94,7 @@ impl Edge {
             Ok(reply) if reply.status == 401 => Ok(()),
             _ => Err(format!("the edge is not ready:\n{}", process.log())),
         };
-        eventually(PATIENCE, attempt).await;
+        eventually(TIMEOUT, attempt).await;
         self.process = Some(process);
     }
 
@@ -199,7 +199,7 @@ async fn ended(application: &mut Device, instance: &str) -> Vec<(String, String)
         (status, results) if status == "FINISHED" => Ok(results),
         (status, results) => Err(format!("still {status}: {results:?}")),
     };
-    eventually(PATIENCE, attempt).await
+    eventually(TIMEOUT, attempt).await
 }
 
 /// Waits until each of these resources exists. The timeout applies to all of them together.

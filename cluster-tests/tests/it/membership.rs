@@ -14,7 +14,7 @@ use cluster_tests::repeat::Seed;
 use crate::support::{alone, application, beside, cluster};
 
 /// Response timeout for a device. The edge retries the request internally in the meantime.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const MOVED_WITHIN: Duration = Duration::from_secs(90);
 
 /// Writers that run until they are stopped, each in its own application.
@@ -29,7 +29,7 @@ impl Load {
         let mut writers = Vec::new();
         for number in 0..count {
             let (device, collection) = application(cluster, &format!("busy{number}")).await;
-            let device = cluster.device(device.from()).with_timeout(PATIENCE);
+            let device = cluster.device(device.from()).with_timeout(TIMEOUT);
             writers.push(Writer::new(number, device, &collection, seed.rng(number)));
             collections.push(collection);
         }
@@ -45,7 +45,7 @@ impl Load {
                 history.iter().filter(|write| write.answer != Answer::Acknowledged).collect();
             assert!(failed.is_empty(), "of {} writes failed: {failed:?}", history.len());
             let mut device = cluster.device(application_of(&collection));
-            let stored = stored_within(&mut device, &collection, PATIENCE).await;
+            let stored = stored_within(&mut device, &collection, TIMEOUT).await;
             let histories_here = [history];
             if let Err(violations) = instances::check(&histories_here, &stored) {
                 panic!("{violations}");
@@ -66,7 +66,7 @@ pub(crate) async fn number(cluster: &Cluster, node: usize) -> u64 {
 }
 
 /// Returns the cluster metadata once it satisfies `condition`.
-pub(crate) async fn directory_once(
+pub(crate) async fn wait_for_metadata(
     cluster: &Cluster,
     what: &str,
     condition: impl Fn(&DirectoryState) -> bool,
@@ -86,7 +86,7 @@ pub(crate) fn replicas(state: &DirectoryState) -> BTreeMap<u64, usize> {
     count
 }
 
-pub(crate) fn rests(state: &DirectoryState) -> bool {
+pub(crate) fn has_no_moves(state: &DirectoryState) -> bool {
     state.shards.iter().chain(&state.keys).all(|shard| !shard.moving && shard.former.is_empty())
 }
 
@@ -119,12 +119,12 @@ fn nodes_join_and_leave_under_load_and_no_request_fails() {
         cluster.wait_node(4).await;
         let all_have = |state: &DirectoryState| {
             let count = replicas(state);
-            rests(state)
+            has_no_moves(state)
                 && state.members.len() == 5
                 && count.len() == 5
                 && count.values().all(|has| *has >= 4)
         };
-        let grown_state = directory_once(&cluster, "five nodes to have their share", all_have).await;
+        let grown_state = wait_for_metadata(&cluster, "five nodes to have their share", all_have).await;
         eprintln!("three to five nodes in {:?}: {:?}", start.elapsed(), replicas(&grown_state));
         for node in [3, 4] {
             let id = number(&cluster, node).await;
@@ -164,12 +164,12 @@ fn nodes_join_and_leave_under_load_and_no_request_fails() {
             .await;
             let removed = cluster.ctl(&["node", "remove", &format!("{id:016x}")], 2).await;
             removed.unwrap_or_else(|why| panic!("node-{node} is not removed: {why}"));
-            let status = cluster.wait_end(node, Duration::from_secs(20));
+            let status = cluster.wait_for_exit(node, Duration::from_secs(20));
             assert!(!status.success(), "a removed node exits with an error: {status}");
             assert!(cluster.node_log(node).contains("was removed from the cluster"));
         }
-        let shrunk = directory_once(&cluster, "three nodes to be left", |state| {
-            rests(state) && state.members.len() == 3
+        let shrunk = wait_for_metadata(&cluster, "three nodes to be left", |state| {
+            has_no_moves(state) && state.members.len() == 3
         })
         .await;
         eprintln!("five to three nodes in {:?}: {:?}", start.elapsed(), replicas(&shrunk));
@@ -229,14 +229,14 @@ fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
         let lost_node = number(&cluster, 0).await;
         cluster.start_node(3);
         cluster.wait_node(3).await;
-        directory_once(&cluster, "four nodes to have their share", |state| {
-            rests(state) && replicas(state).len() == 4
+        wait_for_metadata(&cluster, "four nodes to have their share", |state| {
+            has_no_moves(state) && replicas(state).len() == 4
         })
         .await;
         let load = Load::start(&cluster, &seed, 3).await;
         let start = Instant::now();
         cluster.kill_node(0);
-        directory_once(&cluster, "the replicas to be elsewhere", |state| {
+        wait_for_metadata(&cluster, "the replicas to be elsewhere", |state| {
             let count = replicas(state);
             !count.contains_key(&lost_node)
                 && count.len() == 3
@@ -247,7 +247,7 @@ fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
         // The node returns after all, with obsolete data.
         cluster.start_node(0);
         cluster.wait_node(0).await;
-        directory_once(&cluster, "all moves to finish", |state| rests(state) && replicas(state).len() == 4)
+        wait_for_metadata(&cluster, "all moves to finish", |state| has_no_moves(state) && replicas(state).len() == 4)
             .await;
         load.check(&cluster).await;
     });

@@ -12,7 +12,7 @@ use cluster_tests::process::POLL;
 use crate::support::{alone, application, cluster, expect};
 
 /// Upper bound for the edge's deadline for one request.
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
 fn without_a_quorum_the_response_is_503_with_retry_after() {
@@ -35,7 +35,7 @@ fn without_a_quorum_the_response_is_503_with_retry_after() {
             };
             let took = start.elapsed();
             let reply = expect(what, 503, reply);
-            assert!(took < ANSWER_WITHIN, "a {what} was answered after {took:?}");
+            assert!(took < RESPONSE_TIMEOUT, "a {what} was answered after {took:?}");
             let seconds =
                 reply.header("retry-after").unwrap_or_else(|| panic!("{what}: 503 without Retry-After"));
             assert!(seconds.parse::<u32>().is_ok_and(|seconds| seconds > 0), "Retry-After: {seconds}");

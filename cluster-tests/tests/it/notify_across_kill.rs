@@ -21,7 +21,7 @@ fn every_change_is_notified_in_order_across_leader_kills() {
         let mut cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
         // Slow enough that there is always a delivery in flight during a kill.
-        subscriber.answer_after(Duration::from_millis(5));
+        subscriber.respond_after(Duration::from_millis(5));
         let (mut device, collection) = application(&cluster, "watched").await;
         let subscription = body::subscription("all", &subscriber.contact("/all"));
         expect("subscribe", 201, device.create(&format!("{collection}/subscriptions"), &subscription).await);
@@ -45,10 +45,10 @@ fn every_change_is_notified_in_order_across_leader_kills() {
             cluster.wait_node(leader).await;
         }
         // Return errors for a while, so that the dispatcher has to retry.
-        subscriber.answer_with(503);
+        subscriber.respond_with(503);
         writer.write(Duration::from_millis(20)).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
-        subscriber.answer_with(204);
+        subscriber.respond_with(204);
 
         let history = writer.into_history();
         let stored = stored_within(&mut device, &collection, Duration::from_secs(20)).await;

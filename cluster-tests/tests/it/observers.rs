@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::support::{alone, application, beside, cluster, expect};
 
 const WRITERS: usize = 6;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The numbers that a watch received, by container.
 type Seen = HashMap<Path, Vec<u64>>;
@@ -28,7 +28,7 @@ async fn write(client: Client, container: Path, issuer: Entity, end: watch::Rece
         let mut request = RequestPrimitive::new(Method::Create, target, issuer.clone());
         request.body = Body::Raw { content_type: "text/plain".to_owned(), bytes: number.to_string().into() };
         let answer =
-            client.submit(request, Instant::now() + PATIENCE).await.expect("a leader is found in time");
+            client.submit(request, Instant::now() + TIMEOUT).await.expect("a leader is found in time");
         assert_eq!(answer.status, StatusCode::Created, "{}", answer.info);
         number += 1;
         sleep(Duration::from_millis(5)).await;
@@ -45,7 +45,7 @@ async fn read(observer: &mut Observer, seen: &mut Seen, counts: &HashMap<Path, u
     };
     while is_missing(seen) {
         let arrival =
-            timeout(PATIENCE, observer.next()).await.expect("in time").expect("the observer goes on");
+            timeout(TIMEOUT, observer.next()).await.expect("in time").expect("the observer goes on");
         let text = std::str::from_utf8(&arrival.instance.content.bytes).expect("a number");
         seen.entry(arrival.container).or_default().push(text.parse().expect("a number"));
     }
@@ -64,7 +64,7 @@ fn watches_get_everything_while_leaders_are_killed_and_shards_are_split() {
         }
         let observe = async |scope: &Path, entity: &Entity, since: Option<Position>| {
             let observation = Observation { scope: scope.clone(), entity: entity.clone(), since };
-            client.observe(observation, Instant::now() + PATIENCE).await.expect("a leader is found in time")
+            client.observe(observation, Instant::now() + TIMEOUT).await.expect("a leader is found in time")
         };
         let operator = Entity("/m2m".to_owned());
         let (first, owner, collection) = &containers[0];
@@ -117,7 +117,7 @@ fn watches_get_everything_while_leaders_are_killed_and_shards_are_split() {
         let target = first.child("contentInstances");
         let mut request = RequestPrimitive::new(Method::Create, target, owner.clone());
         request.body = Body::Raw { content_type: "text/plain".to_owned(), bytes: "1000000".into() };
-        client.submit(request, Instant::now() + PATIENCE).await.expect("stored");
+        client.submit(request, Instant::now() + TIMEOUT).await.expect("stored");
         let mut next = observe(&Path::scl_base(), &operator, Some(position)).await;
         let mut seen = Seen::new();
         read(&mut next, &mut seen, &HashMap::from([(first.clone(), 1_000_001)])).await;
@@ -147,7 +147,7 @@ fn a_watch_on_all_shards_gets_each_instance_once_across_merges_and_splits() {
             let path = collection.strip_prefix("/m2m").and_then(Path::parse).and_then(|path| path.parent());
             containers.push((path.expect("a container"), Entity(device.from().to_owned())));
         }
-        let mut live = client.observe(everything(None), Instant::now() + PATIENCE).await.expect("leaders");
+        let mut live = client.observe(everything(None), Instant::now() + TIMEOUT).await.expect("leaders");
         let beginning = live.position().clone();
 
         let (end, ended) = watch::channel(false);
@@ -181,7 +181,7 @@ fn a_watch_on_all_shards_gets_each_instance_once_across_merges_and_splits() {
         read(&mut live, &mut seen, &counts).await;
 
         // A position from before the changes applies to the new shards.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut resumed = client.observe(everything(Some(beginning)), deadline).await.expect("leaders");
         let mut replayed = Seen::new();
         read(&mut resumed, &mut replayed, &counts).await;
@@ -202,7 +202,7 @@ fn the_position_of_a_new_watch_covers_every_shard_while_retained_instances_wait(
         }
         let client = client_of(&cluster);
         for _ in 0..20 {
-            let observer = client.observe_with_retained(everything(None), Instant::now() + PATIENCE).await;
+            let observer = client.observe_with_retained(everything(None), Instant::now() + TIMEOUT).await;
             let slots = observer.expect("leaders").position().times().count();
             assert_eq!(slots as u64, cluster.shards());
         }
@@ -215,8 +215,8 @@ fn a_new_watch_is_rejected_promptly_at_the_node_limit() {
         let config = Config { shards: 1, edges: 1, request: "observers_max = 1", ..Config::default() };
         let cluster = cluster(config).await;
         let client = client_of(&cluster);
-        let _first = client.observe(everything(None), Instant::now() + PATIENCE).await.expect("a leader");
-        let second = client.observe(everything(None), Instant::now() + PATIENCE).await.err();
+        let _first = client.observe(everything(None), Instant::now() + TIMEOUT).await.expect("a leader");
+        let second = client.observe(everything(None), Instant::now() + TIMEOUT).await.err();
         assert!(matches!(second, Some(RequestError::Busy { .. })), "{second:?}");
     });
 }

@@ -12,10 +12,10 @@ use cluster_tests::subscriber::contents;
 use crate::support::{application, beside, cluster, expect};
 
 const SERVES_WITHIN: Duration = Duration::from_secs(20);
-const ENDS_WITHIN: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Creates applications in several shards, each with an instance; returns the paths of their collections.
-async fn furnish(cluster: &Cluster) -> Vec<(Device, String)> {
+async fn populate(cluster: &Cluster) -> Vec<(Device, String)> {
     let mut all = Vec::new();
     for number in 0..8 {
         let (mut device, instances) = application(cluster, &format!("meter{number}")).await;
@@ -44,7 +44,7 @@ fn one_of_three_nodes_recovers_and_the_lost_two_cannot_return() {
     beside(Duration::from_secs(180), || async {
         let config = Config { keys: true, spares: 1, hibernate_after_ms: Some(0), ..Config::default() };
         let mut cluster = cluster(config).await;
-        let mut meters = furnish(&cluster).await;
+        let mut meters = populate(&cluster).await;
         let addresses = [0, 1, 2].map(|node| cluster.node_rpc(node).to_owned());
         let [left, one, other] = &addresses;
         let recover = ["recover", "--lost", one, "--lost", other, "--yes"];
@@ -94,7 +94,7 @@ fn one_of_three_nodes_recovers_and_the_lost_two_cannot_return() {
         cluster.start_node(1);
         cluster.start_node(2);
         for node in [1, 2] {
-            assert!(!cluster.wait_end(node, ENDS_WITHIN).success(), "node-{node} may not come back");
+            assert!(!cluster.wait_for_exit(node, EXIT_TIMEOUT).success(), "node-{node} may not come back");
             let log = cluster.node_log(node);
             assert!(log.contains("was removed from the cluster"), "{log}");
         }

@@ -16,7 +16,7 @@ const LEASE: Duration = Duration::from_millis(1_000);
 const SLACK: Duration = Duration::from_millis(500);
 
 /// Timeout for effects outside the cluster.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 const OWNER: &str = "/m2m/applications/owner";
 const READER: &str = "/m2m/applications/reader";
@@ -79,7 +79,7 @@ fn access_is_granted_and_revoked_within_the_lease() {
         let subscriber = Subscriber::start().await;
         let subscription = body::subscription("s", &subscriber.contact("/reader"));
         expect("subscribe", 201, readers[0].create(&subscriptions, &subscription).await);
-        let result = subscriber.wait("/reader", PATIENCE, |all| !all.is_empty()).await;
+        let result = subscriber.wait("/reader", TIMEOUT, |all| !all.is_empty()).await;
         assert!(result.is_ok(), "the first notify");
 
         expect("revoke", 200, owner.update(&uri, &right(None, false)).await);
@@ -93,7 +93,7 @@ fn access_is_granted_and_revoked_within_the_lease() {
             }
         }
         // The subscription terminates even though the subscribed resource does not change.
-        let ended = subscriber.wait("/reader", PATIENCE, |all| all.len() > 1).await.expect("a last notify");
+        let ended = subscriber.wait("/reader", TIMEOUT, |all| all.len() > 1).await.expect("a last notify");
         let took = ended[1].at.saturating_duration_since(revoked);
         eprintln!("revoked: the subscription ended with a last notify after {took:?}");
         assert_eq!(ended[1].status_code, "STATUS_PERMISSION_DENIED", "{}", ended[1].body);

@@ -33,23 +33,23 @@ use crate::support::{alone, beside, cluster};
 const LIMIT: Duration = Duration::from_secs(120);
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// Number of handshakes of each kind with third-party clients.
-const TRIES_OF_OTHERS: usize = 5;
+const THIRD_PARTY_TRIES: usize = 5;
 /// Number of handshakes with our own client, unless `BANYAN_REFUSALS` is set.
 const TRIES: u64 = 50;
 /// Minimum time before a failed handshake is reported to the client.
-const TOLD_AFTER: Duration = Duration::from_millis(50);
+const REJECTION_DELAY_MIN: Duration = Duration::from_millis(50);
 /// Alert for a wrong key in TLS 1.2 (RFC 5246 7.2).
 const BAD_RECORD_MAC: u8 = 20;
 /// Alerts for a wrong key in TLS 1.3: illegal_parameter from OpenSSL 3.0, decrypt_error from later releases.
-const OF_TLS_1_3: [u8; 2] = [47, 51];
+const WRONG_KEY_ALERTS_TLS_1_3: [u8; 2] = [47, 51];
 
 /// Starts a cluster that stores keys.
-async fn keeping_keys() -> Cluster {
+async fn cluster_with_keys() -> Cluster {
     cluster(Config { keys: true, ..Config::default() }).await
 }
 
 /// Cipher suites that OpenSSL's client offers.
-const OF_OPENSSL: &[&[&str]] = &[
+const OPENSSL_SUITES: &[&[&str]] = &[
     &["-tls1_2", "-cipher", "PSK-AES128-CBC-SHA256:@SECLEVEL=0"],
     &["-tls1_2", "-cipher", "PSK-AES128-GCM-SHA256:@SECLEVEL=0"],
     &["-tls1_2", "-cipher", "PSK-AES128-CCM:@SECLEVEL=0"],
@@ -60,7 +60,7 @@ const OF_OPENSSL: &[&[&str]] = &[
 ];
 /// Cipher suites that GnuTLS's client offers. ECDHE-PSK in TLS 1.2 is missing, because it crashes release 3.7.9 with
 /// any server.
-const OF_GNUTLS: &[&str] =
+const GNUTLS_SUITES: &[&str] =
     &["NORMAL:-VERS-ALL:+VERS-TLS1.2:-KX-ALL:+PSK", "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK:+PSK"];
 
 /// Reads the SCL's own registration over an mId channel that uses Kmc.
@@ -72,11 +72,11 @@ fn uses_kmc(what: &str, peer: &mut peer::Peer, scl: &str) {
 
 #[test]
 fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     beside(LIMIT, || async {
-        let cluster = keeping_keys().await;
+        let cluster = cluster_with_keys().await;
         let node = Node::new("gw");
         import(&cluster, std::slice::from_ref(&node)).await;
         let one = cluster.mid(0).psk.clone();
@@ -89,7 +89,7 @@ fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
         let (status, answer) = registered.unwrap_or_else(|output| panic!("not registered\n{output}"));
         assert_eq!(status, 201, "{answer}");
 
-        for offers in OF_OPENSSL {
+        for offers in OPENSSL_SUITES {
             let what = offers.join(" ");
             let mut peer = node.kmr.s_client(&one, offers);
             let ServiceConnection { scl, kmc } = connect(&what, &mut peer, &node.kmr);
@@ -98,7 +98,7 @@ fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
             uses_kmc(&what, &mut peer, "gw");
             uses_kmc(&what, &mut kmc.s_client(&other, offers), "gw");
         }
-        for offers in OF_GNUTLS {
+        for offers in GNUTLS_SUITES {
             let mut peer = node.kmr.gnutls(&one, offers);
             let ServiceConnection { scl, kmc } = connect(offers, &mut peer, &node.kmr);
             assert_eq!(scl, "gw", "{offers}");
@@ -112,13 +112,13 @@ fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
 
 #[test]
 fn a_wrong_key_and_an_unknown_identity_look_the_same() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     let tries = value_of("BANYAN_REFUSALS", TRIES);
-    let limit = LIMIT + 8 * TOLD_AFTER * u32::try_from(tries).expect("a number of tries");
+    let limit = LIMIT + 8 * REJECTION_DELAY_MIN * u32::try_from(tries).expect("a number of tries");
     alone(limit, || async {
-        let cluster = keeping_keys().await;
+        let cluster = cluster_with_keys().await;
         let node = Node::new("gw");
         import(&cluster, std::slice::from_ref(&node)).await;
         let address = cluster.mid(0).psk.clone();
@@ -129,10 +129,10 @@ fn a_wrong_key_and_an_unknown_identity_look_the_same() {
 
         let mut alerts = BTreeMap::new();
         for version in ["-tls1_2", "-tls1_3"] {
-            for psk in (0..TRIES_OF_OTHERS).flat_map(|_| [wrong.clone(), unknown()]) {
+            for psk in (0..THIRD_PARTY_TRIES).flat_map(|_| [wrong.clone(), unknown()]) {
                 let key = peer::hex(&psk.key);
                 let output = peer::probe(&address, &[version, "-psk_identity", &psk.identity, "-psk", &key]);
-                let expected = if version == "-tls1_2" { [BAD_RECORD_MAC; 2] } else { OF_TLS_1_3 };
+                let expected = if version == "-tls1_2" { [BAD_RECORD_MAC; 2] } else { WRONG_KEY_ALERTS_TLS_1_3 };
                 let alert = peer::alert(&output).expect("it is refused by an alert");
                 assert!(expected.contains(&alert), "{version} {}: {alert}\n{output}", psk.identity);
                 assert_eq!(*alerts.entry(version).or_insert(alert), alert, "{version} {}", psk.identity);
@@ -154,10 +154,10 @@ fn a_wrong_key_and_an_unknown_identity_look_the_same() {
                 medians.0, medians.1, of_wrong[0], of_unknown[0]
             );
             // The edge has cached one identity and must look up the other. Neither may be rejected earlier than
-            // `TOLD_AFTER`.
-            assert!(of_wrong[0].min(of_unknown[0]) >= TOLD_AFTER, "{:?} {:?}", of_wrong[0], of_unknown[0]);
+            // `REJECTION_DELAY_MIN`.
+            assert!(of_wrong[0].min(of_unknown[0]) >= REJECTION_DELAY_MIN, "{:?} {:?}", of_wrong[0], of_unknown[0]);
             let apart = medians.0.abs_diff(medians.1);
-            assert!(apart < TOLD_AFTER / 2, "{apart:?} apart");
+            assert!(apart < REJECTION_DELAY_MIN / 2, "{apart:?} apart");
         }
     });
 }
@@ -185,11 +185,11 @@ fn median(times: &mut [Duration]) -> Duration {
 
 #[test]
 fn revoking_a_key_closes_its_sessions_at_every_edge() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     alone(LIMIT, || async {
-        let cluster = keeping_keys().await;
+        let cluster = cluster_with_keys().await;
         let nodes = [Node::new("gw"), Node::new("other")];
         import(&cluster, &nodes).await;
         let [node, untouched] = &nodes;

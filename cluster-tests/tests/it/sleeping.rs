@@ -44,7 +44,7 @@ fn clients_do_not_notice_that_a_shard_sleeps() {
         }
         eprintln!("the first write into a sleeping shard took {took:?}");
 
-        falls_due(&cluster, &collection).await;
+        check_expiry_while_asleep(&cluster, &collection).await;
 
         cluster.wait_asleep(WITHIN).await;
         let leader = cluster.leader(&collection).await;
@@ -93,7 +93,7 @@ fn discoveries_and_lists_wake_only_the_shard_of_scl_base() {
 }
 
 /// A container in the same subtree expires while its shard sleeps, so that an entry is applied without a request.
-async fn falls_due(cluster: &Cluster, collection: &str) {
+async fn check_expiry_while_asleep(cluster: &Cluster, collection: &str) {
     let containers = collection.strip_suffix("/data/contentInstances").expect("of the container `data`");
     let owner = containers.strip_suffix("/containers").expect("below an application");
     let mut device = cluster.device(owner);

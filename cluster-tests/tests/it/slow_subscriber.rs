@@ -29,13 +29,13 @@ fn a_redeployed_subscriber_keeps_its_subscription() {
         let subscriptions = format!("{collection}/subscriptions");
         expect("subscribe", 201, device.create(&subscriptions, &subscription).await);
         for (status, value) in [(404, "first"), (403, "second"), (401, "third")] {
-            subscriber.answer_with(status);
+            subscriber.respond_with(status);
             expect("write", 201, device.create(&collection, &body::content_instance(None, value)).await);
             let refused =
                 |all: &[Notification]| all.iter().filter(|one| one.response_status == status).count() >= 2;
             let received = subscriber.wait("/flow", Duration::from_secs(20), refused).await;
             assert!(received.is_ok(), "{status}: {received:?}");
-            subscriber.answer_with(204);
+            subscriber.respond_with(204);
             let is_accepted = |all: &[Notification]| {
                 all.iter()
                     .any(|one| one.response_status == 204 && one.contents().iter().any(|text| text == value))
@@ -53,7 +53,7 @@ fn a_slow_subscriber_does_not_slow_the_producer() {
     alone(Duration::from_secs(150), || async {
         let cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
-        subscriber.answer_after(SLOW);
+        subscriber.respond_after(SLOW);
         let mut medians = Vec::new();
         for (number, name) in [(0, "unwatched"), (1, "watched")] {
             let (mut device, collection) = application(&cluster, name).await;

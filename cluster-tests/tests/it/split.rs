@@ -25,7 +25,7 @@ use crate::support::{alone, application, beside, cluster, expect};
 
 const WRITERS: u64 = 8;
 /// Response timeout for a device. The edge retries the request internally in the meantime.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const SPLIT_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum latency of a write that waits for the new shard's first leader. An idle machine needs 0.2 s, but the limit
 /// allows for a debug build on two shared cores. The actual figure is printed.
@@ -61,7 +61,7 @@ fn a_shard_split_only_delays_requests() {
             watched.push((device, collection));
         }
         let writers = (0..).zip(&watched).map(|(number, (device, collection))| {
-            let device = cluster.device(device.from()).with_timeout(PATIENCE);
+            let device = cluster.device(device.from()).with_timeout(TIMEOUT);
             Writer::new(number, device, collection, seed.rng(number))
         });
         let writers = Writers::start(writers, Duration::from_millis(5), Duration::from_millis(2));
@@ -137,7 +137,7 @@ fn a_shard_split_only_delays_requests() {
         // Check once in the running cluster, and again after a restart of all processes.
         let mut stored = Vec::new();
         for (history, (device, collection)) in histories.iter().zip(&mut watched) {
-            let contents = stored_within(device, collection, PATIENCE).await;
+            let contents = stored_within(device, collection, TIMEOUT).await;
             instances::check(std::slice::from_ref(history), &contents)
                 .unwrap_or_else(|violations| panic!("{collection}: {violations}"));
             stored.push(contents);
@@ -159,7 +159,7 @@ fn a_shard_split_only_delays_requests() {
         cluster.start_all();
         cluster.wait_ready().await;
         for (contents, (device, collection)) in stored.iter().zip(&mut watched) {
-            assert_eq!(stored_within(device, collection, PATIENCE).await, *contents, "{collection}");
+            assert_eq!(stored_within(device, collection, TIMEOUT).await, *contents, "{collection}");
         }
 
         // A node that joins now never had the transferred slots, and has the same data as the others.
@@ -171,7 +171,7 @@ fn a_shard_split_only_delays_requests() {
             replicas::check(&replicas_at_rest(&cluster).await).unwrap_or_else(|differ| panic!("{differ}"));
         eprintln!("{compared} bytes are the same at every replica, a new node's included");
         for (contents, (device, collection)) in stored.iter().zip(&mut watched) {
-            assert_eq!(stored_within(device, collection, PATIENCE).await, *contents, "{collection}");
+            assert_eq!(stored_within(device, collection, TIMEOUT).await, *contents, "{collection}");
         }
         let mut scl = cluster.device("/m2m");
         let listed = expect("list", 200, scl.retrieve("/m2m/applications").await);
@@ -198,7 +198,7 @@ fn an_invalid_split_is_rejected_with_a_reason() {
             assert!(refused.contains(why), "{refused}");
         }
         cluster.kill_node(2);
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         // Wait until the other nodes notice that the killed node's connections have closed.
         while cluster.ctl(&["status"], 0).await.is_ok_and(|status| !status.contains("silent members: 1")) {
             assert!(Instant::now() < until, "the killed node is not reported as unresponsive");

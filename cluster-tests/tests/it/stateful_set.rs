@@ -7,15 +7,15 @@ use banyan_proto::v1::DirectoryState;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::repeat::Seed;
 
-use crate::membership::{Load, directory_once, number, replicas, rests};
+use crate::membership::{Load, wait_for_metadata, number, replicas, has_no_moves};
 use crate::support::{beside, cluster};
 
-const ENDS_WITHIN: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until this number of members have replicas and no shard moves.
 async fn spread_over(cluster: &Cluster, members: usize) -> DirectoryState {
     let what = format!("{members} members with their share");
-    directory_once(cluster, &what, |state| rests(state) && replicas(state).len() == members).await
+    wait_for_metadata(cluster, &what, |state| has_no_moves(state) && replicas(state).len() == members).await
 }
 
 async fn leave(cluster: &Cluster, from: usize) -> Result<String, String> {
@@ -55,10 +55,10 @@ fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
         let state = spread_over(&cluster, 3).await;
         assert_eq!((state.members.len(), state.leaving.len()), (5, 2), "they are there still");
         for node in [3, 4] {
-            assert!(cluster.stop_node(node, ENDS_WITHIN).success());
+            assert!(cluster.stop_node(node, EXIT_TIMEOUT).success());
         }
         let has_three_members = |state: &DirectoryState| state.members.len() == 3 && state.leaving.is_empty();
-        directory_once(&cluster, "three members on the list", has_three_members).await;
+        wait_for_metadata(&cluster, "three members on the list", has_three_members).await;
 
         // The nodes return with their old data directories.
         for node in [3, 4] {
@@ -85,7 +85,7 @@ fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
             let is_still = state.shards.iter().chain(&state.keys).all(|shard| !shard.moving);
             is_still && count.contains_key(&new) && !count.contains_key(&old_node)
         };
-        directory_once(&cluster, "the initial member to have its share", has_its_share).await;
+        wait_for_metadata(&cluster, "the initial member to have its share", has_its_share).await;
         load.check(&cluster).await;
     });
 }

@@ -18,8 +18,8 @@ use tokio::time::sleep;
 use crate::support::{alone, application, beside, cluster, waiting};
 
 /// Response timeout for a device. The edge retries the request internally in the meantime.
-const PATIENCE: Duration = Duration::from_secs(20);
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writers that run until they are stopped, each in its own application.
 struct Load {
@@ -47,7 +47,7 @@ impl Load {
         for (collection, history) in self.collections.into_iter().zip(self.writers.end().await) {
             let history = [history];
             let application = collection.split("/containers").next().unwrap_or_default();
-            let stored = stored_within(&mut cluster.device(application), &collection, PATIENCE).await;
+            let stored = stored_within(&mut cluster.device(application), &collection, TIMEOUT).await;
             if let Err(violations) = instances::check(&history, &stored) {
                 panic!("{violations}");
             }
@@ -63,7 +63,7 @@ fn acknowledged(histories: &[Vec<Write>]) -> usize {
 
 /// Waits until a node with a failed disk has exited.
 fn ends(cluster: &mut Cluster, node: usize) {
-    let status = cluster.wait_end(node, ENDS_WITHIN);
+    let status = cluster.wait_for_exit(node, EXIT_TIMEOUT);
     let log = cluster.node_log(node);
     assert_eq!(status.code(), Some(1), "node-{node}: {status}\n{log}");
     assert!(log.contains("storage ended trust, the process must leave"), "{log}");
@@ -76,7 +76,7 @@ fn a_node_whose_disk_fails_exits_and_the_others_continue() {
     let seed = Seed::of("storage_faults::a_node_whose_disk_fails_exits_and_the_others_continue");
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         type Fault = fn(&Disk);
         // Include a sync that fails only once: the next sync would succeed despite the lost data.
         let faults: [(&str, Fault); 3] = [
@@ -94,7 +94,7 @@ fn a_node_whose_disk_fails_exits_and_the_others_continue() {
                 start.elapsed(),
                 cluster.disk(leader).injected()
             );
-            cluster.disk(leader).mend();
+            cluster.disk(leader).repair();
             cluster.start_node(leader);
             cluster.wait_node(leader).await;
         }
@@ -158,7 +158,7 @@ fn a_write_that_no_disk_stored_is_not_acknowledged() {
         }
         let ended = Instant::now();
         for node in 0..cluster.len() {
-            cluster.disk(node).mend();
+            cluster.disk(node).repair();
         }
         cluster.start_all();
         cluster.wait_ready().await;
@@ -177,7 +177,7 @@ fn slow_syncs_only_increase_latency() {
     let seed = Seed::of("storage_faults::slow_syncs_only_increase_latency");
     alone(Duration::from_secs(120), || async {
         let cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 6, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 6, TIMEOUT).await;
         for node in 0..cluster.len() {
             cluster.disk(node).delay_syncs(Duration::from_millis(150));
         }
@@ -191,7 +191,7 @@ fn slow_syncs_only_increase_latency() {
             elections.push(before.iter().zip(&after).filter(|(before, after)| before != after).count());
         }
         for node in 0..cluster.len() {
-            cluster.disk(node).mend();
+            cluster.disk(node).repair();
         }
         let histories = load.check(&cluster).await;
         let mut took: Vec<Duration> = histories
@@ -218,12 +218,12 @@ fn a_node_with_a_hung_disk_reports_it_and_leads_nothing() {
     let seed = Seed::of("storage_faults::a_node_with_a_hung_disk_reports_it_and_leads_nothing");
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let silent = cluster.leader("/m2m/applications/busy0").await;
         cluster.disk(silent).delay_syncs(Duration::from_secs(600));
         not_ready(&cluster, silent, "the disk does not answer").await;
         leads_nothing(&cluster, silent).await;
-        cluster.disk(silent).mend();
+        cluster.disk(silent).repair();
         ready_again(&cluster, silent).await;
         let log = cluster.node_log(silent);
         assert!(log.contains("ERROR banyan_member::node::disk: the disk does not answer"), "{log}");
@@ -245,7 +245,7 @@ fn a_node_with_a_full_disk_transfers_its_leaderships_and_recovers() {
         };
         cluster.start_all();
         cluster.wait_ready().await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
 
         small.fill_until(12 << 20);
         not_ready(&cluster, 0, "the disk is nearly full").await;
@@ -271,7 +271,7 @@ fn a_node_with_a_corrupt_data_directory_is_replaced_at_its_address() {
     let seed = Seed::of("storage_faults::a_node_with_a_corrupt_data_directory_is_replaced_at_its_address");
     beside(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config::default()).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let address = cluster.node_rpc(0).to_owned();
         let old = number(&cluster, 0).await;
         let replace = ["node", "replace", &address, "--wait-s", "60"];
@@ -369,14 +369,14 @@ fn a_node_exits_on_sigterm_even_if_its_disk_hangs() {
     let seed = Seed::of("storage_faults::a_node_exits_on_sigterm_even_if_its_disk_hangs");
     beside(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let silent = cluster.leader("/m2m/applications/busy0").await;
         cluster.disk(silent).delay_syncs(Duration::from_secs(600));
         let start = Instant::now();
         let status = cluster.stop_node(silent, Duration::from_secs(30));
         eprintln!("ended {:?} after SIGTERM", start.elapsed());
         assert_eq!(status.code(), Some(1), "{}", cluster.node_log(silent));
-        cluster.disk(silent).mend();
+        cluster.disk(silent).repair();
         cluster.start_node(silent);
         cluster.wait_node(silent).await;
         let histories = load.check(&cluster).await;

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 const SHARES: u32 = 6;
 static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
 /// Delay between attempts to acquire shares.
-const SHARES_AGAIN: Duration = Duration::from_millis(50);
+const SHARES_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Timeout for a newly started process to listen.
 const LISTENER_WAIT: Duration = Duration::from_secs(30);
 
@@ -80,7 +80,7 @@ async fn acquire(shares: u32) -> SemaphorePermit<'static> {
         if let Ok(permit) = MACHINE.try_acquire_many(shares) {
             return permit;
         }
-        sleep(SHARES_AGAIN).await;
+        sleep(SHARES_RETRY_DELAY).await;
     }
 }
 

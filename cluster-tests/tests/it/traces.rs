@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_tests::body;
 use cluster_tests::cluster::Config;
-use cluster_tests::collector::{Collector, Step};
+use cluster_tests::collector::{Collector, Span};
 use cluster_tests::subscriber::Subscriber;
 
 use crate::support::{application, cluster, expect, waiting};
@@ -31,7 +31,7 @@ fn a_request_is_traced_to_the_subscriber() {
         let headers = [("content-type", "text/plain"), ("traceparent", traceparent.as_str())];
         expect("create", 201, device.request("POST", &collection, &headers, b"21.5").await);
         // Each process exports its spans independently, in any order.
-        let is_whole = |steps: &[Step]| steps.len() == 6;
+        let is_whole = |steps: &[Span]| steps.len() == 6;
         let steps = collector.wait(TRACE, Duration::from_secs(20), is_whole).await;
         let steps = steps.unwrap_or_else(|steps| panic!("only these came: {steps:#?}"));
 

@@ -10,7 +10,7 @@ use cluster_tests::cluster::{Cluster, Config, Release};
 use cluster_tests::oracle::longest_gap;
 use cluster_tests::repeat::Seed;
 
-use crate::membership::{Load, directory_once};
+use crate::membership::{Load, wait_for_metadata};
 use crate::support::{alone, application, beside, cluster, expect};
 
 const WITHIN: Duration = Duration::from_secs(20);
@@ -42,7 +42,7 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
         replace(&mut cluster, 0, Release::Next).await;
         replace(&mut cluster, 1, Release::Next).await;
         // A node serves requests before the metadata group has recorded its new release.
-        directory_once(&cluster, "both nodes to report their release", |state| {
+        wait_for_metadata(&cluster, "both nodes to report their release", |state| {
             state.members.iter().filter(|member| member.version == VERSION).count() == 2
         })
         .await;
@@ -56,7 +56,7 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
         assert!(!is_used(&cluster).await, "it is used though one node does not know it");
 
         replace(&mut cluster, 2, Release::Next).await;
-        directory_once(&cluster, "the feature to be used", |state| {
+        wait_for_metadata(&cluster, "the feature to be used", |state| {
             state.features.iter().any(|feature| feature.name == TOMORROW)
         })
         .await;

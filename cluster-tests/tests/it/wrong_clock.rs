@@ -92,7 +92,7 @@ fn a_member_whose_clock_is_a_day_ahead_is_reported() {
 }
 
 /// Waits until `/readyz` of an edge contains a text.
-async fn says(admin: &str, text: &str) {
+async fn wait_for_readyz_reason(admin: &str, text: &str) {
     let mut operator = Device::new([admin], "");
     eventually(WITHIN, async || {
         let reply = operator.request("GET", "/readyz", &[], b"").await;
@@ -128,9 +128,9 @@ fn an_edge_reports_why_no_node_responds() {
         command.arg("--config").arg(cluster.folder().join("edge-0.toml"));
         let edge = start_with_clock("behind", command, -7 * 86_400, cluster.folder());
         let admin = cluster.edge_admins()[0].clone();
-        says(&admin, &format!("{}: not reachable: Connection refused", cluster.node_rpc(0))).await;
+        wait_for_readyz_reason(&admin, &format!("{}: not reachable: Connection refused", cluster.node_rpc(0))).await;
         cluster.start_node(0);
-        says(&admin, "not valid yet").await;
+        wait_for_readyz_reason(&admin, "not valid yet").await;
         // The edge logs a warning after five seconds, then after ten more.
         eventually(WITHIN, async || match edge.log() {
             log if log.contains("not valid yet") => Ok(()),

@@ -59,7 +59,7 @@ impl Client {
             let sent_at = self.world.elapsed();
             match self.rng.random_range(0..100) {
                 0..35 => {
-                    let is_done = self.ask(create_instance(LOG, &content)).await;
+                    let is_done = self.execute(create_instance(LOG, &content)).await;
                     let answer =
                         if is_done { Answer::Acknowledged } else { Answer::Unknown("no response".to_owned()) };
                     let sent_at = start + sent_at;
@@ -73,10 +73,10 @@ impl Client {
                     });
                 }
                 35..50 => {
-                    self.ask(create_instance(RING, &content)).await;
+                    self.execute(create_instance(RING, &content)).await;
                 }
                 50..70 => {
-                    let is_done = self.ask(write_register(name, &content)).await;
+                    let is_done = self.execute(write_register(name, &content)).await;
                     self.remember(name, Action::Write(content), sent_at, is_done);
                 }
                 _ => {
@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// Executes an operation. Returns false if the outcome is unknown.
-    pub(crate) async fn ask(&mut self, operation: Operation) -> bool {
+    pub(crate) async fn execute(&mut self, operation: Operation) -> bool {
         self.sequence += 1;
         let id = RequestId { session: self.number + 1, sequence: self.sequence, acked_below: self.sequence };
         let until = Instant::now() + between(&mut self.rng, ms(3_000), ms(9_000));
@@ -115,9 +115,9 @@ impl Client {
                 }
                 // Every request is valid, so a rejection means that an earlier attempt was not deduplicated.
                 Some(Ok(_)) => break,
-                Some(Err(ProposeError::NotLeader { leader })) => self.turn(leader).await,
+                Some(Err(ProposeError::NotLeader { leader })) => self.switch_node(leader).await,
                 Some(Err(ProposeError::Busy | ProposeError::Unknown | ProposeError::Stopped)) | None => {
-                    self.turn(None).await;
+                    self.switch_node(None).await;
                 }
             }
         }
@@ -126,7 +126,7 @@ impl Client {
     }
 
     /// Switches to another node.
-    async fn turn(&mut self, leader: Option<NodeId>) {
+    async fn switch_node(&mut self, leader: Option<NodeId>) {
         let position = leader.and_then(|leader| NODES.iter().position(|node| *node == leader));
         self.node =
             position.filter(|position| *position != self.node).unwrap_or((self.node + 1) % NODES.len());
@@ -166,8 +166,8 @@ impl Client {
             self.world.trace((self.number, name, format!("{read:?}")));
             match read {
                 Some(Ok(value)) => return Some(value),
-                Some(Err(NotLeader { leader })) => self.turn(leader).await,
-                None => self.turn(None).await,
+                Some(Err(NotLeader { leader })) => self.switch_node(leader).await,
+                None => self.switch_node(None).await,
             }
         }
         None

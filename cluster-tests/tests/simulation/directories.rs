@@ -31,15 +31,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::world::ms;
 
-const FOUNDERS: usize = 3;
+const INITIAL_MEMBERS: usize = 3;
 const ZONES: usize = 3;
 const REPLICAS: usize = 3;
 /// Network latency between two nodes.
 const DELAY: Duration = ms(1);
 /// Time after which an RPC to a node that is down fails, as with gRPC.
-const SILENCE: Duration = Duration::from_secs(3);
+const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for each stage.
-const PATIENCE: Duration = Duration::from_secs(300);
+const STAGE_TIMEOUT: Duration = Duration::from_secs(300);
 const GONE_AFTER: Duration = Duration::from_secs(20);
 
 /// Counts the traffic between nodes.
@@ -63,7 +63,7 @@ impl Net {
         sleep(DELAY).await;
         let directory = self.directories.lock().get(address).cloned();
         if matches!(directory, Some(None)) {
-            sleep(SILENCE).await;
+            sleep(RPC_TIMEOUT).await;
         }
         let nobody = || NeighbourError { address: address.to_owned(), why: "the node is unreachable".to_owned() };
         directory.flatten().ok_or_else(nobody)
@@ -267,7 +267,7 @@ impl Cluster {
     async fn wait_until(&self, condition: impl Fn(&Cluster) -> bool) {
         let begin = Instant::now();
         while !condition(self) {
-            assert!(begin.elapsed() < PATIENCE, "{}", self.load());
+            assert!(begin.elapsed() < STAGE_TIMEOUT, "{}", self.load());
             sleep(ms(100)).await;
         }
     }
@@ -371,8 +371,8 @@ async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &Simulate
         }
     }));
 
-    let founders: Vec<String> = (0..FOUNDERS).map(address).collect();
-    let (founders, join) = if at < FOUNDERS { (founders, Vec::new()) } else { (Vec::new(), founders) };
+    let founders: Vec<String> = (0..INITIAL_MEMBERS).map(address).collect();
+    let (founders, join) = if at < INITIAL_MEMBERS { (founders, Vec::new()) } else { (Vec::new(), founders) };
     let config = Config {
         address: address(at),
         zone: format!("zone-{}", zone(id)),
@@ -452,7 +452,7 @@ async fn pump(counters: &Counters, outgoing: &mut FrameStream, to: &SimulatedNod
 
 /// The traffic in one stage of the test.
 #[derive(Debug)]
-struct Talk {
+struct Traffic {
     time: Duration,
     /// Number of metadata changes.
     changes: u64,
@@ -467,10 +467,10 @@ struct Talk {
 
 impl Cluster {
     /// Returns the traffic since the previous call.
-    fn talk(&mut self, name: &str) -> Talk {
+    fn traffic(&mut self, name: &str) -> Traffic {
         let Counters { frames, octets, questions } = &*self.net.counters;
         let epoch = self.alive().map(|node| node.epoch()).max().unwrap_or(0);
-        let talk = Talk {
+        let traffic = Traffic {
             time: self.stage.elapsed(),
             changes: epoch - self.epoch,
             frames: frames.swap(0, Ordering::Relaxed),
@@ -478,10 +478,10 @@ impl Cluster {
             questions: questions.swap(0, Ordering::Relaxed),
             steps: self.alive().map(|node| node.member.take_steps()).sum(),
         };
-        println!("{:>4} s  {name}: {talk:?}", self.begin.elapsed().as_secs());
+        println!("{:>4} s  {name}: {traffic:?}", self.begin.elapsed().as_secs());
         self.stage = Instant::now();
         self.epoch = epoch;
-        talk
+        traffic
     }
 }
 
@@ -511,19 +511,19 @@ fn run(work: impl Future<Output = ()>) {
 
 async fn grow(cluster: &mut Cluster) {
     let Size { nodes, replicas } = cluster.size();
-    for at in 0..FOUNDERS {
+    for at in 0..INITIAL_MEMBERS {
         cluster.start(at).await;
     }
     cluster.settle().await;
     // By then the metadata log has been compacted, so new nodes need snapshots.
     sleep(Duration::from_secs(5)).await;
-    cluster.talk("initialized");
+    cluster.traffic("initialized");
 
-    for at in FOUNDERS..cluster.count {
+    for at in INITIAL_MEMBERS..cluster.count {
         cluster.start(at).await;
     }
     cluster.wait_until(Cluster::have_all_joined).await;
-    let joined = cluster.talk("joined");
+    let joined = cluster.traffic("joined");
     // Meanwhile, shards start to move, with one change per second.
     assert!(joined.changes <= nodes + joined.time.as_secs(), "one change for each node: {joined:?}");
     assert!(joined.time <= Duration::from_secs(3 + nodes / 100), "{joined:?}");
@@ -531,23 +531,23 @@ async fn grow(cluster: &mut Cluster) {
     assert!(joined.octets <= 500 * nodes * (nodes + replicas), "{joined:?}");
 
     cluster.settle().await;
-    let grown = cluster.talk("grown");
+    let grown = cluster.traffic("grown");
     // Each node is informed of each replica that has moved.
     assert!(grown.octets <= 500 * nodes * replicas, "{grown:?}");
     // The initial members hold all replicas at first, and each sends a few at a time.
-    let sent = replicas / (FOUNDERS * Placement::default().moves_per_node_max) as u64;
+    let sent = replicas / (INITIAL_MEMBERS * Placement::default().moves_per_node_max) as u64;
     assert!(grown.time <= Duration::from_secs(5 + replicas / nodes * 2 + sent), "{grown:?}");
     // The cost of moving the replicas, and of processing one metadata update per second.
     assert!(grown.steps <= 1_000 * replicas + 300 * nodes * grown.time.as_secs(), "{grown:?}");
     sleep(Duration::from_secs(30)).await;
-    cluster.talk("settled");
+    cluster.traffic("settled");
 }
 
 async fn rest(cluster: &mut Cluster) {
     let Size { nodes, replicas } = cluster.size();
     let seconds = 60;
     sleep(Duration::from_secs(seconds)).await;
-    let rest = cluster.talk("idle");
+    let rest = cluster.traffic("idle");
     assert_eq!(rest.changes, 0);
     // The metadata leader queries each node every five seconds, and sends it five heartbeats per second.
     assert!(rest.questions <= seconds * nodes / 5, "{rest:?}");
@@ -564,19 +564,19 @@ async fn lose_zone(cluster: &mut Cluster) {
     let lost = zone(leader.id);
     (0..cluster.count).filter(|at| at % ZONES == lost).for_each(|at| cluster.kill(at));
     cluster.wait_until(Cluster::is_led).await;
-    let elected = cluster.talk("a zone is gone");
+    let elected = cluster.traffic("a zone is gone");
     assert!(elected.time <= Duration::from_secs(3), "{elected:?}");
 
     sleep(GONE_AFTER).await;
-    let waited = cluster.talk("waited for the zone");
+    let waited = cluster.traffic("waited for the zone");
     // The metadata leader queries all nodes, and every other node queries eight unresponsive ones. Both wait for the
     // nodes that are down.
     let asked = nodes + 8 * cluster.alive().count() as u64;
-    assert!(waited.questions <= asked * GONE_AFTER.as_secs() / (1 + SILENCE.as_secs()), "{waited:?}");
+    assert!(waited.questions <= asked * GONE_AFTER.as_secs() / (1 + RPC_TIMEOUT.as_secs()), "{waited:?}");
 
     cluster.settle().await;
-    let rebuilt = cluster.talk("rebuilt");
-    assert!(rebuilt.time <= (Duration::from_secs(1) + SILENCE) * rounds(nodes, replicas), "{rebuilt:?}");
+    let rebuilt = cluster.traffic("rebuilt");
+    assert!(rebuilt.time <= (Duration::from_secs(1) + RPC_TIMEOUT) * rounds(nodes, replicas), "{rebuilt:?}");
 }
 
 async fn start_again(cluster: &mut Cluster) {
@@ -585,13 +585,13 @@ async fn start_again(cluster: &mut Cluster) {
         cluster.start(at).await;
     }
     cluster.wait_until(Cluster::is_led).await;
-    let started = cluster.talk("restarted");
+    let started = cluster.traffic("restarted");
     assert!(started.time <= Duration::from_secs(5), "{started:?}");
     // Each node takes one step for its link to each other one.
     assert!(started.steps <= nodes * (nodes - 1) + 300 * (nodes + replicas), "{started:?}");
 
     cluster.settle().await;
-    let returned = cluster.talk("the zone has its share again");
+    let returned = cluster.traffic("the zone has its share again");
     assert!(returned.time <= Duration::from_secs(1) * rounds(nodes, replicas), "{returned:?}");
 }
 

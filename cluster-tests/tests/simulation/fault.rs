@@ -14,7 +14,7 @@ use crate::tree::{GROUP, NODES};
 use crate::world::{World, between, ms};
 
 /// Timeout for a membership change, regardless of other faults.
-const PATIENCE: Duration = Duration::from_secs(60);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type Machines = Arc<tokio::sync::Mutex<Vec<Machine>>>;
 
@@ -135,7 +135,7 @@ async fn members(world: &World, voters: BTreeSet<NodeId>) {
             if let Ok(Ok(())) = changed {
                 return;
             }
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > MEMBERSHIP_TIMEOUT {
                 let status: Vec<_> = world.nodes().iter().map(|node| node.group.status()).collect();
                 panic!("the membership change timed out: {changed:?} {status:?}");
             }

@@ -24,7 +24,7 @@ use run::{Report, run};
 const THREADS: u64 = 2;
 
 /// Duration of the faults in a run, in simulated time.
-fn broken() -> Duration {
+fn fault_duration() -> Duration {
     Duration::from_secs(value_of("BANYAN_SIMULATION_SECONDS", 8))
 }
 
@@ -90,7 +90,7 @@ impl Drop for Repeat {
             eprintln!(
                 "\nrepeat: BANYAN_SIMULATION_SECONDS={seconds} BANYAN_SIMULATION_SEED={seed} BANYAN_SIMULATION_SEEDS=1 \
                  cargo test -p cluster-tests --test simulation -- --exact no_seed_breaks_a_promise --nocapture",
-                seconds = broken().as_secs(),
+                seconds = fault_duration().as_secs(),
                 seed = self.0,
             );
         }

@@ -17,11 +17,11 @@ use crate::network::keep_linked;
 use crate::node::{Machine, RunningNode};
 use crate::tree::{NODES, ReplicaContent, foundation};
 use crate::world::{World, between, ms};
-use crate::{broken, judge};
+use crate::{fault_duration, judge};
 
 const CLIENTS: u64 = 4;
 /// Timeout for the replicas to converge after all faults are repaired.
-const REST: Duration = Duration::from_secs(40);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Result of a run.
 pub(crate) struct Report {
@@ -86,10 +86,10 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
     }
     let mut founder = Client::new(CLIENTS, world);
     for operation in foundation() {
-        while !founder.ask(operation.clone()).await {}
+        while !founder.execute(operation.clone()).await {}
     }
 
-    let until = Instant::now() + broken();
+    let until = Instant::now() + fault_duration();
     let clients = (0..CLIENTS).map(|number| tokio::spawn(Client::new(number, world).work(until)));
     let clients: Vec<_> = clients.collect();
     let machines: Machines = Arc::new(tokio::sync::Mutex::new(machines));
@@ -112,7 +112,7 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
     for client in clients {
         results.push(client.await.expect("a client does not panic"));
     }
-    let verdict = match at_rest(world).await {
+    let verdict = match await_convergence(world).await {
         Ok(replicas) => judge::judge(&results, &replicas),
         Err(restless) => Err(restless),
     };
@@ -120,14 +120,14 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
 }
 
 /// Returns the content of the replicas once all have applied everything.
-async fn at_rest(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String> {
-    let deadline = Instant::now() + REST;
+async fn await_convergence(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String> {
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     loop {
         let nodes = world.nodes();
         if let Some(stopped) = nodes.iter().find_map(|node| node.group.status().stopped) {
             return Err(format!("a replica stopped: {stopped}"));
         }
-        if nodes.len() == NODES.len() && is_level(&nodes) {
+        if nodes.len() == NODES.len() && has_converged(&nodes) {
             let stored = |node: &Arc<RunningNode>| {
                 (node.id, node.member.enter(|| ReplicaContent::of(&node.state, &*node.tree.replica())))
             };
@@ -144,7 +144,7 @@ async fn at_rest(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String>
     }
 }
 
-fn is_level(nodes: &[Arc<RunningNode>]) -> bool {
+fn has_converged(nodes: &[Arc<RunningNode>]) -> bool {
     let status: Vec<_> = nodes.iter().map(|node| node.group.status()).collect();
     let last = status[0].last_index;
     let has_leader = nodes.iter().any(|node| node.group.leadership().borrow().ready);

@@ -26,10 +26,10 @@ const CONNECTIONS: usize = 16;
 const CONTAINERS: usize = 16;
 const BYTES: usize = 256;
 /// Delay between two rows, during which the edge cleans up after the previous attack.
-const REST: Duration = Duration::from_secs(3);
+const COOLDOWN: Duration = Duration::from_secs(3);
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// Response timeout, longer than any legitimate request should take.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Measures legitimate clients before, during and after the attacks, and prints the table.
 ///
@@ -71,7 +71,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> R
         let during = honest.measure(duration).await;
         println!("{}", row(&name, &during, &before));
         answers.push(format!("{name}: {}", attackers.end()?));
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(COOLDOWN).await;
     }
     println!("{}", row("after all", &honest.measure(duration).await, &before));
     println!("\nresponses to the attackers:\n{}", answers.join("\n"));
@@ -122,7 +122,7 @@ impl ReconnectingClient {
 impl Worker for ReconnectingClient {
     async fn step(&mut self) -> Result<(), String> {
         let mut connection = Connection::open(&self.edge, CONNECT_WITHIN).await.map_err(|e| e.to_string())?;
-        let answer = tokio::time::timeout(ANSWER_WITHIN, connection.send(&self.request, false)).await;
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, connection.send(&self.request, false)).await;
         match answer.map_err(|_| "response timeout")?.map_err(|e| e.to_string())?.status {
             200 => Ok(()),
             status => Err(format!("status {status}")),

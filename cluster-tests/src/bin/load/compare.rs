@@ -161,7 +161,7 @@ pub(crate) struct Options {
 
 impl Table {
     /// Returns true for comparisons that start their own clusters.
-    fn is_of_its_own(&self) -> bool {
+    fn starts_own_cluster(&self) -> bool {
         !matches!(
             self,
             Table::Rates
@@ -178,7 +178,7 @@ impl Options {
     fn wants(&self, table: Table) -> bool {
         // These tables are opt-in too: filling the tree takes minutes, and would distort the other tables.
         let takes_long = matches!(table, Table::Discovery | Table::Readings);
-        let by_default = self.tables.is_empty() && !takes_long && !table.is_of_its_own();
+        let by_default = self.tables.is_empty() && !takes_long && !table.starts_own_cluster();
         by_default || self.tables.contains(&table)
     }
 
@@ -193,7 +193,7 @@ impl Options {
 /// A process fails to start or does not respond.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(folder) = &options.programs {
-        binaries::use_folder(folder);
+        binaries::use_directory(folder);
     }
     let temporary = match &options.folder {
         Some(_) => None,
@@ -234,7 +234,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     if options.wants(Table::Applications) {
         discovery::applications::run(&folder, &options.applications, options.copied, options.shards).await?;
     }
-    if !options.tables.is_empty() && options.tables.iter().all(Table::is_of_its_own) {
+    if !options.tables.is_empty() && options.tables.iter().all(Table::starts_own_cluster) {
         return Ok(());
     }
     let config = Config {

@@ -31,7 +31,7 @@ const FILLING: usize = 96;
 /// Maximum number of attempts to create one resource before the fill fails.
 const TRIES: usize = 50;
 /// Number of connections used for measurements.
-const ASKING: usize = 4;
+const QUERY_CONNECTIONS: usize = 4;
 /// Number of times that a comparison alternates after each fill step.
 const ROUNDS: u64 = 3;
 /// Number of resources from one small application to the next.
@@ -78,7 +78,7 @@ pub(crate) async fn run(cluster: &Cluster, sizes: &[u64], duration: Duration) ->
         ));
         eprintln!("{}", lines[lines.len() - 1]);
         filled = size;
-        let (measurement, size_rows) = ask(&edge, size, *first, &processes, duration).await?;
+        let (measurement, size_rows) = measure_queries(&edge, size, *first, &processes, duration).await?;
         rows.extend(size_rows);
         measurements.push(measurement);
         rows.extend(create(&edge, size, &processes, duration).await?);
@@ -241,14 +241,14 @@ async fn exchange(
 }
 
 /// Repeats a request and checks the response.
-struct Asker {
+struct QueryWorker {
     edge: String,
     connection: Option<Connection>,
     request: Vec<u8>,
     expected: String,
 }
 
-impl Worker for Asker {
+impl Worker for QueryWorker {
     async fn step(&mut self) -> Result<(), String> {
         let (status, body) = exchange(&self.edge, &mut self.connection, &self.request).await?;
         if status == 200 && body.contains(&self.expected) { Ok(()) } else { Err(format!("{status} {body}")) }
@@ -257,7 +257,7 @@ impl Worker for Asker {
 
 /// Alternately measures discoveries with few and with many results, and a RETRIEVE as a baseline for the machine's
 /// speed.
-async fn ask(
+async fn measure_queries(
     edge: &str,
     resources: u64,
     first: u64,
@@ -277,15 +277,15 @@ async fn ask(
             let request = format!(
                 "GET {target} HTTP/1.1\r\nhost: {edge}\r\nfrom: {OWNER}\r\naccept: application/xml\r\n\r\n"
             );
-            let asker = || Asker {
+            let asker = || QueryWorker {
                 edge: edge.to_owned(),
                 connection: None,
                 request: request.clone().into_bytes(),
                 expected: expected.clone(),
             };
-            let mut askers: Vec<Asker> = (0..ASKING).map(|_| asker()).collect();
+            let mut askers: Vec<QueryWorker> = (0..QUERY_CONNECTIONS).map(|_| asker()).collect();
             let (row, measurement) =
-                sound_row(&format!("{name}, {resources} resources"), &mut askers, processes, duration)
+                error_free_row(&format!("{name}, {resources} resources"), &mut askers, processes, duration)
                     .await?;
             p50[at].1 += measurement.quantile_ms(0.5) / ROUNDS as f64;
             rows.push(row);
@@ -318,9 +318,9 @@ async fn create(
                 run: format!("{resources}-{round}"),
                 next: Rc::clone(&next),
             };
-            let mut creators: Vec<Creator> = (0..ASKING).map(|_| creator()).collect();
+            let mut creators: Vec<Creator> = (0..QUERY_CONNECTIONS).map(|_| creator()).collect();
             let what = format!("create, {} members", if large { resources / 2 } else { 0 });
-            rows.push(sound_row(&what, &mut creators, processes, duration).await?.0);
+            rows.push(error_free_row(&what, &mut creators, processes, duration).await?.0);
         }
     }
     Ok(rows)
@@ -346,7 +346,7 @@ impl Worker for Creator {
 }
 
 /// Measures a row in which every request must succeed.
-async fn sound_row<W: Worker>(
+async fn error_free_row<W: Worker>(
     what: &str,
     workers: &mut [W],
     processes: &ObservedProcesses,

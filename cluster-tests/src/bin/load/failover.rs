@@ -22,12 +22,12 @@ use cluster_tests::oracle;
 /// Maximum number of requests in flight in each cluster.
 const WORKERS: usize = 32;
 /// Delay between a worker's requests, so that most workers have no request in flight when the leader is killed.
-const REST: Duration = Duration::from_millis(40);
+const WRITE_DELAY: Duration = Duration::from_millis(40);
 /// Timeout after which a worker retries. A worker that kept waiting for the dead leader would not notice that new
 /// requests succeed.
-const PATIENCE: Duration = Duration::from_millis(250);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 /// Delay between the recovery of a killed member and the next kill.
-const CALM: Duration = Duration::from_millis(1_500);
+const KILL_INTERVAL: Duration = Duration::from_millis(1_500);
 /// etcd's settings. Banyan uses heartbeats of 200 ms and election timeouts from 600 to 1,000 ms. etcd uses one to two
 /// times the configured timeout, which must be at least five heartbeats. With etcd's default of 100,000 entries between
 /// snapshots, a killed member would take ever longer to rejoin, and the next kill would lose the quorum.
@@ -65,19 +65,19 @@ pub(crate) async fn run(folder: &Path, kills: u64, with_etcd: bool) -> Result<()
     let mut killed = [Vec::new(), Vec::new()];
     let mut kill_all = async || {
         for kill in 0..kills {
-            tokio::time::sleep(CALM).await;
+            tokio::time::sleep(KILL_INTERVAL).await;
             let leader = banyan.leader(&path).await;
             killed[0].push(Instant::now());
             banyan.kill_node(leader);
-            tokio::time::sleep(CALM).await;
+            tokio::time::sleep(KILL_INTERVAL).await;
             banyan.start_node(leader);
             banyan.wait_node(leader).await;
             if let Some(etcd) = &mut etcd {
-                tokio::time::sleep(CALM).await;
+                tokio::time::sleep(KILL_INTERVAL).await;
                 let leader = etcd.leader().await?;
                 killed[1].push(Instant::now());
                 etcd.kill(leader)?;
-                tokio::time::sleep(CALM).await;
+                tokio::time::sleep(KILL_INTERVAL).await;
                 etcd.restart(leader)?;
                 etcd.leader().await?;
             }
@@ -118,10 +118,10 @@ async fn successes<W: Worker>(workers: &mut [W], stop: &Cell<bool>) -> Vec<Insta
         .iter_mut()
         .map(|worker| async {
             while !stop.get() {
-                if let Ok(Ok(())) = timeout(PATIENCE, worker.step()).await {
+                if let Ok(Ok(())) = timeout(REQUEST_TIMEOUT, worker.step()).await {
                     successes.borrow_mut().push(Instant::now());
                 }
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(WRITE_DELAY).await;
             }
         })
         .collect();

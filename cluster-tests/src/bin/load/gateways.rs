@@ -253,19 +253,19 @@ async fn begin(
     let kmr = key(&kmr).ok_or("kmr: expected 64 hexadecimal digits")?;
     let identity = format!("kmr/{node}/{index}@mas.example.com");
     let (mut requests, kmc) = channel(&connector, &edge, &identity, &kmr).await?;
-    let answer = ask(&mut requests, &request("POST", &edge, "/m2m/connection", ""), &[200]).await?;
+    let answer = send_expecting(&mut requests, &request("POST", &edge, "/m2m/connection", ""), &[200]).await?;
     let of = |name| body::element(&answer, name).map(str::to_owned).ok_or(format!("the response has no {name}"));
     let connection = of("securityConnectionId")?;
     let kmc_index = of("securityKmcIndex")?;
     let connection: u64 = connection.parse().map_err(|_| "securityConnectionId: not a valid number")?;
 
     let scl_body = body::scl(&scl, &format!("http://{scl}.example.net/m2m"));
-    ask(&mut requests, &request("POST", &edge, "/m2m/scls", &scl_body), &[201, 409]).await?;
+    send_expecting(&mut requests, &request("POST", &edge, "/m2m/scls", &scl_body), &[201, 409]).await?;
     let channel_body = r#"<m2m:communicationChannel xmlns:m2m="http://uri.etsi.org/m2m" m2m:id="poll"><m2m:channelType>LONG_POLLING</m2m:channelType></m2m:communicationChannel>"#;
     let channels = format!("/m2m/scls/{scl}/communicationChannels");
-    ask(&mut requests, &request("POST", &edge, &channels, channel_body), &[201, 409]).await?;
+    send_expecting(&mut requests, &request("POST", &edge, &channels, channel_body), &[201, 409]).await?;
     let description =
-        ask(&mut requests, &request("GET", &edge, &format!("{channels}/poll"), ""), &[200]).await?;
+        send_expecting(&mut requests, &request("GET", &edge, &format!("{channels}/poll"), ""), &[200]).await?;
     let poll = body::element(&description, "longPollingURI").ok_or("the communicationChannel has no longPollingURI")?;
     let poll = Uri::parse(poll).ok_or("longPollingURI is not absolute")?;
     let poll = request("GET", &edge, poll.path, "");
@@ -296,7 +296,7 @@ async fn keep_registered(scl: String, mut requests: Channel, refresh: Duration, 
     // Spread the refreshes.
     sleep(refresh.mul_f64(rand::random_range(0.0..1.0))).await;
     loop {
-        match timeout(STEP_MAX, ask(&mut requests, &update, &[200, 204])).await {
+        match timeout(STEP_MAX, send_expecting(&mut requests, &update, &[200, 204])).await {
             Ok(Ok(_)) => tally.refreshes.fetch_add(1, Ordering::Relaxed),
             Ok(Err(why)) => return why,
             Err(_) => return "refresh timed out".to_owned(),
@@ -307,7 +307,7 @@ async fn keep_registered(scl: String, mut requests: Channel, refresh: Duration, 
 
 async fn keep_polling(mut polls: Channel, poll: &[u8], tally: &Tally) -> String {
     loop {
-        match ask(&mut polls, poll, &[200, 204, 408]).await {
+        match send_expecting(&mut polls, poll, &[200, 204, 408]).await {
             Ok(_) => tally.polls.fetch_add(1, Ordering::Relaxed),
             Err(why) => return why,
         };
@@ -328,7 +328,7 @@ pub(super) async fn channel(
 }
 
 /// Returns the body of the response if its status is one of `expected`.
-async fn ask(channel: &mut Channel, request: &[u8], expected: &[u16]) -> Result<String, String> {
+async fn send_expecting(channel: &mut Channel, request: &[u8], expected: &[u16]) -> Result<String, String> {
     let answer = channel.send(request, false).await.map_err(|e| e.to_string())?;
     let status = answer.status;
     let text = String::from_utf8_lossy(answer.body).into_owned();

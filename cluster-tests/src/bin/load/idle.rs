@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::observe::octets;
+use crate::observe::traffic;
 use crate::work::{Container, set_up};
 use cluster_tests::binaries;
 use cluster_tests::body;
@@ -59,10 +59,10 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
         let after = CostSample::now(&cluster)?;
         let seconds = (after.at - before.at).as_secs_f64();
         let cpu = (after.cpu - before.cpu).as_secs_f64() / seconds / NODES as f64;
-        let octets = (after.octets - before.octets) as f64 / seconds / NODES as f64;
-        let octets = if has_octets { format!("{octets:.0}") } else { "-".to_owned() };
+        let traffic = (after.traffic - before.traffic) as f64 / seconds / NODES as f64;
+        let traffic = if has_octets { format!("{traffic:.0}") } else { "-".to_owned() };
         println!(
-            "| {shards} | {} | {:.2}% | {octets} | {} MiB |",
+            "| {shards} | {} | {:.2}% | {traffic} | {} MiB |",
             cluster.asleep().await,
             cpu * 100.0,
             (after.resident / NODES as u64) >> 20,
@@ -76,17 +76,17 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
 struct CostSample {
     at: Instant,
     cpu: Duration,
-    octets: u64,
+    traffic: u64,
     resident: u64,
 }
 
 impl CostSample {
     fn now(cluster: &Cluster) -> Result<CostSample, String> {
-        let mut sample = CostSample { at: Instant::now(), cpu: Duration::ZERO, octets: 0, resident: 0 };
+        let mut sample = CostSample { at: Instant::now(), cpu: Duration::ZERO, traffic: 0, resident: 0 };
         for pid in cluster.node_pids() {
             sample.cpu += cpu_time(pid).map_err(|error| error.to_string())?;
             sample.resident += resident_bytes(pid).map_err(|error| error.to_string())?;
-            sample.octets += octets(pid)?.sent;
+            sample.traffic += traffic(pid)?.sent;
         }
         Ok(sample)
     }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::observe::octets;
+use crate::observe::traffic;
 use crate::pace::{Measurement, Pace, drive};
 use crate::work::{HttpWorker, Work, set_up};
 use cluster_tests::binaries;
@@ -82,23 +82,23 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
         );
     };
     row("three nodes", &before);
-    row("three to five", &beside(&mut workers, grow(&mut cluster)).await?);
+    row("three to five", &drive_during(&mut workers, grow(&mut cluster)).await?);
     let mut received = 0;
     for pid in cluster.node_pids().split_off(NODES) {
-        received += octets(pid)?.received;
+        received += traffic(pid)?.received;
     }
     if has_octets {
         println!("the two new nodes received {} MiB while joining", received >> 20);
     }
     row("five nodes", &drive(&mut workers, Pace::Closed, duration).await);
-    row("five to three", &beside(&mut workers, shrink(&mut cluster)).await?);
-    row("restarted one by one", &beside(&mut workers, restart(&mut cluster)).await?);
+    row("five to three", &drive_during(&mut workers, shrink(&mut cluster)).await?);
+    row("restarted one by one", &drive_during(&mut workers, restart(&mut cluster)).await?);
     row("three nodes again", &drive(&mut workers, Pace::Closed, duration).await);
     Ok(())
 }
 
 /// Drives the workers until `work` is done.
-async fn beside(
+async fn drive_during(
     workers: &mut [HttpWorker],
     work: impl Future<Output = Result<(), String>>,
 ) -> Result<Measurement, String> {

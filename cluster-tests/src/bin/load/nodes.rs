@@ -13,7 +13,7 @@ use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::process::{cpu_time, resident_bytes};
 
-const FOUNDERS: usize = 3;
+const INITIAL_MEMBERS: usize = 3;
 /// The product's default.
 const LEADER_RETURN_MS: u64 = 10_000;
 /// Time after the last replica move for leadership to return to the preferred nodes and for shards to sleep.
@@ -26,8 +26,8 @@ const PHASE_MAX: Duration = Duration::from_secs(300);
 /// A phase times out, or a node does not respond.
 pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards: u64) -> Result<(), String> {
     let config = Config {
-        nodes: FOUNDERS,
-        spares: nodes.saturating_sub(FOUNDERS),
+        nodes: INITIAL_MEMBERS,
+        spares: nodes.saturating_sub(INITIAL_MEMBERS),
         edges: 1,
         shards,
         leader_return_ms: LEADER_RETURN_MS,
@@ -40,7 +40,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards:
     let row = |what: &str, time: Duration| println!("| {what} | {:.2} s |", time.as_secs_f64());
 
     let begin = Instant::now();
-    (FOUNDERS..nodes).for_each(|node| cluster.start_node(node));
+    (INITIAL_MEMBERS..nodes).for_each(|node| cluster.start_node(node));
     cluster.wait_ready().await;
     row("all have joined and are ready", begin.elapsed());
     while !cluster.directory().await.is_some_and(|directory| is_spread(&directory)) {
@@ -66,7 +66,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards:
     cluster.kill_all();
     let begin = Instant::now();
     cluster.start_all();
-    (FOUNDERS..nodes).for_each(|node| cluster.start_node(node));
+    (INITIAL_MEMBERS..nodes).for_each(|node| cluster.start_node(node));
     cluster.wait_ready().await;
     row("all are ready after all were killed", begin.elapsed());
     Ok(())

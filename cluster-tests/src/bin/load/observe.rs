@@ -49,7 +49,7 @@ impl ResourceUsage {
 /// Traffic into and out of a network namespace since its creation, without the loopback interface.
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(missing_docs)]
-pub(crate) struct Octets {
+pub(crate) struct Traffic {
     pub(crate) received: u64,
     pub(crate) sent: u64,
 }
@@ -58,10 +58,10 @@ pub(crate) struct Octets {
 ///
 /// # Errors
 /// The process has exited.
-pub(crate) fn octets(pid: u32) -> Result<Octets, String> {
+pub(crate) fn traffic(pid: u32) -> Result<Traffic, String> {
     let file = format!("/proc/{pid}/net/dev");
     let text = std::fs::read_to_string(&file).map_err(|error| format!("{file}: {error}"))?;
-    let mut all = Octets::default();
+    let mut all = Traffic::default();
     for (_, numbers) in
         text.lines().filter_map(|line| line.split_once(':')).filter(|(name, _)| name.trim() != "lo")
     {

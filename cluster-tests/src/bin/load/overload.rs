@@ -34,7 +34,7 @@ const CORE: f64 = 0.12;
 /// Requests per second of the polite client, well below its fair share of a loaded shard.
 const POLITE_RATE: f64 = 2.0;
 const POLITE_CONNECTIONS: usize = 8;
-const LOOK: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the measurements and prints the table.
 ///
@@ -108,7 +108,7 @@ struct Bench {
 impl Bench {
     async fn run(&self, phase: &Phase<'_>, duration: Duration) -> Result<Measurement, String> {
         let mut crowd = HttpWorker::many(&self.to, phase.crowd, Work::Create, phase.connections, 1);
-        let watch = Watch::start(self.nodes.clone(), self.edges.clone());
+        let watch = MemoryMonitor::start(self.nodes.clone(), self.edges.clone());
         let polite = self.measure_polite(duration);
         let crowd = drive(&mut crowd, phase.pace, duration).await;
         let polite = polite.join().map_err(|_| "the polite client panicked".to_owned())??;
@@ -148,15 +148,15 @@ impl Bench {
 }
 
 /// Records the peak memory usage of processes.
-struct Watch {
+struct MemoryMonitor {
     stop: Arc<AtomicBool>,
     peaks: Arc<[AtomicU64; 2]>,
     thread: JoinHandle<Result<(), String>>,
 }
 
-impl Watch {
+impl MemoryMonitor {
     /// Starts recording, in a separate thread, because the generator's thread is busy.
-    fn start(nodes: Vec<u32>, edges: Vec<u32>) -> Watch {
+    fn start(nodes: Vec<u32>, edges: Vec<u32>) -> MemoryMonitor {
         let stop = Arc::new(AtomicBool::new(false));
         let peaks = Arc::<[AtomicU64; 2]>::default();
         let thread = std::thread::spawn({
@@ -170,12 +170,12 @@ impl Watch {
                             peak.fetch_max(bytes, Ordering::AcqRel);
                         }
                     }
-                    std::thread::sleep(LOOK);
+                    std::thread::sleep(SAMPLE_INTERVAL);
                 }
                 Ok(())
             }
         });
-        Watch { stop, peaks, thread }
+        MemoryMonitor { stop, peaks, thread }
     }
 
     /// Returns the peak memory usage of any node and of any edge, in MiB.

@@ -81,7 +81,7 @@ struct Outcomes {
 /// A metric does not level off, clients fail, a process exits, or this machine has no network namespaces.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(directory) = &options.programs {
-        binaries::use_folder(directory);
+        binaries::use_directory(directory);
     }
     let kinds = if options.kinds.is_empty() { Kind::value_variants() } else { &options.kinds };
     let lan = Lan::new(NODES + EDGES)

@@ -55,7 +55,7 @@ pub(crate) struct Options {
 /// The cluster rejects requests, or a node does not return its metrics.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
     if let Some(folder) = &options.programs {
-        binaries::use_folder(folder);
+        binaries::use_directory(folder);
     }
     let config = Config { nodes: options.nodes, log: "warn".to_owned(), ..Config::default() };
     let cluster = Cluster::start(binaries::build(), config).await;

@@ -13,7 +13,7 @@ use cluster_tests::device::Device;
 use cluster_tests::http::{Connection, Error};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// 64 characters that need no escaping in XML. Each random byte selects one, so the text is incompressible.
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -205,7 +205,7 @@ impl HttpWorker {
             Some(connection) => connection,
             None => Connection::open(&self.to, CONNECT_TIMEOUT).await.map_err(|e| describe(&e))?,
         };
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, connection.send(&self.request, false)).await;
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, connection.send(&self.request, false)).await;
         let status = match answer {
             Ok(Ok(answer)) => answer.status,
             Ok(Err(error)) => return Err(describe(&error)),

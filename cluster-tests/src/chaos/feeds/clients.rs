@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::Feed;
 use super::relay::Edge;
-use crate::chaos::round_context::ANSWER_WITHIN;
+use crate::chaos::round_context::RESPONSE_TIMEOUT;
 use crate::coap;
 use crate::device::Device;
 use crate::mqtt::{self, Login, QoS};
@@ -96,7 +96,7 @@ impl Client {
                 }
             }
         };
-        let response = timeout(ANSWER_WITHIN, request).await;
+        let response = timeout(RESPONSE_TIMEOUT, request).await;
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }
 
@@ -112,7 +112,7 @@ impl Client {
                 Protocol::MqttQos1 | Protocol::MqttQos2 => unreachable!("MQTT has no reads"),
             }
         };
-        let response = timeout(ANSWER_WITHIN, request).await;
+        let response = timeout(RESPONSE_TIMEOUT, request).await;
         let body = self.judge(response.ok())?;
         let body = String::from_utf8_lossy(&body);
         Ok(match self.protocol {
@@ -125,7 +125,7 @@ impl Client {
     /// Creates a oneM2M subscription that sends each new instance of the feed to this URL.
     pub(super) async fn subscribe_onem2m(&mut self, feed: &Feed, url: &str) -> Answer {
         let subscription = json!({ "m2m:sub": { "rn": "all", "enc": { "net": [3] }, "nu": [url] } });
-        let response = timeout(ANSWER_WITHIN, self.onem2m(feed, "", Some((23, subscription)))).await;
+        let response = timeout(RESPONSE_TIMEOUT, self.onem2m(feed, "", Some((23, subscription)))).await;
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }
 

@@ -8,10 +8,10 @@ use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
 use super::{Endpoint, Failure, Login, Reason, Target, Value, etsi, onem2m};
-use crate::columns::{Transport, Way};
+use crate::columns::{Transport, AccessMethod};
 
 /// DTLS drops records from a client with a wrong key, so a handshake that stalls for this long counts as rejected.
-const SILENCE: Duration = Duration::from_secs(4);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 const JSON: u32 = 50;
 const SENML_JSON: u32 = 110;
 /// oneM2M option numbers (TS-0008, 6.2.2.4).
@@ -33,14 +33,14 @@ impl Coap {
         let Endpoint { source, address, .. } = endpoint;
         let client = match (endpoint.column.transport, &endpoint.login) {
             (Transport::Dtls, Login::Key { identity, key }) => {
-                let handshake = timeout(SILENCE, Client::dtls(source, address, identity, key)).await;
+                let handshake = timeout(HANDSHAKE_TIMEOUT, Client::dtls(source, address, identity, key)).await;
                 handshake.map_err(|_| Failure::new(Reason::Denied, "the handshake does not complete"))??
             }
             (Transport::Tcp, _) => Client::tcp(source, address).await?,
             _ => Client::udp(source, address).await?,
         };
         let mut coap = Coap { endpoint, client, observation: Message::default() };
-        if coap.endpoint.column.way == Way::LwM2m {
+        if coap.endpoint.column.way == AccessMethod::LwM2m {
             let mut register =
                 request(Code::POST, &format!("/rd?ep={}&lt=3600&lwm2m=1.1", coap.endpoint.name()));
             register.payload = "</1/0>,</10241/0>".into();
@@ -51,8 +51,8 @@ impl Coap {
 
     pub(super) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         let (path, format, payload) = match self.endpoint.column.way {
-            Way::LwM2m => ("/dp".to_owned(), SENML_JSON, senml(value).into_bytes()),
-            Way::CoapOneM2m => (onem2m::address(target), JSON, onem2m::instance(value).into_bytes()),
+            AccessMethod::LwM2m => ("/dp".to_owned(), SENML_JSON, senml(value).into_bytes()),
+            AccessMethod::CoapOneM2m => (onem2m::address(target), JSON, onem2m::instance(value).into_bytes()),
             _ => {
                 (target.path() + "/contentInstances", content_format(&value.media_type), value.bytes.clone())
             }

@@ -5,7 +5,7 @@ use cluster_tests::body::element;
 
 use super::http::{Http, Request, Response};
 use super::{Endpoint, Failure, Login, Value};
-use crate::columns::Way;
+use crate::columns::AccessMethod;
 
 const SOAP: &str = "text/xml";
 const SYNCML: &str = "application/vnd.syncml.dm+xml";
@@ -29,7 +29,7 @@ impl Device {
         else {
             unreachable!("a device has a password");
         };
-        self.continuation = Some(if column.way == Way::Tr069 {
+        self.continuation = Some(if column.way == AccessMethod::Tr069 {
             let inform = format!(
                 "<Envelope><Body><Inform><DeviceId><Manufacturer>{manufacturer}</Manufacturer><SerialNumber>{user}\
                  </SerialNumber></DeviceId><Event><EventStruct><EventCode>2 PERIODIC</EventCode></EventStruct></Event>\

@@ -6,7 +6,7 @@ use cluster_tests::sse::EventStream;
 
 use super::transport::Stream;
 use super::{Endpoint, Failure, Login, Reason, onem2m};
-use crate::columns::Way;
+use crate::columns::AccessMethod;
 
 const ALLOW_ORIGIN: &str = "access-control-allow-origin";
 
@@ -100,7 +100,7 @@ impl Http {
     async fn open(&self) -> Result<Box<dyn Stream>, Failure> {
         let column = self.endpoint.column;
         let mut stream = self.endpoint.open_stream().await?;
-        if column.authenticates_in_handshake() && column.way != Way::Bootstrap {
+        if column.authenticates_in_handshake() && column.way != AccessMethod::Bootstrap {
             let request = self.encode(&Request::post("/m2m/connection".to_owned(), "application/json", ""));
             let mut connection = Connection::over(&mut stream);
             let answer = connection.send(&request, false).await?;
@@ -116,7 +116,7 @@ impl Http {
         let mut head = format!("{method} {path} HTTP/1.1\r\n{}{headers}", endpoint.page_headers());
         match &endpoint.login {
             // OMA DM authenticates in the body, and a TR-069 session uses a cookie after the first request.
-            _ if endpoint.column.way == Way::OmaDm || headers.contains("Cookie: ") => {}
+            _ if endpoint.column.way == AccessMethod::OmaDm || headers.contains("Cookie: ") => {}
             Login::Token(token) => head += &format!("Authorization: Bearer {token}\r\n"),
             Login::Password { user, password } => {
                 head += &format!(

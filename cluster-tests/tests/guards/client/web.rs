@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::http::{Http, Request, Response};
 use super::transport::Stream;
 use super::{Endpoint, Failure, Reason, Target, Value, etsi, onem2m};
-use crate::columns::Way;
+use crate::columns::AccessMethod;
 
 const JSON: &str = "application/json";
 
@@ -43,17 +43,17 @@ impl Web {
 
     pub(super) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         let request = match self.endpoint.column.way {
-            Way::Http => Request::post(target.path() + "/contentInstances", JSON, etsi::instance(value)),
-            Way::Readings => {
+            AccessMethod::Http => Request::post(target.path() + "/contentInstances", JSON, etsi::instance(value)),
+            AccessMethod::Readings => {
                 let is_header =
                     value.media_type.len() < 4_096 && !value.media_type.contains(char::is_control);
                 let media_type = if is_header { &value.media_type } else { "application/octet-stream" };
                 Request::post(target.path() + "/readings", media_type, value.bytes.clone())
             }
-            Way::OneM2m => {
+            AccessMethod::OneM2m => {
                 Request::post(onem2m::address(target), "application/json;ty=4", onem2m::instance(value))
             }
-            Way::Bootstrap => {
+            AccessMethod::Bootstrap => {
                 // A connection can bootstrap only once.
                 self.http().disconnect();
                 Request::post("/m2m/bootstrap".to_owned(), JSON, "")
@@ -65,12 +65,12 @@ impl Web {
 
     pub(super) async fn read(&mut self, target: &Target) -> Result<Vec<u8>, Failure> {
         match self.endpoint.column.way {
-            Way::Readings => {
+            AccessMethod::Readings => {
                 let body =
                     self.send(&Request::get(target.path() + "/readings?since=2020-01-01&newest=20")).await?;
                 etsi::parse(&body).map(|_| body)
             }
-            Way::OneM2m => onem2m::content(&etsi::parse(
+            AccessMethod::OneM2m => onem2m::content(&etsi::parse(
                 &self.send(&Request::get(onem2m::address(target) + "/la")).await?,
             )?),
             _ => self.send(&Request::get(target.path() + "/contentInstances/latest/content")).await,
@@ -117,8 +117,8 @@ impl Web {
     pub(super) async fn subscribe(&mut self, target: &Target) -> Result<(), Failure> {
         let channel = channel_name(&target.name);
         self.poll_path = match self.endpoint.column.way {
-            Way::LongPoll => format!("{}/notificationChannels/{channel}/poll", target.owner),
-            Way::OneM2mPoll => format!("/cse-in/{}/{channel}/pcu", target.owner_name()),
+            AccessMethod::LongPoll => format!("{}/notificationChannels/{channel}/poll", target.owner),
+            AccessMethod::OneM2mPoll => format!("/cse-in/{}/{channel}/pcu", target.owner_name()),
             _ => {
                 let (events, is_readable) = self.http().events(target.path() + "/contentInstances").await?;
                 self.events = Some(events);

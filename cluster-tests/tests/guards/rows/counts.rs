@@ -2,7 +2,7 @@
 
 use super::working_client;
 use crate::client::{Failure, Reason, Value};
-use crate::columns::{Column, Way};
+use crate::columns::{Column, AccessMethod};
 use crate::matrix::{Cell, Verdict, exempt, require};
 use crate::site::Site;
 use crate::wait::eventually;
@@ -13,7 +13,7 @@ const LABELS_MAX: usize = 100;
 /// A value with too many readings must be rejected. It must not be acknowledged and then be missing from `readings`.
 pub(super) async fn readings(site: &Site, column: Column) -> Cell {
     exempt(!column.stores(), "the client stores no value in a container")?;
-    let is_instance = matches!(column.way, Way::Http | Way::Coap) || column.is_onem2m();
+    let is_instance = matches!(column.way, AccessMethod::Http | AccessMethod::Coap) || column.is_onem2m();
     exempt(is_instance, "contentInstances accepts any content, with or without readings (docs/readings.md)")?;
     let server = site.server(column);
     let account = site.account(column).await?;

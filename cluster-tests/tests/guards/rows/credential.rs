@@ -8,10 +8,10 @@ use tokio::time::{sleep, timeout};
 
 use super::working_client;
 use crate::client::{Client, Failure, Reason};
-use crate::columns::Way;
+use crate::columns::AccessMethod;
 use crate::matrix::{Cell, Verdict, require};
 use crate::site::{Account, Server, Site};
-use crate::wait::{eventually, patience, within};
+use crate::wait::{eventually, event_timeout, within};
 
 /// Grace period for the other components of an edge, after the edge has rejected the first new request.
 const GRACE: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ impl<'a> Trial<'a> {
         account: Account,
     ) -> Result<Trial<'a>, Verdict> {
         let mut client = working_client(site, edge, &account).await?;
-        if matches!(account.column.way, Way::Tr069 | Way::OmaDm) {
+        if matches!(account.column.way, AccessMethod::Tr069 | AccessMethod::OmaDm) {
             // Check that a session can be continued. That may close the session, so the device starts another one.
             eventually(async || {
                 client.request(&account.container).await?;
@@ -54,7 +54,7 @@ impl<'a> Trial<'a> {
     pub(super) async fn verify(mut self) -> Cell {
         self.rejects_new_requests().await?;
         let column = self.account.column;
-        if column.way == Way::CoapObserve && !column.authenticates_in_handshake() {
+        if column.way == AccessMethod::CoapObserve && !column.authenticates_in_handshake() {
             self.ends_at_next_value().await
         } else if column.subscribes() || column.is_mqtt() || column.authenticates_in_handshake() {
             self.closes().await
@@ -78,7 +78,7 @@ impl<'a> Trial<'a> {
 
     /// Checks that the edge closes the connection on its own, without a request or a new value as the trigger.
     async fn closes(&mut self) -> Cell {
-        if let Ok(result) = timeout(patience(), self.end()).await {
+        if let Ok(result) = timeout(event_timeout(), self.end()).await {
             return result;
         }
         if self.account.column.subscribes() {

@@ -10,10 +10,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{needs_limits, working_client};
 use crate::client::{Client, Failure, Reason};
-use crate::columns::{Column, Transport, Way};
+use crate::columns::{Column, Transport, AccessMethod};
 use crate::matrix::{Cell, Matrix, Verdict, exempt, for_all_columns, require};
 use crate::site::{Account, Options, Server, Site};
-use crate::wait::{eventually, patience};
+use crate::wait::{eventually, event_timeout};
 
 /// Below the limit on service connections per M2M node, because each mId client opens one.
 const POOL: usize = 5;
@@ -26,7 +26,7 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
         needs_limits(column)?;
         let is_session = column.transport == Transport::Dtls;
         exempt(
-            !is_session && column.way == Way::CoapObserve,
+            !is_session && column.way == AccessMethod::CoapObserve,
             "an observation is a subscription in the tree",
         )?;
         exempt(
@@ -81,7 +81,7 @@ async fn fill(
     let mut account = account.clone();
     for number in 0..POOL {
         // A channel accepts only a few polls, so each poll gets its own channel. An AE can have only one channel.
-        if account.column.way == Way::LongPoll {
+        if account.column.way == AccessMethod::LongPoll {
             account.container.name = format!("c{number}");
             let container = json!({"container": {"id": account.container.name}});
             edge.create(&format!("{}/containers", account.container.owner), &container).await?;
@@ -129,5 +129,5 @@ async fn first_end(clients: &mut [Client]) -> Option<Failure> {
         }
     };
     let first = select_all(clients.iter_mut().map(|client| Box::pin(end(client))));
-    timeout(patience(), first).await.ok().map(|(failure, ..)| failure)
+    timeout(event_timeout(), first).await.ok().map(|(failure, ..)| failure)
 }

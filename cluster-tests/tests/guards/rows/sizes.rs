@@ -2,7 +2,7 @@
 
 use super::working_client;
 use crate::client::{Reason, Value};
-use crate::columns::{Column, Way};
+use crate::columns::{Column, AccessMethod};
 use crate::matrix::{Cell, exempt, require};
 use crate::site::{Server, Site};
 use crate::wait::eventually;
@@ -21,11 +21,11 @@ pub(super) async fn start_edge(site: &Site) -> Server {
 }
 
 pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell {
-    exempt(column.subscribes() || column.way == Way::Bootstrap, "the client sends no value")?;
+    exempt(column.subscribes() || column.way == AccessMethod::Bootstrap, "the client sends no value")?;
     let server = if column.is_gateway() { site.server(column) } else { edge };
     let limit = match column.way {
-        Way::OmaDm => OMA_DM_BYTES_MAX,
-        _ if column.is_gateway() || column.way == Way::Tr069 => FIXED_BYTES_MAX,
+        AccessMethod::OmaDm => OMA_DM_BYTES_MAX,
+        _ if column.is_gateway() || column.way == AccessMethod::Tr069 => FIXED_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };
     // A PUBACK cannot have the code "packet too large", so MQTT may use "quota exceeded".

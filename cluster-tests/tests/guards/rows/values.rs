@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::working_client;
 use crate::client::{Client, Failure, Reason, Target, Value, shortened};
-use crate::columns::{Column, Role, Way};
+use crate::columns::{Column, Role, AccessMethod};
 use crate::matrix::{Cell, Verdict, exempt, for_all_columns};
 use crate::site::{Account, Server, Site};
 use crate::wait::{eventually, unless_busy};
@@ -100,7 +100,7 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
                     )
                 };
                 match store(site.server(column), members[writer], &shared, &value).await {
-                    Ok(()) if column.way == Way::LwM2m => {}
+                    Ok(()) if column.way == AccessMethod::LwM2m => {}
                     Ok(()) => {
                         let readers = members.iter_mut().filter(|member| member.cell.is_ok());
                         join_all(readers.map(async |reader| {
@@ -160,7 +160,7 @@ fn values(rng: &mut StdRng, column: Column, number: &mut u32) -> Vec<(Value, boo
         media_types.push((*MEDIA_TYPES.choose(rng).expect("not empty")).to_owned());
     }
     // One listener is enough for the media types that only a document can carry.
-    if column.listener == "listen" && matches!(column.way, Way::Http | Way::OneM2m) {
+    if column.listener == "listen" && matches!(column.way, AccessMethod::Http | AccessMethod::OneM2m) {
         media_types.extend(HOSTILE_MEDIA_TYPES.map(str::to_owned));
         media_types.extend([long(1_000), long(65_600)]);
     }
@@ -183,7 +183,7 @@ fn values(rng: &mut StdRng, column: Column, number: &mut u32) -> Vec<(Value, boo
 
 async fn store(server: &Server, writer: &mut Member, shared: &Target, value: &Value) -> Result<(), Failure> {
     unless_busy(async || writer.client.write(shared, value).await).await?;
-    if writer.account.column.way != Way::LwM2m {
+    if writer.account.column.way != AccessMethod::LwM2m {
         return Ok(());
     }
     // LwM2M stores readings in the device's own container, which the other clients cannot address.
@@ -203,8 +203,8 @@ async fn deliver(reader: &mut Member, shared: &Target, value: &Value) -> Result<
     let bytes = unless_busy(async || reader.client.read(shared).await).await?;
     match column.way {
         // Every value must leave the readings readable, but only a short, plain text is a reading itself.
-        Way::Readings if is_plain(value) => has_reading(&bytes, &String::from_utf8_lossy(&value.bytes)),
-        Way::Readings => Ok(()),
+        AccessMethod::Readings if is_plain(value) => has_reading(&bytes, &String::from_utf8_lossy(&value.bytes)),
+        AccessMethod::Readings => Ok(()),
         _ if bytes == value.bytes => Ok(()),
         _ => Err(Failure::new(Reason::Malformed, format!("it is read as [{}]", shortened(&bytes)))),
     }

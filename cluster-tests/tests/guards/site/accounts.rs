@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 
 use super::Site;
 use crate::client::{Login, Target, container_name};
-use crate::columns::{Column, Transport, Way};
+use crate::columns::{Column, Transport, AccessMethod};
 use crate::matrix::{Cell, Verdict, exempt};
 
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl Site {
     /// Creates an account whose credential is in the cluster if the column accepts that, or else in the settings.
     pub(crate) async fn account(&self, column: Column) -> Result<Account, Verdict> {
         let is_listed =
-            self.options.is_open && column.way != Way::OmaDm || accepts_cluster_credential(column).is_err();
+            self.options.is_open && column.way != AccessMethod::OmaDm || accepts_cluster_credential(column).is_err();
         if is_listed { self.listed_account(column).await } else { self.cluster_account(column, None).await }
     }
 
@@ -120,8 +120,8 @@ impl Site {
     /// Runs `banyan ctl device add`, and returns the account with the new password.
     pub(crate) async fn add_device(&self, account: &Account) -> Result<Account, String> {
         let protocol = match account.column.way {
-            Way::Tr069 => "tr069",
-            Way::OmaDm => "oma-dm",
+            AccessMethod::Tr069 => "tr069",
+            AccessMethod::OmaDm => "oma-dm",
             _ => "lwm2m",
         };
         let output = self.ctl(&["device", "add", account.name(), "--protocol", protocol]).await?;
@@ -226,7 +226,7 @@ impl Site {
         let Target { owner, name } = &account.container;
         let id = account.name();
         if owner.starts_with("/m2m/scls/") {
-            let protocol = if account.column.way == Way::Tr069 { "BBF_TR069" } else { "OMA_DM" };
+            let protocol = if account.column.way == AccessMethod::Tr069 { "BBF_TR069" } else { "OMA_DM" };
             let link = format!("http://{id}.invalid/m2m");
             let scl = json!({"sclId": id, "link": link, "mgmtProtocolType": protocol, "sclType": "GSCL"});
             server.create("/m2m/scls", &json!({"scl": scl})).await?;

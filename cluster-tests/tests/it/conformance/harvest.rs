@@ -12,7 +12,7 @@ use super::peer::ReceivedRequest;
 /// Maximum number of stored documents; far more than the schemas have structures.
 const DOCUMENTS_MAX: usize = 5_000;
 /// Maximum number of documents with the same structure; more than one, because values have a format, too.
-const OF_EACH_MAX: usize = 2;
+const PER_STRUCTURE_MAX: usize = 2;
 /// Bodies that the SCL itself generates as a client. Forwarded bodies come from the case.
 const OWN_BODIES: &[&str] = &["notify", "notifyCollection", "requestNotify", "responseNotify"];
 
@@ -22,11 +22,11 @@ const NO_ELEMENTS: &[&str] = &["id"];
 
 /// The collected documents, by structure.
 #[derive(Debug, Default)]
-pub(crate) struct Harvest {
+pub(crate) struct XmlSamples {
     documents: Mutex<BTreeMap<String, Vec<Vec<u8>>>>,
 }
 
-impl Harvest {
+impl XmlSamples {
     /// Collects the body of a response.
     pub(crate) fn answered(&self, form: Form, body: &[u8]) {
         if form == Form::Xml
@@ -64,7 +64,7 @@ impl Harvest {
         let mut documents = self.documents.lock();
         if documents.len() < DOCUMENTS_MAX {
             let of_this = documents.entry(structure(node)).or_default();
-            if of_this.len() < OF_EACH_MAX {
+            if of_this.len() < PER_STRUCTURE_MAX {
                 of_this.push(body.to_vec());
             }
         }

@@ -11,13 +11,13 @@ use cluster_tests::device::{Device, Reply};
 use tokio::task::JoinHandle;
 
 use super::case::{Action, Body, Case, CommonResource, Expectation, Request, Step};
-use super::harvest::Harvest;
+use super::harvest::XmlSamples;
 use super::node::{Form, Node};
 use super::peer::{Peer, ReceivedRequest, Rule};
 
 const POLL: Duration = Duration::from_millis(50);
 /// Response timeout: longer than any deadline of the edge, and shorter than the case timeout.
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout for a long poll.
 const POLL_WITHIN: Duration = Duration::from_secs(25);
@@ -30,7 +30,7 @@ pub(crate) struct Deployment {
     pub(crate) edges: Vec<String>,
     /// If set, requests go to this CoAP address instead of `edges`.
     pub(crate) coap: Option<String>,
-    pub(crate) harvest: Harvest,
+    pub(crate) harvest: XmlSamples,
 }
 
 /// Runs the case; `Err` contains the failed step and the response.
@@ -75,7 +75,7 @@ impl Player {
             ("edge".to_owned(), deployment.edges[0].clone()),
             ("base".to_owned(), format!("http://{}/m2m", deployment.edges[0])),
         ]);
-        let device = |edge: &String| Device::new([edge.clone()], "").with_timeout(ANSWER_WITHIN);
+        let device = |edge: &String| Device::new([edge.clone()], "").with_timeout(RESPONSE_TIMEOUT);
         let devices = deployment.edges.iter().map(device).collect();
         let peers = BTreeMap::new();
         let started = BTreeMap::new();

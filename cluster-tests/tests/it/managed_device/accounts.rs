@@ -6,7 +6,7 @@ use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect, SessionError};
 use serde_json::Value;
 
-use super::{Edge, PATIENCE, ended, execute, fault_code};
+use super::{Edge, TIMEOUT, ended, execute, fault_code};
 use crate::support::{beside, cluster, expect};
 
 #[test]
@@ -24,7 +24,7 @@ fn a_device_gets_its_password_from_the_cluster() {
         let list = cluster.ctl(&["-o", "json", "device", "list"], 0).await.expect("a list");
         assert!(list.contains("\"a\""), "{list}");
         let first_device = device(&first);
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         // The edge caches for a few seconds that the device does not exist.
         while let Err(error) = first_device.session(["1 BOOT"]).await {
             assert!(Instant::now() < until, "it is still refused: {error}");
@@ -54,7 +54,7 @@ fn a_device_gets_its_password_from_the_cluster() {
         device(&second).session(["1 BOOT"]).await.expect("the new password is valid immediately");
         assert!(matches!(device(&first).session(["1 BOOT"]).await, Err(SessionError::Refused(401))));
         cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while device(&second).session(["1 BOOT"]).await.is_ok() {
             assert!(Instant::now() < until, "the device is still accepted");
             tokio::time::sleep(Duration::from_millis(200)).await;

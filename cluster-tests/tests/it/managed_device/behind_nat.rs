@@ -11,7 +11,7 @@ use data_encoding::HEXLOWER;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
-use super::{PATIENCE, ended, execute, fault_code, sessions, start_for_device};
+use super::{TIMEOUT, ended, execute, fault_code, sessions, start_for_device};
 use crate::support::{expect, waiting};
 
 #[test]
@@ -66,7 +66,7 @@ fn a_device_behind_nat_is_woken_through_the_port_that_it_keeps_open() {
 /// Returns the next datagram, which must come from this address.
 async fn received(port: &UdpSocket, from: SocketAddr) -> Vec<u8> {
     let mut datagram = [0; 1_500];
-    let received = tokio::time::timeout(PATIENCE, port.recv_from(&mut datagram)).await;
+    let received = tokio::time::timeout(TIMEOUT, port.recv_from(&mut datagram)).await;
     let (length, sender) = received.expect("a datagram in time").expect("a datagram");
     assert_eq!(sender, from, "a NAT drops datagrams from other senders");
     datagram[..length].to_vec()
@@ -114,7 +114,7 @@ fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
         let refused = "the device refuses the credentials";
         let wake = ["device", "wake", "a", "--seconds", "5"];
         cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let output = cluster.ctl(&["device", "show", "a"], 0).await.expect("the device");
             if output.contains("not woken") && output.contains(refused) {
@@ -130,7 +130,7 @@ fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
 
         edge.restart_with("devices.wake_user = \"factory\"\ndevices.wake_password = \"secret\"\n").await;
         let command = execute(&mut application, "/m2m/scls/a/mgmtObjs/reboot", &[]).await;
-        tokio::time::timeout(PATIENCE, accepted.recv())
+        tokio::time::timeout(TIMEOUT, accepted.recv())
             .await
             .expect("a connection request")
             .expect("it runs");

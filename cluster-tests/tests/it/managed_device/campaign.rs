@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use cluster_tests::body::{self, element, elements};
 use cluster_tests::cluster::Config;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 use cluster_tests::repeat::value_of;
 use futures_util::future::join_all;
 
-use super::{Edge, PATIENCE, registered, sessions, until_all_exist};
+use super::{Edge, TIMEOUT, registered, sessions, until_all_exist};
 use crate::support::{alone, cluster, create_all, expect, waiting};
 
 const CAMPAIGNS: &str = "/m2m/scls/mgmtObjs";
@@ -36,7 +36,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
         files.put("/firmware", "2.0\n");
 
         let device = |(number, user): (usize, &String)| {
-            let habits = Habits { downloads_fail: number % 10 == 9, ..Habits::default() };
+            let habits = Quirks { downloads_fail: number % 10 == 9, ..Quirks::default() };
             CwmpBox::new(cwmp_box::Config { habits, ..edge.device(user) })
         };
         let devices: Vec<CwmpBox> = users.iter().enumerate().map(device).collect();
@@ -44,7 +44,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
             _ = join_all(devices.iter().map(CwmpBox::run)) => {}
             () = async {
                 let objects = |scl| ["deviceInfo", "download"].map(|object| format!("{scl}/mgmtObjs/{object}"));
-                let timeout = PATIENCE + Duration::from_secs(count as u64 / 4);
+                let timeout = TIMEOUT + Duration::from_secs(count as u64 / 4);
                 until_all_exist(&mut operator, timeout, members.iter().flat_map(objects)).await;
                 let url = files.url("/firmware");
                 let progress = run(&mut operator, "careful", &url, "<c:stages>10 100</c:stages>").await;
@@ -150,7 +150,7 @@ async fn progress_when(operator: &mut Device, name: &str, is_there: impl Fn(&str
         if progress != changed.0 {
             changed = (progress, Instant::now());
         }
-        assert!(changed.1.elapsed() < PATIENCE, "the campaign has stalled: {}", changed.0);
+        assert!(changed.1.elapsed() < TIMEOUT, "the campaign has stalled: {}", changed.0);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

@@ -7,7 +7,7 @@ use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter};
 use cluster_tests::file_server::FileServer;
 use cluster_tests::subscriber::Subscriber;
 
-use super::{PATIENCE, ended, execute, fault_code, outcome, sessions, start_for_device, until_all_exist};
+use super::{TIMEOUT, ended, execute, fault_code, outcome, sessions, start_for_device, until_all_exist};
 use crate::support::{application, beside, expect, waiting};
 
 const MGMT_OBJS: &str = "/m2m/scls/a/mgmtObjs";
@@ -24,7 +24,7 @@ fn an_application_reads_restarts_updates_and_configures_a_device() {
                 // These resources are created concurrently.
                 let objects = ["deviceInfo", "memory", "reboot", "download", "firmware/current/firmwareAction"];
                 let paths = objects.iter().map(|object| format!("{MGMT_OBJS}/{object}"));
-                until_all_exist(&mut application, PATIENCE, paths).await;
+                until_all_exist(&mut application, TIMEOUT, paths).await;
                 for (object, name, value) in [
                     ("deviceInfo", "firmwareVersion", "1.0"),
                     ("deviceInfo", "model", "M5"),
@@ -50,7 +50,7 @@ fn an_application_reads_restarts_updates_and_configures_a_device() {
                 let is_told = |all: &[cluster_tests::subscriber::Notification]| {
                     all.iter().any(|one| element(&one.representation, "firmwareVersion") == Some("2.0"))
                 };
-                subscriber.wait("/n", PATIENCE, is_told).await.expect("the new version is notified");
+                subscriber.wait("/n", TIMEOUT, is_told).await.expect("the new version is notified");
                 assert_eq!(files.fetch_count("/firmware"), 1);
 
                 // Any object of the data model can be mapped.
@@ -108,7 +108,7 @@ fn a_device_that_cannot_be_woken_gets_a_change_in_its_next_session() {
         assert_eq!((change().await, device.value(name).as_deref()), (202, Some("3600")));
         sessions(&device, "2 PERIODIC").await.expect("a session");
         assert_eq!(device.value(name).as_deref(), Some("7200"));
-        let until = std::time::Instant::now() + 2 * PATIENCE;
+        let until = std::time::Instant::now() + 2 * TIMEOUT;
         loop {
             match change().await {
                 200 => return,

@@ -9,7 +9,7 @@ use cluster_tests::cwmp_box::{self, CwmpBox, Effect};
 use cluster_tests::device::{Device, Reply};
 use serde_json::Value;
 
-use super::{Edge, PATIENCE, oma_dm, registered};
+use super::{Edge, TIMEOUT, oma_dm, registered};
 use crate::support::{cluster, expect, waiting};
 
 const FACTORY_PASSWORD: &str = "open sesame";
@@ -57,7 +57,7 @@ fn a_removed_device_cannot_use_its_password_from_the_settings_for_data() {
         until_data_status(&edge, "a", 401).await;
         until_data_status(&edge, "b", 200).await;
 
-        edge.let_in(&["a"]);
+        edge.write_credentials(&["a"]);
         until_data_status(&edge, "b", 401).await;
         assert_eq!(data_status(&edge, "a").await, 401, "after a reload of the file");
         edge.restart_with("").await;
@@ -79,7 +79,7 @@ fn a_session_closes_when_its_entry_is_deleted_from_the_credentials_file() {
         let kept = expect("a session", 200, Ok(inform(&edge, "b", FACTORY_PASSWORD).await));
         let dm_session = oma_dm::OpenSession::begin(&edge, FACTORY_PASSWORD).await;
 
-        edge.let_in(&["b"]);
+        edge.write_credentials(&["b"]);
         until_rejected(&edge, FACTORY_PASSWORD).await;
         assert_eq!([next_request(&edge, &deleted).await, next_request(&edge, &kept).await], [401, 200]);
         assert_eq!(dm_session.next_message(&edge).await, 403);
@@ -159,7 +159,7 @@ fn logins_count_against_the_rate_limits() {
 
             // A session has more requests than the per-second limit allows. The edge throttles it instead of aborting
             // it.
-            let until = Instant::now() + PATIENCE;
+            let until = Instant::now() + TIMEOUT;
             while let Err(error) = CwmpBox::new(edge.device("a")).session(["1 BOOT"]).await {
                 assert!(Instant::now() < until, "{limit}: {error}");
                 tokio::time::sleep(Duration::from_secs(2)).await;
@@ -197,7 +197,7 @@ async fn until_status(edge: &Edge, user: &str, password: &str, expected: u16) {
         status if status == expected => Ok(()),
         status => Err(format!("{user} gets {status} and not {expected}")),
     };
-    eventually(PATIENCE, attempt).await;
+    eventually(TIMEOUT, attempt).await;
 }
 
 /// Returns the HTTP status that a device gets when it reads its own scl.
@@ -213,7 +213,7 @@ async fn until_data_status(edge: &Edge, user: &str, expected: u16) {
         status if status == expected => Ok(()),
         status => Err(format!("{user} gets {status} and not {expected}")),
     };
-    eventually(PATIENCE, attempt).await;
+    eventually(TIMEOUT, attempt).await;
 }
 
 /// Waits until the device `a` can no longer authenticate. Probes with OMA DM, because an Inform would replace an open

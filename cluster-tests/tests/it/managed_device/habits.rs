@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_tests::body::element;
 use cluster_tests::cluster::Config;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks, Kind, Parameter};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 use futures_util::future::join_all;
@@ -17,10 +17,10 @@ const TRIES: usize = 8;
 
 /// Returns each device with its quirks and the expected fault code of its firmware update. An empty code means that the
 /// outcome is still unknown.
-fn devices() -> Vec<(&'static str, Habits, &'static str)> {
+fn devices() -> Vec<(&'static str, Quirks, &'static str)> {
     macro_rules! devices {
         ($($code:literal: $($habit:ident),+;)+) => {
-            vec![$($((stringify!($habit), Habits { $habit: true, ..Habits::default() }, $code)),+),+]
+            vec![$($((stringify!($habit), Quirks { $habit: true, ..Quirks::default() }, $code)),+),+]
         };
     }
     let mut devices = devices! {
@@ -37,8 +37,8 @@ fn devices() -> Vec<(&'static str, Habits, &'static str)> {
         // These devices drop the session that carries the command.
         "": no_transfer_complete, second_inform;
     };
-    devices.push(("names_max", Habits { names_max: 5, ..Habits::default() }, "0"));
-    let silent = Habits { names_max: 5, hangs_up_above_names_max: true, ..Habits::default() };
+    devices.push(("names_max", Quirks { names_max: 5, ..Quirks::default() }, "0"));
+    let silent = Quirks { names_max: 5, hangs_up_above_names_max: true, ..Quirks::default() };
     devices.push(("hangs_up_above_names_max", silent, "0"));
     devices
 }
@@ -70,7 +70,7 @@ async fn manage(
     edge: &Edge,
     files: &FileServer,
     name: &str,
-    habits: Habits,
+    habits: Quirks,
     code: &str,
 ) -> Result<(), String> {
     let model = ("Device.DeviceInfo.ModelName".to_owned(), Parameter::read_only(Kind::Text, "Größe 5"));
@@ -106,7 +106,7 @@ async fn manage(
 fn a_restart_waits_for_a_download_to_finish() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
-        let habits = Habits { restart_ends_transfers: true, ..Habits::default() };
+        let habits = Quirks { restart_ends_transfers: true, ..Quirks::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("a session");
         let files = FileServer::start().await;

@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::{Edge, PATIENCE, execute};
+use super::{Edge, TIMEOUT, execute};
 use crate::support::{application, cluster, expect, waiting};
 
 const POSITION: &str = r#"{"type": "Feature", "geometry": {"type": "Point", "coordinates": [9.25, 48.5]},
@@ -68,7 +68,7 @@ fn hooks_wake_and_locate_a_device() {
             let sms = questions.iter().find(|question| question["to"] == "tel:+15550100");
             sms.cloned().ok_or_else(|| format!("no SMS: {questions:?}"))
         };
-        let sms = eventually(PATIENCE, sms_request).await;
+        let sms = eventually(TIMEOUT, sms_request).await;
         assert_eq!(sms["scl"], "a");
         let notification =
             BASE64_STANDARD.decode(sms["notification"].as_str().expect("a text")).expect("Base64");
@@ -93,7 +93,7 @@ fn hooks_wake_and_locate_a_device() {
             let reply = fleet.request("GET", latest, &[("accept", "*/*")], b"").await.expect("a reply");
             if reply.status == 200 { Ok(reply) } else { Err(format!("no position: {:?}", questions.lock())) }
         };
-        let reply = eventually(PATIENCE.saturating_sub(start.elapsed()), read_position).await;
+        let reply = eventually(TIMEOUT.saturating_sub(start.elapsed()), read_position).await;
         let position: Value = serde_json::from_slice(&reply.body).expect("JSON");
         assert_eq!((&position["lat"], &position["src"]), (&48.5.into(), &"server".into()), "{position}");
         assert!(questions.lock().iter().any(|question| question["device"] == "+15550100"));

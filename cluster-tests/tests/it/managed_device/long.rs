@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_tests::body::element;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks, Kind, Parameter};
 
 use super::{ended, execute, fault_code, sessions, start_for_device};
 use crate::support::{expect, waiting};
@@ -21,7 +21,7 @@ fn a_large_response_does_not_block_commands() {
         for (name, length) in [("Log", 270_000), ("Core", 5 << 20), ("Level", 1)] {
             parameters.push((format!("Device.X_ACME.Logs.{name}"), text(length)));
         }
-        let habits = Habits { lists_everything: true, ..Habits::default() };
+        let habits = Quirks { lists_everything: true, ..Quirks::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, parameters, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("an Inform with all parameters");
 

@@ -9,7 +9,7 @@ use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 
-use super::{PATIENCE, ended, execute, fault_code, sessions, start_for_device, start_replicated};
+use super::{TIMEOUT, ended, execute, fault_code, sessions, start_for_device, start_replicated};
 use crate::support::{alone, expect, waiting};
 
 const MGMT_OBJS: &str = "/m2m/scls/a/mgmtObjs";
@@ -142,7 +142,7 @@ fn the_actions_of_etsi_types_reach_a_device() {
                 element_of(&mut application, "restart/rebootAction", "reboot").await;
                 let execute = async |application: &mut Device, action: &str, status: u16| {
                     let target = format!("{MGMT_OBJS}/{action}");
-                    let until = std::time::Instant::now() + PATIENCE;
+                    let until = std::time::Instant::now() + TIMEOUT;
                     let mut reply = application.request("POST", &target, &[], b"").await;
                     // A leadership transfer happens soon after initialization, and an action in progress does not
                     // survive it.
@@ -220,12 +220,12 @@ async fn wait_for_element(application: &mut Device, resource: &str, name: &str, 
         actual if actual == text => Ok(()),
         actual => Err(format!("{resource}: {name} is still {actual:?}")),
     };
-    eventually(PATIENCE, attempt).await;
+    eventually(TIMEOUT, attempt).await;
 }
 
 /// Waits until a resource below the device's mgmtObjs has an element of this name, and returns its text.
 async fn element_of(application: &mut Device, resource: &str, name: &str) -> String {
-    eventually(PATIENCE, async || read_element(application, resource, name).await).await
+    eventually(TIMEOUT, async || read_element(application, resource, name).await).await
 }
 
 async fn read_element(application: &mut Device, resource: &str, name: &str) -> Result<String, String> {

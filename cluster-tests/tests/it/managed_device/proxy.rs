@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use cluster_tests::cluster::{Config, free_ports};
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::process::Process;
 use tempfile::TempDir;
@@ -63,7 +63,7 @@ fn a_device_behind_a_proxy_gets_only_its_own_commands() {
         registered(&cluster, "a").await;
         let mut application = registered(&cluster, "b").await;
         let device = |user, no_cookie| {
-            let habits = Habits { no_cookie, ..Habits::default() };
+            let habits = Quirks { no_cookie, ..Quirks::default() };
             CwmpBox::new(cwmp_box::Config { edge: proxy.address.clone(), habits, ..edge.device(user) })
         };
         let one = device("a", true);

@@ -6,12 +6,12 @@ use banyan_testkit::certificates::Factory;
 use cluster_tests::body;
 use cluster_tests::certificates::tls_client;
 use cluster_tests::cluster::{Cluster, Config, free_ports};
-use cluster_tests::cwmp_box::{self, CwmpBox, Habits, SessionError};
+use cluster_tests::cwmp_box::{self, CwmpBox, Quirks, SessionError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::{Edge, PATIENCE, execute, outcome, registered, sessions, start_for_device};
+use super::{Edge, TIMEOUT, execute, outcome, registered, sessions, start_for_device};
 use crate::support::{beside, cluster, expect, waiting};
 
 #[test]
@@ -80,7 +80,7 @@ fn a_device_authenticates_with_its_certificate() {
         expect("its deviceInfo", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
 
         cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while post(&address, &factory, "00D09E-S1", "", inform).await.0 != 401 {
             assert!(Instant::now() < until, "the certificate of a removed device is still accepted");
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -113,8 +113,8 @@ fn a_device_is_added_without_restarting_the_edge() {
         let device = CwmpBox::new(edge.device("b"));
         assert!(matches!(device.session(["1 BOOT"]).await, Err(SessionError::Refused(401))));
         listed(&cluster, |list| list.contains("unknown user") && list.contains(" b ")).await;
-        edge.let_in(&["b"]);
-        let until = Instant::now() + PATIENCE;
+        edge.write_credentials(&["b"]);
+        let until = Instant::now() + TIMEOUT;
         while device.session(["1 BOOT"]).await.is_err() {
             assert!(Instant::now() < until, "it is still refused");
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -130,14 +130,14 @@ fn a_device_that_cannot_authenticate_is_logged_and_listed() {
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         registered(&cluster, "b").await;
         let device = |user, habits| CwmpBox::new(cwmp_box::Config { habits, ..edge.device(user) });
-        let new = device("a", Habits { stops_at_challenge: true, ..Habits::default() });
+        let new = device("a", Quirks { stops_at_challenge: true, ..Quirks::default() });
         assert!(matches!(new.session(["0 BOOTSTRAP"]).await, Err(SessionError::Refused(401))));
-        let nameless = device("b", Habits { no_cookie: true, login_once: true, ..Habits::default() });
+        let nameless = device("b", Quirks { no_cookie: true, login_once: true, ..Quirks::default() });
         assert!(matches!(nameless.session(["0 BOOTSTRAP"]).await, Err(SessionError::Refused(401))));
         listed(&cluster, |list| list.contains("does not log in") && list.contains("devices.direct")).await;
         let log = edge.process.as_ref().expect("it runs").log();
         assert_eq!(log.matches("a device was refused").count(), 2, "{log}");
-        device("a", Habits::default()).session(["0 BOOTSTRAP"]).await.expect("it has got its password");
+        device("a", Quirks::default()).session(["0 BOOTSTRAP"]).await.expect("it has got its password");
         listed(&cluster, |list| !list.contains("does not log in")).await;
     });
 }
@@ -147,7 +147,7 @@ fn without_a_proxy_a_device_can_be_identified_by_its_connection() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, mut edge, mut application) = start_for_device("a").await;
         edge.restart_with("devices.direct = true\n").await;
-        let habits = Habits { no_cookie: true, login_once: true, ..Habits::default() };
+        let habits = Quirks { no_cookie: true, login_once: true, ..Quirks::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("a session");
         expect("it", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
@@ -156,7 +156,7 @@ fn without_a_proxy_a_device_can_be_identified_by_its_connection() {
 
 /// Waits until the list of rejected devices satisfies `is_so`.
 pub(super) async fn listed(cluster: &Cluster, is_so: impl Fn(&str) -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let list = cluster.ctl(&["device", "strangers"], 0).await.expect("a list");
         if is_so(&list) {

@@ -3,24 +3,24 @@
 use std::time::Duration;
 
 use cluster_tests::cluster::Config;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
 use futures_util::future::join_all;
 
 use super::{Edge, all_registered, ended, execute, fault_code};
 use crate::support::{beside, cluster};
 
-fn devices() -> Vec<(&'static str, Habits)> {
-    let on = Habits::default();
+fn devices() -> Vec<(&'static str, Quirks)> {
+    let on = Quirks::default();
     vec![
-        ("exact_authorization", Habits { exact_authorization: true, ..on }),
-        ("folded_challenge", Habits { folded_challenge: true, ..on }),
-        ("keeps_credentials", Habits { keeps_credentials: true, ..on }),
-        ("exits_at_restart", Habits { exits_at_restart: true, ..on }),
-        ("challenge_without_qop", Habits { challenge_without_qop: true, ..on }),
-        ("challenge_without_commas", Habits { challenge_without_commas: true, ..on }),
-        ("challenge_with_opaque", Habits { challenge_with_opaque: true, ..on }),
-        ("basic_challenge", Habits { basic_challenge: true, ..on }),
-        ("short_cnonce", Habits { short_cnonce: true, ..on }),
+        ("exact_authorization", Quirks { exact_authorization: true, ..on }),
+        ("folded_challenge", Quirks { folded_challenge: true, ..on }),
+        ("keeps_credentials", Quirks { keeps_credentials: true, ..on }),
+        ("exits_at_restart", Quirks { exits_at_restart: true, ..on }),
+        ("challenge_without_qop", Quirks { challenge_without_qop: true, ..on }),
+        ("challenge_without_commas", Quirks { challenge_without_commas: true, ..on }),
+        ("challenge_with_opaque", Quirks { challenge_with_opaque: true, ..on }),
+        ("basic_challenge", Quirks { basic_challenge: true, ..on }),
+        ("short_cnonce", Quirks { short_cnonce: true, ..on }),
     ]
 }
 

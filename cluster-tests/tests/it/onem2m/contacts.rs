@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::support::{beside, cluster};
 
 const JSON: &str = "Content-Type: application/json\r\n";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a socket that refuses connections, and its URL.
 fn refusing() -> (TcpSocket, String) {
@@ -75,7 +75,7 @@ fn a_request_moves_on_to_the_next_point_of_contact_unless_it_may_have_arrived() 
             let response =
                 operator.send("POST", &format!("{id}/x"), &headers, "{}").await.expect("a response");
             assert!((200..300).contains(&response.status), "{id}: {} {}", response.status, response.text);
-            let arrived = gateway.wait("/m2m/x", PATIENCE, |all| !all.is_empty()).await.expect("it arrives");
+            let arrived = gateway.wait("/m2m/x", TIMEOUT, |all| !all.is_empty()).await.expect("it arrives");
             assert_eq!(arrived.len(), 1, "{id}");
         }
 
@@ -90,7 +90,7 @@ fn a_request_moves_on_to_the_next_point_of_contact_unless_it_may_have_arrived() 
         }
         assert_eq!(statuses, [502, 200, 200]);
         assert_eq!(
-            gateway.wait("/m2m/x", PATIENCE, |all| all.len() >= 2).await.expect("they arrive").len(),
+            gateway.wait("/m2m/x", TIMEOUT, |all| all.len() >= 2).await.expect("they arrive").len(),
             2
         );
         assert!(requests.try_recv().is_ok() && requests.try_recv().is_err(), "exactly one went to the first");
@@ -105,6 +105,6 @@ fn a_request_moves_on_to_the_next_point_of_contact_unless_it_may_have_arrived() 
         for code in [5103, 2000, 2000] {
             application.send("POST", "Cpoa", JSON, r#"{"on":1}"#).await.expect("a response").expect(code);
         }
-        assert_eq!(receiver.wait("/n", PATIENCE, |all| all.len() >= 2).await.expect("they arrive").len(), 2);
+        assert_eq!(receiver.wait("/n", TIMEOUT, |all| all.len() >= 2).await.expect("they arrive").len(), 2);
     });
 }

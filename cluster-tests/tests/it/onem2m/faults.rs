@@ -34,7 +34,7 @@ fn every_event_is_notified_in_order_across_leader_kills() {
         let subscription = json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": [receiver.contact("/all")] } });
         application.create("cse-in/watched/data", 23, &subscription).await.expect("a response").expect(2001);
         // Slower than the writer, so that events queue up and one is in flight during each kill.
-        receiver.answer_after(Duration::from_millis(40));
+        receiver.respond_after(Duration::from_millis(40));
         let mut acknowledged = Vec::new();
         for round in 0..3 {
             for number in round * 20..(round + 1) * 20 {
@@ -67,7 +67,7 @@ fn every_event_is_notified_in_order_across_leader_kills() {
 }
 
 /// Retries a registration until the outcome is definite.
-async fn register_patiently(edge: &str, id: &str, name: &str) -> Response {
+async fn register_with_retries(edge: &str, id: &str, name: &str) -> Response {
     let mut application = Application::new(edge, id);
     loop {
         let response = application.create("cse-in", 2, &ae(name)).await.expect("a response");
@@ -102,8 +102,8 @@ fn a_name_has_one_holder_and_an_orphaned_reservation_expires() {
                 sleep(Duration::from_millis(10 * number)).await;
                 let ids = [format!("Ca{name}"), format!("Cb{name}")];
                 let (a, b) = tokio::join!(
-                    register_patiently(&edges[0], &ids[0], name),
-                    register_patiently(&edges[1], &ids[1], name)
+                    register_with_retries(&edges[0], &ids[0], name),
+                    register_with_retries(&edges[1], &ids[1], name)
                 );
                 let is_registered = |response: &Response| matches!(response.code, 2001 | 4117);
                 let codes = [a.code, b.code];
@@ -141,12 +141,12 @@ fn a_name_has_one_holder_and_an_orphaned_reservation_expires() {
                 administrator.retrieve(&format!("cse-in/{name}")).await.expect("a response").expect(2000);
             assert_eq!(shown["m2m:ae"]["aei"], **id);
             administrator.send("DELETE", id, "", "").await.expect("a response").expect(2002);
-            register_patiently(&edges[1], &format!("Cnext{name}"), name).await.expect(2001);
+            register_with_retries(&edges[1], &format!("Cnext{name}"), name).await.expect(2001);
             let shown =
                 administrator.retrieve(&format!("cse-in/{name}")).await.expect("a response").expect(2000);
             assert_eq!(shown["m2m:ae"]["aei"], format!("Cnext{name}"), "the edge cached the old holder");
         }
-        register_patiently(&edges[0], "Cheir", "orphan").await.expect(2001);
+        register_with_retries(&edges[0], "Cheir", "orphan").await.expect(2001);
         assert!(claimed_at.elapsed() > Duration::from_secs(25), "a name reservation lasts 30 s");
     });
 }

@@ -25,7 +25,7 @@ use cluster_tests::subscriber::Subscriber;
 use serde_json::Value as Json;
 use tokio::time::sleep;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait before concluding that no notification will arrive.
 const QUIET: Duration = Duration::from_millis(500);
 
@@ -52,7 +52,7 @@ pub(super) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
             .fold(line.to_owned(), |line, (name, value)| line.replace(name, value));
         let (step, deadline) = line
             .strip_prefix("soon ")
-            .map_or((&*line, Instant::now()), |step| (step, Instant::now() + PATIENCE));
+            .map_or((&*line, Instant::now()), |step| (step, Instant::now() + TIMEOUT));
         while let Err(fault) = player.step(step, &edges[at % edges.len()]).await {
             if Instant::now() >= deadline {
                 faults.push(format!(
@@ -74,7 +74,7 @@ impl Player {
         let (who, request) = action.split_once(' ').ok_or("no step")?;
         if who == "notified" || who == "quiet" {
             let taken = self.taken.entry(request.to_owned()).or_default();
-            let within = if who == "quiet" { QUIET } else { PATIENCE };
+            let within = if who == "quiet" { QUIET } else { TIMEOUT };
             return match (self.receiver.wait(request, within, |all| all.len() > *taken).await, who) {
                 (Ok(all), "notified") => {
                     *taken += 1;

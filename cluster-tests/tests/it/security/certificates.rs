@@ -20,7 +20,7 @@ pub(super) const CERTIFICATE_REQUIRED: u8 = 116;
 
 #[test]
 fn an_invalid_device_certificate_gets_no_session() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     beside(LIMIT, || async {

@@ -15,7 +15,7 @@ use super::provisioned::{Node, Psk};
 use super::{LIMIT, handshake};
 use crate::support::{beside, cluster};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than an edge caches an unknown identity.
 const KNOWN_WITHIN: Duration = Duration::from_secs(15);
 
@@ -34,7 +34,7 @@ async fn post(address: &str, of: &Factory, trusts: &Factory, body: &str) -> std:
         let status = answer.get(9..12).and_then(|status| status.parse().ok());
         Ok((status.ok_or_else(|| std::io::Error::other(answer.clone()))?, answer))
     };
-    tokio::time::timeout(ANSWER_WITHIN, asking).await.expect("an answer, or a refusal")
+    tokio::time::timeout(RESPONSE_TIMEOUT, asking).await.expect("an answer, or a refusal")
 }
 
 fn body(node: &Node, psk: &Psk, index: u32) -> String {
@@ -46,7 +46,7 @@ fn body(node: &Node, psk: &Psk, index: u32) -> String {
 }
 
 /// Retries a handshake until the edge no longer caches the identity as unknown.
-async fn comes_in(cluster: &Cluster, edge: usize, psk: &Psk) {
+async fn connects(cluster: &Cluster, edge: usize, psk: &Psk) {
     let connector = PskConnector::new(&ConnectorConfig::default()).expect("OpenSSL can be set up");
     let address = cluster.mid(edge).psk.clone();
     let coming = async {
@@ -101,7 +101,7 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
             assert_eq!(status, 201, "{answer}");
         }
         for edge in 0..2 {
-            comes_in(&cluster, edge, &first).await;
+            connects(&cluster, edge, &first).await;
         }
         let duplicate = body(&node, &second, 1);
         let (status, answer) =
@@ -113,7 +113,7 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
         let (status, answer) =
             post(cluster.handover(follower), &factory, &factory, &next).await.expect("good");
         assert_eq!(status, 201, "{answer}");
-        comes_in(&cluster, 0, &second).await;
+        connects(&cluster, 0, &second).await;
 
         let lines = cluster.audit(cluster.leader_of_keys().await);
         for result in ["accepted", "refused"] {

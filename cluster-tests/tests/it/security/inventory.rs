@@ -35,7 +35,7 @@ type OfferedSuites = BTreeSet<(String, String)>;
 
 #[test]
 fn listeners_offer_only_the_documented_suites() {
-    if !peer::are_here() || !has_program("sslscan", "sslscan") {
+    if !peer::are_installed() || !has_program("sslscan", "sslscan") {
         return;
     }
     beside(LIMIT, || async {
@@ -68,7 +68,7 @@ fn listeners_offer_only_the_documented_suites() {
 
 #[test]
 fn nodes_offer_mutual_tls_and_nothing_else() {
-    if !peer::are_here() || !has_program("sslscan", "sslscan") {
+    if !peer::are_installed() || !has_program("sslscan", "sslscan") {
         return;
     }
     beside(LIMIT, || async {
@@ -149,7 +149,7 @@ fn scanned(address: &str, factory: &Factory, name: &str) -> OfferedSuites {
 
 /// Returns the suites with which `openssl s_client` connects, trying one at a time with a valid key or certificate.
 fn tried(address: &str, with: &[&str]) -> OfferedSuites {
-    let comes_in = |more: &[&str]| {
+    let connects = |more: &[&str]| {
         // "New, TLSv1.2, Cipher is ...", or "New, (NONE), Cipher is (NONE)".
         let output = peer::probe(address, &[with, more].concat());
         output.contains("Cipher is ") && !output.contains("Cipher is (NONE)")
@@ -160,7 +160,7 @@ fn tried(address: &str, with: &[&str]) -> OfferedSuites {
     assert!(all.len() > 100, "{all:?}");
     let mut offered = OfferedSuites::new();
     for suite in all.iter().filter(|suite| !suite.starts_with("TLS_")) {
-        if comes_in(&["-tls1_2", "-cipher", &format!("{suite}:@SECLEVEL=0")]) {
+        if connects(&["-tls1_2", "-cipher", &format!("{suite}:@SECLEVEL=0")]) {
             offered.insert(("TLSv1.2".to_owned(), (*suite).to_owned()));
         }
     }
@@ -172,12 +172,12 @@ fn tried(address: &str, with: &[&str]) -> OfferedSuites {
         "AES_128_CCM_8_SHA256",
     ] {
         let suite = format!("TLS_{suite}");
-        if comes_in(&["-tls1_3", "-ciphersuites", &suite]) {
+        if connects(&["-tls1_3", "-ciphersuites", &suite]) {
             offered.insert(("TLSv1.3".to_owned(), suite));
         }
     }
     for version in ["-tls1", "-tls1_1"] {
-        assert!(!comes_in(&[version, "-cipher", "ALL:COMPLEMENTOFALL:@SECLEVEL=0"]), "{version}");
+        assert!(!connects(&[version, "-cipher", "ALL:COMPLEMENTOFALL:@SECLEVEL=0"]), "{version}");
     }
     offered
 }

@@ -7,13 +7,13 @@ use banyan_net::mid::{ConnectorConfig, PskConnector};
 use futures_util::{StreamExt, stream};
 
 use super::handshake;
-use super::keeping_keys;
+use super::cluster_with_keys;
 use super::provisioned::{Node, Psk, import};
 use crate::support::alone;
 
 const LIMIT: Duration = Duration::from_secs(240);
 const HANDSHAKES: usize = 1_000;
-const AT_ONCE: usize = 40;
+const CONCURRENCY: usize = 40;
 /// Number of completed handshakes before the kill.
 const KILL_AFTER: usize = 200;
 /// Timeout for a successful handshake with the correct key on a busy machine, including an election and cached
@@ -23,7 +23,7 @@ const RETRY_WITHIN: Duration = Duration::from_secs(40);
 #[test]
 fn the_key_group_leader_dies_during_a_thousand_handshakes() {
     alone(LIMIT, || async {
-        let mut cluster = keeping_keys().await;
+        let mut cluster = cluster_with_keys().await;
         // Use a separate M2M node for each handshake, because an edge caches keys.
         let nodes: Vec<Node> = (0..HANDSHAKES).map(|number| Node::new(&format!("gw-{number}"))).collect();
         for some in nodes.chunks(20) {
@@ -55,7 +55,7 @@ fn the_key_group_leader_dies_during_a_thousand_handshakes() {
                     (right, result.is_ok(), (connector, edge, psk))
                 }
             })
-            .buffer_unordered(AT_ONCE);
+            .buffer_unordered(CONCURRENCY);
         while let Some((right, made, attempt)) = trying.next().await {
             ended += 1;
             if ended == KILL_AFTER {
@@ -80,7 +80,7 @@ fn the_key_group_leader_dies_during_a_thousand_handshakes() {
         assert!(succeeded(&of_right) > 0);
 
         let retried = of_right.into_iter().filter(|(made, _)| !made).map(|(_, attempt)| again(attempt));
-        let waited: Vec<Duration> = stream::iter(retried).buffer_unordered(AT_ONCE).collect().await;
+        let waited: Vec<Duration> = stream::iter(retried).buffer_unordered(CONCURRENCY).collect().await;
         println!(
             "{} retries succeeded, the last one after {:?}",
             waited.len(),

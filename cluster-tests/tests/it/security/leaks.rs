@@ -105,7 +105,7 @@ async fn look_in_metrics(cluster: &Cluster, secrets: &[Secret]) {
 
 #[test]
 fn a_key_appears_in_no_log_metric_or_file() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     beside(LIMIT, || async {

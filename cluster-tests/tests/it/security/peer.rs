@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 const WITHIN: Duration = Duration::from_secs(15);
 
 /// Returns true if both clients are installed; reports a skip if not.
-pub(super) fn are_here() -> bool {
+pub(super) fn are_installed() -> bool {
     has_program("openssl", "openssl") && has_program("gnutls-cli", "gnutls-bin")
 }
 

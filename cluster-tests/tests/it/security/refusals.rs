@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::LIMIT;
-use super::keeping_keys;
+use super::cluster_with_keys;
 use super::peer::{self, hex};
 use super::provisioned::{Node, connect, import};
 use crate::support::{beside, cluster, expect};
@@ -22,11 +22,11 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
 fn impersonating_the_scl_of_another_node_is_denied_and_audited() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     beside(LIMIT, || async {
-        let cluster = keeping_keys().await;
+        let cluster = cluster_with_keys().await;
         let nodes = [Node::new("gw"), Node::new("other")];
         import(&cluster, &nodes).await;
         let address = &cluster.mid(0).psk;

@@ -24,7 +24,7 @@ const ROUNDS: u64 = 5;
 
 #[test]
 fn replaced_files_apply_to_the_next_handshake_without_rejecting_valid_clients() {
-    if !peer::are_here() {
+    if !peer::are_installed() {
         return;
     }
     beside(LIMIT, || async {
@@ -61,7 +61,7 @@ fn replaced_files_apply_to_the_next_handshake_without_rejecting_valid_clients() 
                 let connections = Arc::clone(&connections);
                 tokio::spawn(async move {
                     while !stop.load(Ordering::Relaxed) {
-                        let came = comes_in(Arc::clone(&client), &address).await;
+                        let came = connects(Arc::clone(&client), &address).await;
                         came.unwrap_or_else(|failure| panic!("{what}: {failure}"));
                         connections.fetch_add(1, Ordering::Relaxed);
                     }
@@ -135,7 +135,7 @@ fn shown(factory: &Factory, address: &str) -> String {
 }
 
 /// Opens a new connection and waits for any response, because TLS 1.3 reveals a rejection only then.
-async fn comes_in(client: Arc<ClientConfig>, address: &str) -> std::io::Result<()> {
+async fn connects(client: Arc<ClientConfig>, address: &str) -> std::io::Result<()> {
     let socket = TcpStream::connect(address).await?;
     let name = "nscl".try_into().expect("a name");
     let mut stream = TlsConnector::from(client).connect(name, socket).await?;

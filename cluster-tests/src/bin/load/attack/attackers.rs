@@ -33,7 +33,7 @@ const SOURCE: &str = "127.0.0.2:0";
 const SOURCE_OF_HONEST: &str = "127.0.0.1:0";
 /// Delay before a slow attack reconnects.
 const PAUSE: Duration = Duration::from_millis(250);
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An attack.
 pub(super) struct Attack {
@@ -73,7 +73,7 @@ impl Attack {
             ("slow heads, same source", edge, SOURCE_OF_HONEST, heads),
             ("half handshakes, mid-psk", mid.psk.as_str(), SOURCE, hello.clone()),
             ("half handshakes, HTTPS", &mid.https, SOURCE, hello),
-            ("two readings", edge, SOURCE, Kind::Requests(two_readings().into())),
+            ("two readings", edge, SOURCE, Kind::Requests(ambiguous_heads().into())),
             ("entity bombs", edge, SOURCE, Kind::Requests(bombs().into())),
             ("wrong certificates", &mid.tls, SOURCE, Kind::Certificates(client)),
             ("wrong keys", &mid.psk, SOURCE, Kind::Keys(Arc::new(keys))),
@@ -154,7 +154,7 @@ async fn slow(mut stream: TcpStream, begin: &[u8], trickle: bool, tally: &Tally)
 async fn send_request(mut stream: TcpStream, request: &[u8]) -> io::Result<String> {
     stream.write_all(request).await?;
     let mut answer = Vec::new();
-    let result = timeout(ANSWER_WITHIN, stream.read_to_end(&mut answer)).await;
+    let result = timeout(RESPONSE_TIMEOUT, stream.read_to_end(&mut answer)).await;
     let end = match result {
         Ok(Ok(_)) => "closed",
         Ok(Err(_)) => "reset",
@@ -173,7 +173,7 @@ fn summary(answer: &[u8]) -> String {
 }
 
 /// Returns ambiguous request heads, which two parsers could interpret differently.
-fn two_readings() -> Vec<(&'static str, Vec<u8>)> {
+fn ambiguous_heads() -> Vec<(&'static str, Vec<u8>)> {
     let head = "POST /m2m/applications HTTP/1.1\r\nHost: nscl\r\nFrom: /m2m/applications/mallory\r\nContent-Type: application/xml\r\n";
     let smuggled = "0\r\n\r\nGET /m2m HTTP/1.1\r\nHost: nscl\r\n\r\n";
     vec![

@@ -12,14 +12,14 @@ use cluster_tests::device::Device;
 use cluster_tests::subscriber::Subscriber;
 
 /// Response time of the slow subscriber.
-const SLOW_ANSWER: Duration = Duration::from_millis(500);
+const RESPONSE_DELAY: Duration = Duration::from_millis(500);
 
 /// Compares the producer's median latency on two identical containers, one of which has a subscriber that takes 500 ms
 /// to respond. The subscriber then responds immediately and receives the backlog.
 pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>, String> {
     let edges = cluster.edges();
     let subscriber = Subscriber::start().await;
-    subscriber.answer_after(SLOW_ANSWER);
+    subscriber.respond_after(RESPONSE_DELAY);
     let plain = limited(&edges[0], "unwatched", 10_000, options.bytes).await?;
     let watched = limited(&edges[0], "watched", 10_000, options.bytes).await?;
     let owner = watched.path.split("/containers/").next().unwrap_or_default().to_owned();
@@ -54,11 +54,11 @@ pub(super) async fn run(options: &Options, cluster: &Cluster) -> Result<Vec<Row>
     if notified == 0 {
         return Err("the slow subscriber received no notification, so the results are invalid".to_owned());
     }
-    subscriber.answer_after(Duration::ZERO);
+    subscriber.respond_after(Duration::ZERO);
     let start = Instant::now();
     let mut late_notifies = 0;
     let mut newest = start;
-    while newest.elapsed() < SLOW_ANSWER * 4 {
+    while newest.elapsed() < RESPONSE_DELAY * 4 {
         tokio::time::sleep(Duration::from_millis(10)).await;
         let received = subscriber.received("/slow").len() - notified;
         if received > late_notifies {

@@ -62,7 +62,7 @@ pub(crate) async fn run(
 
         let backup = folder.join(format!("backup-{size}"));
         restart_and_back_up(&mut cluster, size, &backup).await?;
-        found(folder.join(format!("restored-{size}")), shards, backup, size).await?;
+        restore_cluster(folder.join(format!("restored-{size}")), shards, backup, size).await?;
     }
     drop(cluster);
     let Some(size) = copied else { return Ok(()) };
@@ -71,7 +71,7 @@ pub(crate) async fn run(
     let backup = folder.join("copies");
     let original = folder.join(format!("backup-{filled}"));
     copies::write(&original, &backup, filled - 1, filled..size).await.map_err(|error| error.to_string())?;
-    let mut cluster = found(folder.join("copied"), shards, backup.clone(), size).await?;
+    let mut cluster = restore_cluster(folder.join("copied"), shards, backup.clone(), size).await?;
     // Free the disk space for the next backup.
     std::fs::remove_dir_all(&backup).map_err(text)?;
     let memory = resident_bytes(cluster.node_pids()[0]).map_err(text)?;
@@ -98,7 +98,7 @@ async fn restart_and_back_up(cluster: &mut Cluster, size: u64, backup: &Path) ->
     Ok(())
 }
 
-async fn found(folder: PathBuf, shards: u64, backup: PathBuf, size: u64) -> Result<Cluster, String> {
+async fn restore_cluster(folder: PathBuf, shards: u64, backup: PathBuf, size: u64) -> Result<Cluster, String> {
     let mut cluster = prepare(folder, shards, Some(backup));
     println!("restore from the backup: {:.2?}", start(&mut cluster).await?);
     check(&cluster.edges()[0], size).await?;

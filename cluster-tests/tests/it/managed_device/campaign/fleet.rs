@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use cluster_tests::body::{self, element, elements};
 use cluster_tests::cluster::{Cluster, Config};
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 use serde_json::Value as Json;
 
 use super::{CAMPAIGNS, campaign, has_ended, number, progress_when};
-use crate::managed_device::{Edge, PATIENCE, all_registered, sessions};
+use crate::managed_device::{Edge, TIMEOUT, all_registered, sessions};
 use crate::support::{cluster, expect, waiting};
 
 const LIMIT: Duration = Duration::from_secs(240);
@@ -116,7 +116,7 @@ fn each_device_gets_the_command_once_although_the_group_changes() {
 #[test]
 fn a_first_stage_that_reaches_no_device_is_repeated_with_other_devices() {
     waiting(LIMIT, || async {
-        let habits = Habits { downloads_fail: true, ..Habits::default() };
+        let habits = Quirks { downloads_fail: true, ..Quirks::default() };
         let mut fleet = Fleet::start(8, |_, config| cwmp_box::Config { habits, ..config }).await;
         let silent = ["silent-0", "silent-1"];
         all_registered(&fleet.cluster, &silent).await;
@@ -142,7 +142,7 @@ fn the_target_version_decides_which_devices_succeed_and_which_are_left_alone() {
 
         // The devices report a successful transfer, but restart with their old version.
         fleet.start_campaign("rollback", "<c:version>3.0</c:version><c:minutes>1</c:minutes>").await;
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while fleet.downloads() != [1, 2] {
             assert!(Instant::now() < until, "{:?}", fleet.downloads());
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -2,7 +2,7 @@
 
 /// The quirks of a device, all off by default. Each field describes what the device does if the field is true.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Habits {
+pub struct Quirks {
     // HTTP.
     /// Never returns the cookie.
     pub no_cookie: bool,
