@@ -26,8 +26,8 @@ impl Binaries {
 ///
 /// # Panics
 /// The binaries have already been built.
-pub fn use_directory(folder: &Path) {
-    BUILT.set(Binaries::in_directory(folder)).expect("the binaries are chosen before their first use");
+pub fn use_directory(dir: &Path) {
+    BUILT.set(Binaries::in_directory(dir)).expect("the binaries are chosen before their first use");
 }
 
 /// Builds both binaries on the first call, and returns their paths. If `BANYAN_PROGRAMS` names a directory, the
@@ -42,13 +42,10 @@ pub fn build() -> &'static Binaries {
         }
         // A test binary runs from `<target>/<profile>/deps`, other binaries from `<target>/<profile>`.
         let program = std::env::current_exe().expect("the current executable has a path");
-        let folder = program.parent().expect("the executable has a parent directory");
-        let folder = if folder.ends_with("deps") {
-            folder.parent().expect("deps is in a profile directory")
-        } else {
-            folder
-        };
-        let profile = folder.file_name().expect("a profile has a name");
+        let dir = program.parent().expect("the executable has a parent directory");
+        let dir =
+            if dir.ends_with("deps") { dir.parent().expect("deps is in a profile directory") } else { dir };
+        let profile = dir.file_name().expect("a profile has a name");
         // `debug` is the only directory that is not named after its profile.
         let profile = if profile == "debug" { OsStr::new("dev") } else { profile };
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
@@ -66,11 +63,11 @@ pub fn build() -> &'static Binaries {
             ])
             .arg(profile)
             .arg("--target-dir")
-            .arg(folder.parent().expect("the profile directory is in the target directory"))
+            .arg(dir.parent().expect("the profile directory is in the target directory"))
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()
             .expect("cargo can be run");
         assert!(status.success(), "failed to build the binaries under test: {status}");
-        Binaries::in_directory(folder)
+        Binaries::in_directory(dir)
     })
 }

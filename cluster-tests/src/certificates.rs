@@ -11,7 +11,8 @@ use banyan_testkit::certificates::Factory;
 /// There is no such certificate.
 pub fn tls_client(factory: &Factory, name: &str, server: &Factory) -> Arc<ClientConfig> {
     let [certificate, key] = factory.pair(name);
-    tls::client(&server.path("ca.pem"), Some(&KeyFiles { certificate, key })).expect("the certificate files are valid")
+    tls::client(&server.path("ca.pem"), Some(&KeyFiles { certificate, key }))
+        .expect("the certificate files are valid")
 }
 
 /// Returns the options with which `openssl s_client` presents this certificate.

@@ -114,9 +114,7 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
 /// Returns the message of a panic.
 fn reason(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("panic without a message")
-        .to_owned()
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("panic without a message").to_owned()
 }
 
 /// Returns the faults that are possible on this machine, and the network that they need.

@@ -19,10 +19,10 @@ mod config;
 mod connection_requests;
 mod data_model;
 mod edge_connection;
-mod quirks;
 mod login;
 mod message;
 mod procedures;
+mod quirks;
 mod run;
 mod tasks;
 #[cfg(test)]
@@ -394,13 +394,13 @@ impl CwmpBox {
         let document = self.parse(question)?;
         let question = Message::read(&document).map_err(malformed)?;
         let habits = self.habits;
-        let answer = match self.state.lock().answer(&question) {
+        let response = match self.state.lock().answer(&question) {
             Ok(content) => habits.message(question.id, &format!("{}Response", question.name), &content),
             Err(Refusal::Fault(fault)) => habits.message(question.id, "Fault", &habits.fault(&fault)),
             Err(Refusal::EmptyRequest) => String::new(),
             Err(Refusal::HangUp) => return Err(SessionError::HungUp),
         };
-        Ok((question.name.to_owned(), answer))
+        Ok((question.name.to_owned(), response))
     }
 }
 

@@ -147,13 +147,13 @@ impl Device {
             _ => Connection::open(&self.edges[self.current], Duration::from_secs(2)).await?,
         };
         let reply = {
-            let answer = tokio::time::timeout(self.timeout, connection.send(request, no_body))
+            let response = tokio::time::timeout(self.timeout, connection.send(request, no_body))
                 .await
                 .map_err(|_| Error::TimedOut(self.timeout))??;
             Reply {
-                status: answer.status,
-                headers: answer.headers().map(|(n, v)| (n.to_owned(), v.to_owned())).collect(),
-                body: answer.body.to_vec(),
+                status: response.status,
+                headers: response.headers().map(|(n, v)| (n.to_owned(), v.to_owned())).collect(),
+                body: response.body.to_vec(),
             }
         };
         self.connection = Some(connection);

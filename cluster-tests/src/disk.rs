@@ -61,22 +61,22 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates the disk for the process that works on `folder`. The shim and the control file are created in `work`.
+    /// Creates the disk for the process that works on `dir`. The shim and the control file are created in `work`.
     ///
     /// # Errors
     /// There is no C compiler, or `work` cannot be written.
-    pub fn new(folder: &Path, work: &Path) -> Result<Disk, String> {
+    pub fn new(dir: &Path, work: &Path) -> Result<Disk, String> {
         let text = |error: std::io::Error| format!("{}: {error}", work.display());
         let shim = compile_shim(work)?;
-        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
         let path = work.join(format!("{name}.disk"));
         let control = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let control = control.map_err(text)?;
         control.set_len(SIZE).map_err(text)?;
-        let mut below = fs::canonicalize(work).map_err(text)?.join(folder.file_name().unwrap_or_default());
+        let mut below = fs::canonicalize(work).map_err(text)?.join(dir.file_name().unwrap_or_default());
         below.push("");
         control.write_all_at(below.as_os_str().as_bytes(), FOLDER_AT).map_err(text)?;
-        Ok(Disk { shim, folder: folder.to_owned(), path, control })
+        Ok(Disk { shim, folder: dir.to_owned(), path, control })
     }
 
     /// Enables power cuts from the process's next start: overwritten data is saved until the next sync.
@@ -178,8 +178,8 @@ impl Disk {
 }
 
 /// Indexes the regular files below a directory by the names that the shim uses: inode and creation time.
-fn index_by_inode(folder: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn index_by_inode(dir: &Path, files: &mut HashMap<String, PathBuf>) -> std::io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
         if metadata.is_dir() {
@@ -258,10 +258,10 @@ mod tests {
 
     /// Returns a disk for fault injection and its directory; `None` if this machine does not support it.
     fn disk(work: &Path) -> Option<(Disk, PathBuf)> {
-        let folder = work.join("data");
-        fs::create_dir(&folder).unwrap();
-        let disk = Disk::new(&folder, work).inspect_err(|why| banyan_testkit::skip::report("cc", why));
-        Some((disk.ok()?, folder))
+        let dir = work.join("data");
+        fs::create_dir(&dir).unwrap();
+        let disk = Disk::new(&dir, work).inspect_err(|why| banyan_testkit::skip::report("cc", why));
+        Some((disk.ok()?, dir))
     }
 
     /// Writes four bytes to a file and syncs it; returns true on success.
@@ -275,8 +275,8 @@ mod tests {
     #[test]
     fn syncs_and_writes_below_one_directory_fail_as_often_as_configured() {
         let work = tempfile::tempdir().unwrap();
-        let Some((disk, folder)) = disk(work.path()) else { return };
-        let inside = folder.join("file");
+        let Some((disk, dir)) = disk(work.path()) else { return };
+        let inside = dir.join("file");
         let outside = work.path().join("data.not");
         assert!(write(&disk, &inside), "no fault is active");
         disk.fail_syncs(Failure::Device, 1);
@@ -297,9 +297,9 @@ mod tests {
     #[test]
     fn a_power_cut_discards_unsynced_writes() {
         let work = tempfile::tempdir().unwrap();
-        let Some((disk, folder)) = disk(work.path()) else { return };
+        let Some((disk, dir)) = disk(work.path()) else { return };
         disk.keep_replaced().unwrap();
-        let file = folder.join("file");
+        let file = dir.join("file");
         let write = |text: &str, at: usize, sync: bool| {
             let mut command = Command::new("dd");
             command.args(["bs=1", "conv=notrunc", "status=none", &format!("seek={at}")]);

@@ -26,13 +26,13 @@ impl Server {
     ///
     /// # Panics
     /// The loopback has no free port.
-    pub async fn start<A, F, B>(answer: A) -> Server
+    pub async fn start<A, F, B>(response: A) -> Server
     where
         A: Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
     {
-        Server::start_at("127.0.0.1", answer).await
+        Server::start_at("127.0.0.1", response).await
     }
 
     /// Like [`Server::start`], on another address of this machine.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::network::{UNUSED_MAC, PREFIX, ip, output, remove_orphans};
+use crate::network::{PREFIX, UNUSED_MAC, ip, output, remove_orphans};
 
 /// Name of a member's interface in its namespace.
 const OWN: &str = "eth0";
@@ -138,7 +138,8 @@ impl Lan {
         if from != to && self.dropped_routes.lock().insert((from, to)) {
             let place = &self.places[from];
             let address = self.address(to);
-            let neighbour = ["neigh", "replace", &address, "lladdr", UNUSED_MAC, "dev", OWN, "nud", "permanent"];
+            let neighbour =
+                ["neigh", "replace", &address, "lladdr", UNUSED_MAC, "dev", OWN, "nud", "permanent"];
             ip(&[&["-n", place], &neighbour[..]].concat()).expect("the neighbor entry can be replaced");
         }
     }
@@ -264,7 +265,10 @@ mod tests {
         let bad = measure();
         lan.repair();
         let mended = measure();
-        assert!(bad > std::time::Duration::from_secs(1), "40 responses, 32 ms each: {bad:?}, before {good:?}");
+        assert!(
+            bad > std::time::Duration::from_secs(1),
+            "40 responses, 32 ms each: {bad:?}, before {good:?}"
+        );
         assert!(mended < bad / 2, "{mended:?}");
     }
 }

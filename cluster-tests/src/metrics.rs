@@ -18,13 +18,13 @@ impl Metrics {
         let within = Duration::from_secs(2);
         let mut connection = Connection::open(admin, within).await?;
         let request = format!("GET /metrics HTTP/1.1\r\nhost: {admin}\r\n\r\n");
-        let answer = tokio::time::timeout(within, connection.send(request.as_bytes(), false))
+        let response = tokio::time::timeout(within, connection.send(request.as_bytes(), false))
             .await
             .map_err(|_| Error::TimedOut(within))??;
-        if answer.status != 200 {
+        if response.status != 200 {
             return Err(Error::Malformed("/metrics did not return 200"));
         }
-        Ok(Metrics::parse(&String::from_utf8_lossy(answer.body)))
+        Ok(Metrics::parse(&String::from_utf8_lossy(response.body)))
     }
 
     fn parse(text: &str) -> Metrics {

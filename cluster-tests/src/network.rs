@@ -107,8 +107,10 @@ impl Namespace {
         match self.cut.take().expect("the link is cut") {
             Cut::Down => self.inside(&["link", "set", "wan", "up"]).expect("the link can be set up"),
             Cut::Silent => {
-                ip(&["neigh", "del", &self.address(2), "dev", &self.outside[0]]).expect("the neighbor entry can be deleted");
-                self.inside(&["neigh", "del", &self.address(1), "dev", "wan"]).expect("the neighbor entry can be deleted");
+                ip(&["neigh", "del", &self.address(2), "dev", &self.outside[0]])
+                    .expect("the neighbor entry can be deleted");
+                self.inside(&["neigh", "del", &self.address(1), "dev", "wan"])
+                    .expect("the neighbor entry can be deleted");
             }
         }
     }

@@ -99,12 +99,12 @@ impl Application {
             Some(connection) => connection,
             None => Connection::open(edge, CONNECT_WITHIN).await?,
         };
-        let answer = connection.send(request.as_bytes(), false).await?;
+        let reply = connection.send(request.as_bytes(), false).await?;
         let response = Response {
-            status: answer.status,
-            code: answer.header("x-m2m-rsc").and_then(|code| code.parse().ok()).unwrap_or(0),
-            headers: answer.headers().map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect(),
-            text: String::from_utf8_lossy(answer.body).into_owned(),
+            status: reply.status,
+            code: reply.header("x-m2m-rsc").and_then(|code| code.parse().ok()).unwrap_or(0),
+            headers: reply.headers().map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect(),
+            text: String::from_utf8_lossy(reply.body).into_owned(),
         };
         self.connection = Some(connection);
         Ok(response)

@@ -83,7 +83,10 @@ impl Process {
                 return Ok(status);
             }
             if Instant::now() > until {
-                return Err(std::io::Error::other(format!("{} is still running after {within:?}", self.name)));
+                return Err(std::io::Error::other(format!(
+                    "{} is still running after {within:?}",
+                    self.name
+                )));
             }
             std::thread::sleep(POLL);
         }

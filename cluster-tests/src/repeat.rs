@@ -60,9 +60,10 @@ impl Drop for Seed {
 /// The variable is not a number.
 pub fn value_of(variable: &str, short: u64) -> u64 {
     match std::env::var(variable) {
-        Ok(text) => {
-            text.replace('_', "").parse().unwrap_or_else(|_| panic!("{variable}: expected a number, got {text:?}"))
-        }
+        Ok(text) => text
+            .replace('_', "")
+            .parse()
+            .unwrap_or_else(|_| panic!("{variable}: expected a number, got {text:?}")),
         Err(_) => short,
     }
 }

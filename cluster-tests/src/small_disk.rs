@@ -11,15 +11,15 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a file system of this size at `folder`, which is created.
+    /// Mounts a file system of this size at `dir`, which is created.
     ///
     /// # Errors
     /// The directory cannot be created, or this machine does not permit the mount.
-    pub fn new(folder: &Path, bytes: u64) -> Result<SmallDisk, String> {
-        fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    pub fn new(dir: &Path, bytes: u64) -> Result<SmallDisk, String> {
+        fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let size = format!("size={bytes}");
-        run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "banyan-test"]).arg(folder))?;
-        Ok(SmallDisk { folder: folder.to_owned() })
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "banyan-test"]).arg(dir))?;
+        Ok(SmallDisk { folder: dir.to_owned() })
     }
 
     /// Fills the disk until only `bytes` are free, or as far as possible.
@@ -27,8 +27,11 @@ impl SmallDisk {
     /// # Panics
     /// Writing fails for a reason other than a full disk.
     pub fn fill_until(&self, bytes: u64) {
-        let mut filler =
-            File::options().append(true).create(true).open(self.filler()).expect("the filler file can be created");
+        let mut filler = File::options()
+            .append(true)
+            .create(true)
+            .open(self.filler())
+            .expect("the filler file can be created");
         let block = [0x5a; 64 << 10];
         while self.free_bytes() > bytes {
             match std::io::Write::write_all(&mut filler, &block) {

@@ -124,7 +124,8 @@ impl Gateway {
         while !self.nscl.is_ready() {
             sleep(READY_POLL_INTERVAL).await;
         }
-        let mut registration = Registration::new(self.config.lifetime, Backoff::new(BACKOFF_MIN, BACKOFF_MAX));
+        let mut registration =
+            Registration::new(self.config.lifetime, Backoff::new(BACKOFF_MIN, BACKOFF_MAX));
         loop {
             match registration.next(clock::now()) {
                 NextAction::Wait(until) => {

@@ -116,7 +116,8 @@ const SUBCOMMAND_HINTS: [(&str, &str); 5] = [
     ("run", SERVING),
     ("status", "`banyan ctl status` shows the state of a cluster"),
 ];
-const SERVING: &str = "`banyan dev` starts a local cluster for evaluation, and `banyan node` starts a cluster member";
+const SERVING: &str =
+    "`banyan dev` starts a local cluster for evaluation, and `banyan node` starts a cluster member";
 
 /// Parses the command line, with a profile's options as defaults. Prints the error and exits if the command line is
 /// invalid.

@@ -23,13 +23,13 @@ pub fn write(mut command: Command, share: &Path) -> io::Result<()> {
     let pages = share.join("man/man1");
     fs::create_dir_all(&pages)?;
     clap_mangen::generate_to(without_help(command.clone()), pages)?;
-    for (shell, folder) in COMPLETIONS {
-        let folder = share.join(folder);
-        fs::create_dir_all(&folder)?;
-        let script = generate_to(shell, &mut command, &name, &folder)?;
+    for (shell, dir) in COMPLETIONS {
+        let dir = share.join(dir);
+        fs::create_dir_all(&dir)?;
+        let script = generate_to(shell, &mut command, &name, &dir)?;
         if shell == Shell::Bash {
             // Bash looks up the script by the name of the command.
-            fs::rename(script, folder.join(&name))?;
+            fs::rename(script, dir.join(&name))?;
         }
     }
     Ok(())

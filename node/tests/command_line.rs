@@ -22,13 +22,13 @@ fn stderr(output: &Output) -> String {
 #[test]
 fn a_failed_command_prints_a_readable_error() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("kek"), "").unwrap();
-    let settings = folder.path().join("node.toml");
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("kek"), "").unwrap();
+    let settings = dir.path().join("node.toml");
     fs::write(&settings, "shards = \"many\"").unwrap();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap().to_string();
-    let folder = folder.path().to_str().unwrap();
+    let dir = dir.path().to_str().unwrap();
     let settings = settings.to_str().unwrap();
     for (words, code, expected) in [
         (
@@ -36,14 +36,22 @@ fn a_failed_command_prints_a_readable_error() {
             3,
             format!("error: {free} is not reachable: Connection refused"),
         ),
-        (&["certs", folder], 1, format!("error: {folder}/kek already exists; choose another directory")),
-        (&["init", folder, "--initial-members", "a,b"], 1, "error: --initial-members needs at least 3".to_owned()),
+        (&["certs", dir], 1, format!("error: {dir}/kek already exists; choose another directory")),
+        (
+            &["init", dir, "--initial-members", "a,b"],
+            1,
+            "error: --initial-members needs at least 3".to_owned(),
+        ),
         (
             &["dev", "--listen", &taken],
             1,
             format!("error: {taken} is in use: choose another port with --listen"),
         ),
-        (&["demo", "--url", "nowhere"], 1, "error: invalid URL \"nowhere\"; expected the URL of an sclBase".to_owned()),
+        (
+            &["demo", "--url", "nowhere"],
+            1,
+            "error: invalid URL \"nowhere\"; expected the URL of an sclBase".to_owned(),
+        ),
         (&["node", "--check", "--config", settings], 1, format!("error: {settings}:1: invalid type")),
     ] {
         let ended = banyan(words).output().unwrap();

@@ -16,8 +16,8 @@ fn read(file: &Path) -> String {
 
 /// Collects the files with this extension below a directory, skipping build output, installed packages and hidden
 /// directories.
-fn files(folder: &Path, extension: &str, into: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
+fn files(dir: &Path, extension: &str, into: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display())) {
         let path = entry.expect("readable").path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
@@ -33,8 +33,8 @@ fn files(folder: &Path, extension: &str, into: &mut Vec<PathBuf>) {
 
 fn pages() -> Vec<PathBuf> {
     let mut pages = Vec::new();
-    for folder in ["docs", "cluster-tests", "helm", "node"] {
-        files(&root().join(folder), "md", &mut pages);
+    for dir in ["docs", "cluster-tests", "helm", "node"] {
+        files(&root().join(dir), "md", &mut pages);
     }
     pages.extend(["README.md", "CHANGELOG.md"].map(|name| root().join(name)));
     pages

@@ -128,7 +128,10 @@ const MODULES: &[(&str, &[&str])] = &[
         &["subtree", "directory", "security", "request", "delivery", "devices", "rpc", "admin", "handover"],
     ),
     // Aliases for the names of release 0.1.0 (decision 50).
-    ("renamed", &["config", "subtree", "directory", "request", "delivery", "handover", "node", "gateway", "roles"]),
+    (
+        "renamed",
+        &["config", "subtree", "directory", "request", "delivery", "handover", "node", "gateway", "roles"],
+    ),
 ];
 
 /// Path prefixes that only some of the node's modules may use in their sources.
@@ -161,8 +164,8 @@ fn root() -> PathBuf {
 }
 
 /// Returns the names in the `[dependencies]` of a manifest.
-fn dependencies(folder: &str) -> BTreeSet<String> {
-    let path = root().join(folder).join("Cargo.toml");
+fn dependencies(dir: &str) -> BTreeSet<String> {
+    let path = root().join(dir).join("Cargo.toml");
     let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
     let manifest: toml::Table = text.parse().unwrap_or_else(|e| panic!("{}: {e}", path.display()));
     match manifest.get("dependencies").and_then(toml::Value::as_table) {
@@ -174,11 +177,11 @@ fn dependencies(folder: &str) -> BTreeSet<String> {
 #[test]
 fn crates_have_only_allowed_dependencies() {
     let mut wrong = Vec::new();
-    for (folder, allowed) in CRATES {
-        for name in dependencies(folder) {
+    for (dir, allowed) in CRATES {
+        for name in dependencies(dir) {
             let Some(ours) = name.strip_prefix("banyan-") else { continue };
             if !allowed.split(' ').any(|name| name == ours) {
-                wrong.push(format!("{folder} must not depend on {name}"));
+                wrong.push(format!("{dir} must not depend on {name}"));
             }
         }
     }
@@ -201,9 +204,9 @@ fn every_workspace_member_is_listed() {
 fn restricted_libraries_are_used_only_in_their_crates() {
     let mut wrong = Vec::new();
     for (library, rooms) in RESTRICTED_LIBRARIES {
-        for (folder, _) in CRATES {
-            if dependencies(folder).contains(*library) && !rooms.contains(folder) {
-                wrong.push(format!("{folder} must not depend on {library}"));
+        for (dir, _) in CRATES {
+            if dependencies(dir).contains(*library) && !rooms.contains(dir) {
+                wrong.push(format!("{dir} must not depend on {library}"));
             }
         }
     }
@@ -241,8 +244,8 @@ fn features(selection: &[&str]) -> BTreeSet<String> {
 }
 
 /// Collects all source files below a directory.
-fn walk(folder: &Path, into: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
+fn walk(dir: &Path, into: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display())) {
         let path = entry.expect("readable").path();
         if path.is_dir() {
             walk(&path, into);
@@ -423,8 +426,8 @@ fn restricted_paths_are_used_only_in_their_modules() {
 #[test]
 fn only_the_listed_files_read_the_wall_clock() {
     let mut files = Vec::new();
-    for (folder, _) in CRATES {
-        walk(&root().join(folder).join("src"), &mut files);
+    for (dir, _) in CRATES {
+        walk(&root().join(dir).join("src"), &mut files);
     }
     let reads_clock =
         |file: &PathBuf| fs::read_to_string(file).expect("readable").contains("SystemTime::now()");

@@ -51,7 +51,14 @@ fn add_settings<T: DeserializeOwned + Debug>(name: &str, into: &mut Vec<String>)
     let listed = [as_table, as_list].iter().find_map(|text| {
         let refusal = toml::from_str::<T>(text).expect_err("an unknown key");
         let keys = refusal.message().strip_prefix("unknown field `no_such_key`, expected ")?;
-        Some(keys.split('`').skip(1).step_by(2).filter(|key| !ALIASES.contains(key)).map(str::to_owned).collect::<Vec<_>>())
+        Some(
+            keys.split('`')
+                .skip(1)
+                .step_by(2)
+                .filter(|key| !ALIASES.contains(key))
+                .map(str::to_owned)
+                .collect::<Vec<_>>(),
+        )
     });
     match listed {
         Some(keys) if name.is_empty() => keys.iter().for_each(|key| add_settings::<T>(key, into)),

@@ -50,14 +50,15 @@ fn parse_planted(text: &str) -> Result<PlantedBugs, String> {
         return Ok(PlantedBugs(names));
     }
     let name = names.iter().find(|name| **name == text);
-    name.map(|name| PlantedBugs(vec![name])).ok_or_else(|| format!("expected one of: all, {}", names.join(", ")))
+    name.map(|name| PlantedBugs(vec![name]))
+        .ok_or_else(|| format!("expected one of: all, {}", names.join(", ")))
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let binaries = match &arguments.programs {
-        Some(folder) => Binaries { node: folder.join("banyan"), edge: folder.join("banyan-edge") },
+        Some(dir) => Binaries { node: dir.join("banyan"), edge: dir.join("banyan-edge") },
         None => binaries::build().clone(),
     };
     let seed = arguments.seed.unwrap_or_else(rand::random);

@@ -29,10 +29,10 @@ const ENTRIES_MAX: u64 = 1_500;
 fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
     let mut next = |what: &str| arguments.next().ok_or(format!("missing argument: {what}"));
-    let folder = next("directory")?;
+    let dir = next("directory")?;
     let journal = next("journal")?;
     let seed = next("seed")?.parse::<u64>()?;
-    let store = Store::open(Path::new(&folder), config())?;
+    let store = Store::open(Path::new(&dir), config())?;
     let journal = Arc::new(Journal(Mutex::new(File::options().append(true).open(journal)?)));
     std::thread::scope(|scope| {
         let groups: Vec<_> = (0..GROUPS)

@@ -148,7 +148,8 @@ impl Faults {
         }
         self.pause(200..800).await;
         let fault = self.queue.pop().expect("at least one kind of fault is enabled");
-        let leader = cluster.leader(paths.choose(&mut self.rng).expect("the round has at least one path")).await;
+        let leader =
+            cluster.leader(paths.choose(&mut self.rng).expect("the round has at least one path")).await;
         let other = (leader + self.rng.random_range(1..cluster.len())) % cluster.len();
         let start = Instant::now();
         self.inject_and_repair(fault, cluster, leader, other).await;
@@ -261,7 +262,8 @@ impl Faults {
                 for place in 0..lan.len() {
                     let loss_percent = self.rng.random_range(0..8);
                     let delay_percent = self.rng.random_range(0..40);
-                    lan.degrade_link(place, loss_percent, delay_percent).expect("traffic control worked at startup");
+                    lan.degrade_link(place, loss_percent, delay_percent)
+                        .expect("traffic control worked at startup");
                 }
                 self.pause(2_000..5_000).await;
                 lan.repair();

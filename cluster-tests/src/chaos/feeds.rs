@@ -194,15 +194,15 @@ impl Writer {
         let sequence = self.history.len() as u64;
         let content = self.feed.value(sequence);
         let sent_at = Instant::now();
-        let answer = self.client.write(&self.feed, &content).await;
+        let response = self.client.write(&self.feed, &content).await;
         self.history.push(Write {
             sequence,
             content,
             sent_at,
             answered_at: Instant::now(),
-            answer: answer.clone(),
+            answer: response.clone(),
         });
-        answer
+        response
     }
 
     async fn write_final_value(&mut self) {
@@ -252,15 +252,15 @@ impl Reader {
     async fn read(&mut self, index: usize) -> Answer {
         let (feed, reads) = &mut self.reads[index];
         let sent_at = Instant::now();
-        let answer = match self.client.read_latest(feed).await {
+        let response = match self.client.read_latest(feed).await {
             Ok(content) => {
                 reads.push(Read { sent_at, answered_at: Instant::now(), content });
                 Answer::Acknowledged
             }
-            Err(answer) => answer,
+            Err(response) => response,
         };
-        self.tally.add(&answer);
-        answer
+        self.tally.add(&response);
+        response
     }
 
     /// Reads every feed once more, and checks that no read was stale.

@@ -61,7 +61,8 @@ impl Registers {
         }
         let repaired_at = Instant::now();
         for (edge, number) in cluster.edges().into_iter().zip(CLIENTS..) {
-            let mut client = Client::new(number, Device::new([edge], "").with_timeout(RESPONSE_TIMEOUT), start);
+            let mut client =
+                Client::new(number, Device::new([edge], "").with_timeout(RESPONSE_TIMEOUT), start);
             for register in &self.paths {
                 for write in [false, true, false] {
                     while !client.operate(register, write).await {
@@ -146,11 +147,11 @@ impl Client {
         value: Option<String>,
     ) -> bool {
         let answered_at = self.start.elapsed();
-        let answer = judge(reply);
-        if value.is_some() { &mut self.writes } else { &mut self.reads }.add(&answer);
-        let acknowledged = answer == Answer::Acknowledged;
+        let response = judge(reply);
+        if value.is_some() { &mut self.writes } else { &mut self.reads }.add(&response);
+        let acknowledged = response == Answer::Acknowledged;
         // A request that was rejected or never sent had no effect.
-        if matches!(answer, Answer::Refused(_)) || matches!(reply, Err(Error::Connect { .. })) {
+        if matches!(response, Answer::Refused(_)) || matches!(reply, Err(Error::Connect { .. })) {
             return false;
         }
         let read = || {

@@ -30,9 +30,9 @@ pub struct Tally {
 
 impl Tally {
     /// Counts an operation.
-    pub fn add(&mut self, answer: &Answer) {
+    pub fn add(&mut self, response: &Answer) {
         self.tried += 1;
-        let reason = match answer {
+        let reason = match response {
             Answer::Acknowledged => {
                 self.acknowledged += 1;
                 return;

@@ -111,10 +111,10 @@ impl GuardingRight {
             let headers = [("content-type", "application/xml"), ("if-match", etag)];
             let sent_at = start.elapsed();
             let reply = device.request("PUT", &path, &headers, self.right(None, allows).as_bytes()).await;
-            let answer = judge(&reply);
-            tally.add(&answer);
-            let acknowledged_at = (answer == Answer::Acknowledged).then(|| start.elapsed());
-            if !matches!(answer, Answer::Refused(_)) {
+            let response = judge(&reply);
+            tally.add(&response);
+            let acknowledged_at = (response == Answer::Acknowledged).then(|| start.elapsed());
+            if !matches!(response, Answer::Refused(_)) {
                 changes.push(Change { allows, sent_at, acknowledged_at });
             }
             if acknowledged_at.is_some() {

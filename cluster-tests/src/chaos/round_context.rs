@@ -77,7 +77,9 @@ pub(super) async fn until_success<T>(what: &str, mut ask: impl AsyncFnMut() -> R
     loop {
         match ask().await {
             Ok(value) => return value,
-            Err(why) => assert!(Instant::now() < until, "{what} did not succeed within {SERVES_WITHIN:?}: {why}"),
+            Err(why) => {
+                assert!(Instant::now() < until, "{what} did not succeed within {SERVES_WITHIN:?}: {why}")
+            }
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

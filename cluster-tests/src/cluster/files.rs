@@ -61,7 +61,8 @@ impl Cluster {
         let [mqtt, coap_udp, coap_tcp, coap_dtls, managed_devices] =
             std::array::from_fn(|_| place(all, take(config.edges)));
         if config.keys {
-            std::fs::write(folder.join(KEK), "5a".repeat(32)).expect("the cluster's directory can be written");
+            std::fs::write(folder.join(KEK), "5a".repeat(32))
+                .expect("the cluster's directory can be written");
         }
         let member =
             |name: String, program: &Path, first: &[&str], text: String, admin: &str, address: &str| {
@@ -152,7 +153,7 @@ enum Members<'a> {
 /// Returns the configuration file of a node.
 fn node_config(
     config: &Config,
-    folder: &Path,
+    dir: &Path,
     name: &str,
     rpc: &str,
     admin: &str,
@@ -172,7 +173,7 @@ fn node_config(
     let mut text = format!(
         "data = {data:?}\nlisten = {listen:?}\nadmin = {admin:?}\n{members}\nauthorities = {authorities:?}\nshards = {shards}\n{inside}",
         inside = inside(config, "tls", banyan_client::NODE_NAME),
-        data = folder.join(name).display().to_string(),
+        data = dir.join(name).display().to_string(),
         shards = config.shards,
     );
     if let Some(wait) = config.majority_wait_ms {
@@ -216,7 +217,7 @@ fn node_config(
         text.push_str(&format!("\n[request]\n{}\n", config.request));
     }
     if config.keys {
-        text.push_str(&format!("\n[keys]\nkek = {:?}\n", folder.join(KEK).display().to_string()));
+        text.push_str(&format!("\n[keys]\nkek = {:?}\n", dir.join(KEK).display().to_string()));
     }
     text
 }
@@ -278,8 +279,8 @@ fn coap_config(CoapAddresses { udp, tcp, dtls }: &CoapAddresses, settings: &str)
 
 /// Returns the settings for connections inside the cluster: plain text, or a table with the files of this role.
 fn inside(config: &Config, table: &str, role: &str) -> String {
-    let Some(folder) = &config.mutual else { return "plaintext = true\n".to_owned() };
-    let file = |name: String| folder.join(name).display().to_string();
+    let Some(dir) = &config.mutual else { return "plaintext = true\n".to_owned() };
+    let file = |name: String| dir.join(name).display().to_string();
     format!(
         "\n[{table}]\nca = {:?}\ncertificate = {:?}\nkey = {:?}\n",
         file("ca.pem".to_owned()),

@@ -257,7 +257,10 @@ impl Cluster {
         nodes.iter().for_each(|&node| {
             self.wait_for_exit(node, Duration::from_secs(10));
         });
-        nodes.iter().map(|&node| self.disk(node).lose_unsynced().expect("the test's own files can be modified")).sum()
+        nodes
+            .iter()
+            .map(|&node| self.disk(node).lose_unsynced().expect("the test's own files can be modified"))
+            .sum()
     }
 }
 
@@ -296,7 +299,12 @@ async fn wait_member(member: &mut Member, until: Instant) {
             return;
         }
         let process = member.process.as_ref().expect("the process is still running");
-        assert!(Instant::now() < until, "{} did not become ready in time:\n{}", member.name, tail(&process.log()));
+        assert!(
+            Instant::now() < until,
+            "{} did not become ready in time:\n{}",
+            member.name,
+            tail(&process.log())
+        );
         tokio::time::sleep(POLL).await;
     }
 }

@@ -116,7 +116,9 @@ impl Cluster {
             }
             tokio::time::sleep(POLL).await;
         }
-        panic!("none of the nodes {nodes:?} became leader of the shard of {what} within 20 s; last status: {last_status}");
+        panic!(
+            "none of the nodes {nodes:?} became leader of the shard of {what} within 20 s; last status: {last_status}"
+        );
     }
 
     /// Transfers the leadership of a request path's shard to `to`, and waits until the transfer is complete.
@@ -144,7 +146,7 @@ impl Cluster {
                     Ok(KeysAnswer { kind: Some(keys_answer::Kind::Refused(refused)) }) => {
                         panic!("the key group rejected the request: {}", refused.why)
                     }
-                    Ok(answer) => return answer.kind,
+                    Ok(response) => return response.kind,
                     Err(failure) => failures.push(failure),
                 }
             }

@@ -78,13 +78,13 @@ async fn serve(
             return Ok(());
         }
     }
-    let (answer, answered) = oneshot::channel();
-    let request = read(&String::from_utf8_lossy(&head), habits, answer);
-    let answer = match device.try_send(request) {
+    let (response, answered) = oneshot::channel();
+    let request = read(&String::from_utf8_lossy(&head), habits, response);
+    let response = match device.try_send(request) {
         Ok(()) => answered.await.unwrap_or(Answer::Busy),
         Err(_) => Answer::Busy,
     };
-    stream.write_all(answer.written(habits).as_bytes()).await?;
+    stream.write_all(response.written(habits).as_bytes()).await?;
     stream.shutdown().await
 }
 

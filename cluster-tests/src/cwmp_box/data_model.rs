@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::iter::once;
 use std::ops::Bound;
 
-use super::quirks::Quirks;
 use super::message::code;
+use super::quirks::Quirks;
 
 /// Placeholder for the row number in a template's names.
 const ROW: &str = "{i}";

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::SessionError;
-use super::quirks::Quirks;
 use super::login::{Account, Challenge};
+use super::quirks::Quirks;
 use crate::http::{Connection, Error};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
@@ -77,18 +77,18 @@ impl EdgeConnection {
                 Some(connection) if connection.is_open() => connection,
                 _ => Connection::open(&self.authority, CONNECT_WITHIN).await?,
             };
-            let answer = timeout(RESPONSE_TIMEOUT, connection.send(&request, false)).await;
-            let answer = answer.map_err(|_| Error::TimedOut(RESPONSE_TIMEOUT))??;
-            if let Some(cookie) = answer.header("set-cookie") {
+            let response = timeout(RESPONSE_TIMEOUT, connection.send(&request, false)).await;
+            let response = response.map_err(|_| Error::TimedOut(RESPONSE_TIMEOUT))??;
+            if let Some(cookie) = response.header("set-cookie") {
                 self.cookie = Some(cookie.to_owned());
             }
-            match answer.status {
-                200 if self.habits.hangs_up_at_chunks && answer.header("content-length").is_none() => {
+            match response.status {
+                200 if self.habits.hangs_up_at_chunks && response.header("content-length").is_none() => {
                     return Err(SessionError::HungUp);
                 }
                 200 | 204 => {
                     self.is_logged_in |= !message.is_empty();
-                    let text = String::from_utf8(answer.body.to_vec());
+                    let text = String::from_utf8(response.body.to_vec());
                     self.connection = Some(connection);
                     return text.map_err(|_| SessionError::Malformed("a message is not UTF-8".to_owned()));
                 }
@@ -98,7 +98,7 @@ impl EdgeConnection {
                 }
                 401 if self.habits.stops_at_challenge => return Err(SessionError::Refused(401)),
                 401 => {
-                    let challenge = answer.header("www-authenticate").and_then(Challenge::read);
+                    let challenge = response.header("www-authenticate").and_then(Challenge::read);
                     let challenge = challenge.ok_or(SessionError::Refused(401))?;
                     challenges += 1;
                     if challenges > 1 && !(challenge.is_stale() && challenges == 2) {

@@ -294,7 +294,7 @@ pub(super) fn now() -> String {
 }
 
 fn first_line(file: &[u8]) -> String {
-    let line = file.split(|octet| *octet == b'\n').next().unwrap_or_default();
+    let line = file.split(|byte| *byte == b'\n').next().unwrap_or_default();
     String::from_utf8_lossy(line).trim().to_owned()
 }
 
@@ -322,10 +322,10 @@ async fn exchange(url: &str, account: &Account, file: Option<&str>) -> Result<Ve
     let fault = if file.is_some() { code::UPLOAD_FAILED } else { code::DOWNLOAD_FAILED };
     let connection = Connection::open(&authority, CONNECT_WITHIN).await;
     let mut connection = connection.map_err(|_| code::NO_FILE_SERVER)?;
-    let answer = timeout(TRANSFER_WITHIN, connection.send(request.as_bytes(), false)).await;
-    let answer = answer.map_err(|_| fault)?.map_err(|_| fault)?;
-    match answer.status {
-        200..300 => Ok(answer.body.to_vec()),
+    let response = timeout(TRANSFER_WITHIN, connection.send(request.as_bytes(), false)).await;
+    let response = response.map_err(|_| fault)?.map_err(|_| fault)?;
+    match response.status {
+        200..300 => Ok(response.body.to_vec()),
         401 | 403 => Err(code::WRONG_LOGIN),
         404 => Err(code::NO_FILE),
         _ => Err(fault),

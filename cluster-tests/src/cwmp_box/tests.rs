@@ -100,7 +100,7 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
     }
     let own = ["Inform", "TransferComplete", "DUStateChangeComplete", "Kicked"];
     let own = own.into_iter().find(|name| element(&body, name).is_some());
-    let answer = match own {
+    let reply = match own {
         Some(name) if name == record.ignored => None,
         Some(name) => {
             let id = element(&body, "ID").map_or("", str::trim);
@@ -110,8 +110,8 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
         None if record.informed => record.questions.pop_front(),
         None => None,
     };
-    match answer {
-        Some(answer) => *response.body_mut() = Full::from(answer),
+    match reply {
+        Some(reply) => *response.body_mut() = Full::from(reply),
         None => *response.status_mut() = StatusCode::NO_CONTENT,
     }
     response.headers_mut().insert(header::SET_COOKIE, "session=1; Path=/".parse().unwrap());
@@ -125,11 +125,11 @@ async fn answer_to(acs: &Acs, device: &CwmpBox, question: &str) -> String {
     acs.received();
     acs.ask(question);
     device.session(["2 PERIODIC"]).await.unwrap();
-    let answer = acs.received().pop().unwrap();
-    assert_eq!(element(&answer, "ID"), Some("7"), "{answer}");
+    let response = acs.received().pop().unwrap();
+    assert_eq!(element(&response, "ID"), Some("7"), "{response}");
     let name = question.split(' ').next().unwrap();
-    let content = element(&answer, &format!("{name}Response"));
-    content.or_else(|| element(&answer, "detail")).unwrap_or_else(|| panic!("{answer}")).to_owned()
+    let content = element(&response, &format!("{name}Response"));
+    content.or_else(|| element(&response, "detail")).unwrap_or_else(|| panic!("{response}")).to_owned()
 }
 
 /// Arguments of a SetParameterValues.
@@ -187,8 +187,8 @@ async fn a_device_responds_to_parameter_rpcs() {
         ("SetVouchers".to_owned(), "<FaultCode>9000</FaultCode>"),
     ];
     for (question, expected) in checks {
-        let answer = answer_to(&acs, &device, &question).await;
-        assert!(answer.contains(expected), "{question}: {answer}");
+        let response = answer_to(&acs, &device, &question).await;
+        assert!(response.contains(expected), "{question}: {response}");
     }
     let set = Effect::Set("Device.NAT.PortMapping.1.Enable".to_owned(), "true".to_owned());
     let row = "Device.NAT.PortMapping.1.".to_owned();
@@ -512,8 +512,8 @@ async fn call(url: &str, login: &str) -> (u16, Option<Challenge>) {
     let (authority, path) = edge_connection::split_url(url).unwrap();
     let mut connection = Connection::open(&authority, WITHIN).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {authority}\r\nauthorization: {login}\r\n\r\n");
-    let answer = connection.send(request.as_bytes(), false).await.unwrap();
-    (answer.status, answer.header("www-authenticate").and_then(Challenge::read))
+    let response = connection.send(request.as_bytes(), false).await.unwrap();
+    (response.status, response.header("www-authenticate").and_then(Challenge::read))
 }
 
 #[tokio::test]

@@ -39,8 +39,10 @@ pub fn check(histories: &[Vec<Write>], stored: &[String]) -> Result<Summary, Str
                 (Answer::Acknowledged, Some(&place)) => {
                     summary.acknowledged += 1;
                     if last_place.is_some_and(|last| place < last) {
-                        violations
-                            .push(format!("{} is stored before an earlier write of its writer", write.content));
+                        violations.push(format!(
+                            "{} is stored before an earlier write of its writer",
+                            write.content
+                        ));
                     }
                     last_place = Some(place);
                 }
@@ -102,7 +104,10 @@ mod tests {
         assert_eq!(check_text("a b", "a"), Err("b is lost".to_owned()));
         assert_eq!(check_text("a b", "a b a"), Err("a is stored 2 times".to_owned()));
         assert_eq!(check_text("a? b", "a a b"), Err("a is stored 2 times".to_owned()));
-        assert_eq!(check_text("a b", "b a"), Err("b is stored before an earlier write of its writer".to_owned()));
+        assert_eq!(
+            check_text("a b", "b a"),
+            Err("b is stored before an earlier write of its writer".to_owned())
+        );
         assert_eq!(check_text("a", "a z"), Err("\"z\" is stored but was never sent".to_owned()));
         assert_eq!(check_text("a b!", "a b"), Err("b was rejected with 400 but is stored".to_owned()));
     }

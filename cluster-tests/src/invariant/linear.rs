@@ -105,7 +105,10 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Violation { register, prefix, operations } = self;
-        write!(f, "register {register} is not linearizable: after {prefix} operations, these have no valid order:")?;
+        write!(
+            f,
+            "register {register} is not linearizable: after {prefix} operations, these have no valid order:"
+        )?;
         for operation in operations {
             write!(f, "\n  {operation}")?;
         }

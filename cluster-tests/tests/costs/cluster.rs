@@ -101,9 +101,9 @@ fn client(edge: &str, requests: impl AsyncFnOnce(&mut Device)) {
 
 #[test]
 fn a_create_in_a_cluster_allocates_no_more_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let mut cluster = Cluster::new(&edge, folder.path());
+    let mut cluster = Cluster::new(&edge, dir.path());
     let starting = edge.clone();
     cluster.allocations(move || {
         client(&starting, async |device| {
@@ -131,5 +131,8 @@ fn a_create_in_a_cluster_allocates_no_more_than_before() {
     });
     println!("cluster: {each} allocations, {by_onem2m} by oneM2M");
     assert!(each <= CREATE_MAX, "{each} allocations, the limit is {CREATE_MAX}");
-    assert!(by_onem2m <= ONEM2M_CREATE_MAX, "{by_onem2m} allocations over oneM2M, the limit is {ONEM2M_CREATE_MAX}");
+    assert!(
+        by_onem2m <= ONEM2M_CREATE_MAX,
+        "{by_onem2m} allocations over oneM2M, the limit is {ONEM2M_CREATE_MAX}"
+    );
 }

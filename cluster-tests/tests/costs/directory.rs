@@ -38,6 +38,10 @@ fn cluster_metadata_needs_few_allocations_per_shard() {
 
     for ((step, max), counted) in DIRECTORY_MAX.into_iter().zip([read, plan]) {
         println!("{step}: {} allocations", counted.count_total);
-        assert!(counted.count_total <= max, "{step}: {} allocations, the limit is {max}", counted.count_total);
+        assert!(
+            counted.count_total <= max,
+            "{step}: {} allocations, the limit is {max}",
+            counted.count_total
+        );
     }
 }

@@ -81,8 +81,8 @@ impl FullContainer {
 
 #[test]
 fn a_create_allocates_no_more_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Store::open(folder.path(), banyan_storage::Config::default()).expect("a store");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let mut container = FullContainer::new(&store);
     let instance = Bytes::from(body::content_instance(None, &"x".repeat(256)));
     let mut counted = [0; 4];
@@ -92,12 +92,12 @@ fn a_create_allocates_no_more_than_before() {
             path("/applications/a/containers/c/contentInstances"),
             Entity("/m2m/applications/a".into()),
         );
-        let mut octets = Bytes::new();
+        let mut bytes = Bytes::new();
         let read = measure(|| {
             request.body = decode_content("application/xml", &instance, &Limits::default(), Expect::Any);
-            octets = convert::request_into_bytes(request);
+            bytes = convert::request_into_bytes(request);
         });
-        let request = convert::request_from_bytes(octets).expect("a request");
+        let request = convert::request_from_bytes(bytes).expect("a request");
         let Body::Representation(representation) = request.body else { panic!("{:?}", request.body) };
         let command = container.command(Operation::CreateInstance {
             container: path("/applications/a/containers/c"),
@@ -109,12 +109,12 @@ fn a_create_allocates_no_more_than_before() {
         let propose = measure(|| entry = convert::command_into_bytes(command));
         let mut reply = Bytes::new();
         let apply = measure(|| reply = container.apply_entry(entry));
-        let answer = measure(|| {
-            let answer = convert::response_from_bytes(reply).expect("a response");
-            assert!(encode_body(Format::Xml, &answer.body).is_some());
+        let response = measure(|| {
+            let response = convert::response_from_bytes(reply).expect("a response");
+            assert!(encode_body(Format::Xml, &response.body).is_some());
         });
         if turn >= COUNT {
-            for (sum, stage) in counted.iter_mut().zip([read, propose, apply, answer]) {
+            for (sum, stage) in counted.iter_mut().zip([read, propose, apply, response]) {
                 *sum += stage.count_total;
             }
         }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::columns::{Column, AccessMethod};
+use crate::columns::{AccessMethod, Column};
 use crate::wait::within;
 
 /// A poll counts as accepted if it has had no response for this long.

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use Transport::{Dtls, Tcp, Tls, TlsCertificate, TlsPsk, Udp};
 use AccessMethod::*;
+use Transport::{Dtls, Tcp, Tls, TlsCertificate, TlsPsk, Udp};
 
 /// The kind of server that a listener belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

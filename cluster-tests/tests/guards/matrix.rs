@@ -7,7 +7,7 @@ use std::fmt;
 use futures_util::future::join_all;
 
 use crate::client::Failure;
-use crate::columns::{Column, AccessMethod, columns};
+use crate::columns::{AccessMethod, Column, columns};
 
 /// The rows of the matrix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +74,10 @@ pub(crate) async fn for_all_columns<T>(
     check: impl AsyncFn(Column) -> Result<T, Verdict>,
 ) -> Vec<Result<T, Verdict>> {
     let cell = async |column: Column| {
-        exempt(column.way == AccessMethod::Stun, "STUN has no credentials, and reads and stores no resource")?;
+        exempt(
+            column.way == AccessMethod::Stun,
+            "STUN has no credentials, and reads and stores no resource",
+        )?;
         exempt(column.way == AccessMethod::Admin, "health and metrics only; the console has its own tests")?;
         check(column).await
     };

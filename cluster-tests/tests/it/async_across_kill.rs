@@ -48,16 +48,19 @@ fn an_accepted_request_is_executed_once_and_gets_a_response_after_the_leader_is_
         let mut locations = Vec::new();
         for number in 0..REQUESTS {
             let received = subscriber
-                .wait(&format!("/answer/{number}"), RESPONSE_TIMEOUT, |answers| !answers.is_empty())
+                .wait(&format!("/answer/{number}"), RESPONSE_TIMEOUT, |responses| !responses.is_empty())
                 .await
                 .unwrap_or_else(|_| panic!("request {number} was never answered"));
-            for answer in &received {
-                assert_eq!(answer.status_code, "STATUS_OK", "{}", answer.body);
-                assert_eq!(contents(&answer.representation), [format!("value {number}")]);
+            for response in &received {
+                assert_eq!(response.status_code, "STATUS_OK", "{}", response.body);
+                assert_eq!(contents(&response.representation), [format!("value {number}")]);
             }
             let location = |body: &str| element(body, "locationHeader").expect("a location").to_owned();
             let own = location(&received[0].body);
-            assert!(received.iter().all(|answer| location(&answer.body) == own), "duplicate responses agree");
+            assert!(
+                received.iter().all(|response| location(&response.body) == own),
+                "duplicate responses agree"
+            );
             locations.push(own);
         }
         let stored = expect("instances", 200, device.retrieve(&collection).await);

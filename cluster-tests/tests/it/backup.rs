@@ -39,8 +39,8 @@ fn output_of(arguments: &[&str]) -> String {
     stdout.into_owned()
 }
 
-fn path(folder: &Path) -> &str {
-    folder.to_str().expect("temporary folders have names in UTF-8")
+fn path(dir: &Path) -> &str {
+    dir.to_str().expect("temporary folders have names in UTF-8")
 }
 
 /// Creates resources of several types in several shards; returns their paths.
@@ -146,8 +146,8 @@ fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
     let kills = value_of("BANYAN_RESTORE_KILLS", 4);
     alone(Duration::from_secs(300 + 10 * kills), || async {
         let mut rng = seed.rng(u64::MAX);
-        let folder = tempfile::tempdir().expect("the temporary directory can be written");
-        let backup = folder.path().join("backup");
+        let dir = tempfile::tempdir().expect("the temporary directory can be written");
+        let backup = dir.path().join("backup");
         let subscriber = Subscriber::start().await;
         let mut old = cluster(Config { keys: true, ..Config::default() }).await;
         let (device, collection) = application(&old, "measured").await;
@@ -161,7 +161,8 @@ fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
             .await;
         assert!(notified.is_ok(), "everything was notified");
         let before = representations(&old, &mut owner, &paths).await;
-        let old_cluster = old.status(0).await.expect("a response").node.expect("the status identifies the node").cluster;
+        let old_cluster =
+            old.status(0).await.expect("a response").node.expect("the status identifies the node").cluster;
 
         let writing = (0..WRITERS)
             .map(|number| Writer::new(number, old.device(device.from()), &collection, seed.rng(number)));
@@ -220,10 +221,10 @@ fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
             } else {
                 new.kill_node(0);
                 // The `restore` setting may remain after the backup is deleted.
-                fs::rename(&backup, folder.path().join("away")).expect("a directory can be renamed");
+                fs::rename(&backup, dir.path().join("away")).expect("a directory can be renamed");
                 new.start_node(0);
                 new.wait_node(0).await;
-                fs::rename(folder.path().join("away"), &backup).expect("a directory can be renamed");
+                fs::rename(dir.path().join("away"), &backup).expect("a directory can be renamed");
             }
             eventually(LIMIT, async || match owner.retrieve(&latest).await {
                 Ok(reply) if reply.status == 200 && reply.text() == last => Ok(()),
@@ -246,8 +247,8 @@ fn assert_start_fails(cluster: &mut Cluster, what: &str, words: &[&str]) {
 #[test]
 fn an_invalid_restore_is_rejected_before_anything_is_written() {
     beside(Duration::from_secs(180), || async {
-        let folder = tempfile::tempdir().expect("the temporary directory can be written");
-        let backup = folder.path().join("backup");
+        let dir = tempfile::tempdir().expect("the temporary directory can be written");
+        let backup = dir.path().join("backup");
         let mut one = cluster(Config { shards: 2, ..Config::single() }).await;
         application(&one, "kept").await;
         output_of(&["backup", path(&backup), "--node", one.node_rpc(0)]);
@@ -333,11 +334,7 @@ fn an_object_store_backup_is_atomic_and_restores_a_cluster() {
         bucket.limit_parts(1);
         let (success, [_, why]) = ctl(&back_up, None);
         assert!(!success && why.contains("shard-2.snapshot cannot be written"), "{why}");
-        assert_eq!(
-            (bucket.names().len(), bucket.open_uploads()),
-            (1, 0),
-            "no partial object remains"
-        );
+        assert_eq!((bucket.names().len(), bucket.open_uploads()), (1, 0), "no partial object remains");
         let (success, [_, why]) = ctl(&["verify", &place], None);
         assert!(!success && why.contains("holds no manifest.jsonl"), "{why}");
 

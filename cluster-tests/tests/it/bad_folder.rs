@@ -11,9 +11,9 @@ use crate::support::{application, beside, cluster, expect};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn files(dir: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(folder).expect("a data directory can be read") {
+    for entry in fs::read_dir(dir).expect("a data directory can be read") {
         let path = entry.expect("an entry can be read").path();
         if path.is_dir() { paths.extend(files(&path)) } else { paths.push(path) }
     }

@@ -49,13 +49,13 @@ fn one_process_conforms_over_coap() {
 }
 
 async fn run_in_one_process(name: &'static str, coap: Option<String>) {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let edge = format!("127.0.0.1:{}", free_ports(1)[0]);
     let mut command = Command::new(&binaries::build().node);
-    command.args(["dev", "--listen", &edge, "--authority", &edge, "--data"]).arg(folder.path().join("data"));
+    command.args(["dev", "--listen", &edge, "--authority", &edge, "--data"]).arg(dir.path().join("data"));
     command.args(coap.iter().flat_map(|address| ["--coap", address]));
     command.env("RUST_LOG", "warn");
-    let mut process = Process::start("dev", command, folder.path()).expect("the process starts");
+    let mut process = Process::start("dev", command, dir.path()).expect("the process starts");
     let mut device = Device::new([edge.clone()], "/m2m").with_timeout(Duration::from_secs(2));
     let until = Instant::now() + Duration::from_secs(60);
     while !device.retrieve("/m2m").await.is_ok_and(|reply| reply.status == 200) {

@@ -84,8 +84,8 @@ async fn run(mut place: Namespace, cut: Cut, killed: KilledProcess, lasts: Durat
     };
     let mut nscl = cluster(config).await;
     import_key(&nscl).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let mut gateway = Gateway::start(folder.path(), &place, &nscl);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut gateway = Gateway::start(dir.path(), &place, &nscl);
     gateway.wait_registered(&nscl).await;
     prepare(&gateway, &nscl).await;
 
@@ -101,7 +101,7 @@ async fn run(mut place: Namespace, cut: Cut, killed: KilledProcess, lasts: Durat
                 KilledProcess::Nobody => {}
                 KilledProcess::Gateway => {
                     gateway.process.kill().expect("a child can be killed");
-                    gateway.process = Gateway::process(folder.path(), &place);
+                    gateway.process = Gateway::process(dir.path(), &place);
                 }
                 KilledProcess::Leader => {
                     let entity = Entity(format!("/m2m/applications/{}", READERS[0]));
@@ -329,8 +329,8 @@ struct Gateway {
 }
 
 impl Gateway {
-    fn start(folder: &Path, place: &Namespace, nscl: &Cluster) -> Gateway {
-        let kmr = folder.join("kmr.hex");
+    fn start(dir: &Path, place: &Namespace, nscl: &Cluster) -> Gateway {
+        let kmr = dir.join("kmr.hex");
         std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
         let dia = format!("{}:{PORT}", place.lan_address());
         let text = format!(
@@ -338,23 +338,23 @@ impl Gateway {
              reach.polling = true\n\
              [nscl]\nbase = \"http://{}/m2m\"\nscl_id = \"nscl\"\nedges = [\"{}\", \"{}\"]\n\
              [key]\nnode_id = \"{}\"\nindex = 1\nkmr_file = \"{}\"\n",
-            folder.join("gateway").display(),
+            dir.join("gateway").display(),
             nscl.edges()[0],
             nscl.mid(0).psk,
             nscl.mid(1).psk,
             "43".repeat(16),
             kmr.display(),
         );
-        std::fs::write(folder.join("gateway.toml"), &text).expect("the directory can be written");
-        Gateway { dia, process: Gateway::process(folder, place) }
+        std::fs::write(dir.join("gateway.toml"), &text).expect("the directory can be written");
+        Gateway { dia, process: Gateway::process(dir, place) }
     }
 
     /// Starts the gateway. Reusing the directory restarts the same gateway.
-    fn process(folder: &Path, place: &Namespace) -> Process {
+    fn process(dir: &Path, place: &Namespace) -> Process {
         let mut command: Command = place.command(&binaries::build().node);
-        command.arg("gateway").arg("--config").arg(folder.join("gateway.toml"));
+        command.arg("gateway").arg("--config").arg(dir.join("gateway.toml"));
         command.env("RUST_LOG", "info,banyan::gateway=debug,banyan::delivery=debug");
-        Process::start("gateway", command, folder).expect("the process starts")
+        Process::start("gateway", command, dir).expect("the process starts")
     }
 
     fn device(&self, from: &str) -> Device {

@@ -44,13 +44,13 @@ struct Gateway {
 
 impl Gateway {
     /// Starts a gateway that listens on `address`. Reusing the directory restarts the same gateway.
-    fn start(folder: &Path, address: &str, nscl: &Cluster, reach: Reach) -> Gateway {
-        let text = Gateway::settings(ID, folder, address, nscl, reach);
-        Gateway::start_with(folder, address, &text)
+    fn start(dir: &Path, address: &str, nscl: &Cluster, reach: Reach) -> Gateway {
+        let text = Gateway::settings(ID, dir, address, nscl, reach);
+        Gateway::start_with(dir, address, &text)
     }
 
     /// Returns settings for a plaintext uplink to the edges' general listeners.
-    fn settings(id: &str, folder: &Path, address: &str, nscl: &Cluster, reach: Reach) -> String {
+    fn settings(id: &str, dir: &Path, address: &str, nscl: &Cluster, reach: Reach) -> String {
         let edges = nscl.edges();
         // An address without a listener.
         let closed_address = "127.0.0.1:1";
@@ -58,7 +58,7 @@ impl Gateway {
             Reach::Poc => format!("reach.poc = \"http://{address}\""),
             Reach::Polling => "reach.polling = true".to_owned(),
         };
-        let data = folder.join("gateway");
+        let data = dir.join("gateway");
         format!(
             "data = \"{}\"\nlisten = \"{address}\"\nscl_id = \"{id}\"\npublic_uri = \"http://{id}.example.com\"\n\
              open = true\n{reach}\nregistration.lifetime_ms = {LIFETIME_MS}\n\
@@ -72,17 +72,17 @@ impl Gateway {
     }
 
     /// Starts a gateway with a root key, behind NAT.
-    fn start_by_key(folder: &Path, address: &str, nscl: &Cluster) -> Gateway {
-        let kmr = folder.join("kmr.hex");
+    fn start_by_key(dir: &Path, address: &str, nscl: &Cluster) -> Gateway {
+        let kmr = dir.join("kmr.hex");
         std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
         let node = "42".repeat(16);
         let kmr = kmr.display().to_string();
         let key = format!("[key]\nnode_id = {node:?}\nindex = 1\nkmr_file = {kmr:?}\n");
-        Gateway::start_secure(folder, address, nscl, "", &key)
+        Gateway::start_secure(dir, address, nscl, "", &key)
     }
 
     /// Starts a gateway with a device certificate, with which it bootstraps a root key.
-    fn start_by_certificate(folder: &Path, address: &str, nscl: &Cluster, factory: &Factory) -> Gateway {
+    fn start_by_certificate(dir: &Path, address: &str, nscl: &Cluster, factory: &Factory) -> Gateway {
         // The MSBF's certificate contains names and no addresses.
         let msbf = nscl.mid(0).bootstrap.replace("127.0.0.1", "localhost");
         let device = format!(
@@ -91,11 +91,11 @@ impl Gateway {
             factory.path("device.key"),
             factory.path("ca.pem"),
         );
-        Gateway::start_secure(folder, address, nscl, &format!("bootstrap = {msbf:?}\n"), &device)
+        Gateway::start_secure(dir, address, nscl, &format!("bootstrap = {msbf:?}\n"), &device)
     }
 
-    fn start_secure(folder: &Path, address: &str, nscl: &Cluster, of_nscl: &str, by: &str) -> Gateway {
-        let data = folder.join("gateway");
+    fn start_secure(dir: &Path, address: &str, nscl: &Cluster, of_nscl: &str, by: &str) -> Gateway {
+        let data = dir.join("gateway");
         let admin = free_ports(1)[0];
         let text = format!(
             "data = \"{}\"\nlisten = \"{address}\"\nscl_id = \"{ID}\"\npublic_uri = \"{URI}\"\nopen = true\n\
@@ -106,18 +106,18 @@ impl Gateway {
             nscl.mid(0).psk,
             nscl.mid(1).psk,
         );
-        let mut gateway = Gateway::start_with(folder, address, &text);
+        let mut gateway = Gateway::start_with(dir, address, &text);
         gateway.admin = Some(format!("127.0.0.1:{admin}"));
         gateway
     }
 
-    fn start_with(folder: &Path, address: &str, text: &str) -> Gateway {
-        let file = folder.join("gateway.toml");
+    fn start_with(dir: &Path, address: &str, text: &str) -> Gateway {
+        let file = dir.join("gateway.toml");
         std::fs::write(&file, text).expect("the directory can be written");
         let mut command = Command::new(&binaries::build().node);
         command.args(["gateway", "--config", &file.display().to_string()]);
         command.env("RUST_LOG", "info,banyan::gateway=debug");
-        let process = Process::start("gateway", command, folder).expect("the process starts");
+        let process = Process::start("gateway", command, dir).expect("the process starts");
         Gateway { dia: address.to_owned(), admin: None, process }
     }
 
@@ -231,9 +231,9 @@ async fn both_ways(gateway: &Gateway, nscl: &Cluster, value: &str) {
 
 async fn life(reach: Reach) {
     let mut nscl = cluster(Config::default()).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let mut gateway = Gateway::start(folder.path(), &address, &nscl, reach);
+    let mut gateway = Gateway::start(dir.path(), &address, &nscl, reach);
     registered(&gateway, &nscl).await;
     prepare(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "one").await;
@@ -264,7 +264,7 @@ async fn life(reach: Reach) {
 
     // After a kill and a restart, the gateway recovers its registration and its tree.
     gateway.process.kill().expect("a child can be killed");
-    gateway = Gateway::start(folder.path(), &address, &nscl, reach);
+    gateway = Gateway::start(dir.path(), &address, &nscl, reach);
     registered(&gateway, &nscl).await;
     until(&gateway, gateway.device(METER), METER, "its tree is there", |reply| reply.status == 200).await;
     both_ways(&gateway, &nscl, "three").await;
@@ -296,12 +296,12 @@ fn a_gateway_behind_nat_registers_survives_failures_and_deregisters() {
 /// A device application requests a resource at another gateway, whose address only the NSCL knows.
 async fn to_another() {
     let nscl = cluster(Config::default()).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let start = |id: &str, reach| {
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let folder = folder.path().join(id);
-        std::fs::create_dir(&folder).expect("the directory can be written");
-        Gateway::start_with(&folder, &address, &Gateway::settings(id, &folder, &address, &nscl, reach))
+        let dir = dir.path().join(id);
+        std::fs::create_dir(&dir).expect("the directory can be written");
+        Gateway::start_with(&dir, &address, &Gateway::settings(id, &dir, &address, &nscl, reach))
     };
     let gateway = start(ID, Reach::Poc);
     let other = start("gw-43", Reach::Polling);
@@ -393,9 +393,9 @@ async fn by_key() {
     let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
     assert_eq!(imported.refused, [""]);
 
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let gateway = Gateway::start_by_key(folder.path(), &address, &nscl);
+    let gateway = Gateway::start_by_key(dir.path(), &address, &nscl);
     registered(&gateway, &nscl).await;
     prepare(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "one").await;
@@ -467,16 +467,16 @@ async fn by_certificate() {
     let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
     assert_eq!(imported.refused, [""]);
 
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let mut gateway = Gateway::start_by_certificate(folder.path(), &address, &nscl, &factory);
+    let mut gateway = Gateway::start_by_certificate(dir.path(), &address, &nscl, &factory);
     registered(&gateway, &nscl).await;
     prepare(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "one").await;
 
     // The gateway keeps its bootstrapped key.
     gateway.process.kill().expect("a child can be killed");
-    gateway = Gateway::start_by_certificate(folder.path(), &address, &nscl, &factory);
+    gateway = Gateway::start_by_certificate(dir.path(), &address, &nscl, &factory);
     registered(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "two").await;
     assert_eq!(bootstraps(&nscl), 1);
@@ -503,10 +503,10 @@ fn a_gateway_bootstraps_a_root_key_with_its_certificate_and_again_after_revocati
 fn a_gateway_is_managed_from_its_nscl() {
     beside(Duration::from_secs(120), || async {
         let nscl = cluster(Config::default()).await;
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let program = folder.path().join("manage");
-        let record = folder.path().join("said");
+        let program = dir.path().join("manage");
+        let record = dir.path().join("said");
         let script = format!(
             "#!/bin/sh\necho \"$@\" >> {}\ncase \"$2\" in *missing) echo 'no such firmware' >&2; exit 3;; esac\n",
             record.display()
@@ -514,9 +514,9 @@ fn a_gateway_is_managed_from_its_nscl() {
         std::fs::write(&program, script).expect("the directory can be written");
         let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&program, executable).expect("its mode can be set");
-        let settings = Gateway::settings(ID, folder.path(), &address, &nscl, Reach::Polling);
+        let settings = Gateway::settings(ID, dir.path(), &address, &nscl, Reach::Polling);
         let settings = format!("management_program = \"{}\"\n{settings}", program.display());
-        let gateway = Gateway::start_with(folder.path(), &address, &settings);
+        let gateway = Gateway::start_with(dir.path(), &address, &settings);
         registered(&gateway, &nscl).await;
 
         let mgmt_objs = format!("/{ID}/scls/mgmtObjs");

@@ -14,10 +14,10 @@ use cluster_tests::process::cpu_time;
 use crate::support::{application, beside, cluster, expect};
 
 /// Creates a fake binary that listens on the `admin` address in its configuration and responds to every request with 200.
-fn fake_binaries(folder: &Path) -> Binaries {
+fn fake_binaries(dir: &Path) -> Binaries {
     let load = env!("CARGO_BIN_EXE_load");
     script(
-        folder,
+        dir,
         &format!(
             "for argument in \"$@\"; do file=$argument; done\n\
              exec '{load}' do-nothing --listen \"$(sed -n 's/^admin = \"\\(.*\\)\"/\\1/p' \"$file\")\"\n"
@@ -25,8 +25,8 @@ fn fake_binaries(folder: &Path) -> Binaries {
     )
 }
 
-fn script(folder: &Path, text: &str) -> Binaries {
-    let path = folder.join("program");
+fn script(dir: &Path, text: &str) -> Binaries {
+    let path = dir.join("program");
     fs::write(&path, format!("#!/bin/sh\n{text}")).expect("the directory can be written");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the script is ours");
     Binaries { node: path.clone(), edge: path }
@@ -35,8 +35,8 @@ fn script(folder: &Path, text: &str) -> Binaries {
 #[test]
 fn processes_are_awaited_killed_restarted_and_cleaned_up() {
     beside(Duration::from_secs(60), || async {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut cluster = Cluster::start(&fake_binaries(folder.path()), Config::default()).await;
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut cluster = Cluster::start(&fake_binaries(dir.path()), Config::default()).await;
         let admins = cluster.node_admins();
         assert_eq!(cluster.pids().len(), 5);
         assert!(is_ready(&admins[1]).await);
@@ -68,10 +68,10 @@ fn processes_are_awaited_killed_restarted_and_cleaned_up() {
 #[should_panic(expected = "disk on fire")]
 fn a_process_that_exits_early_fails_the_test_with_its_log() {
     beside(Duration::from_secs(60), || async {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let data = tempfile::tempdir().expect("a temporary directory");
         let config = Config { folder: Some(data.path().to_owned()), ..Config::default() };
-        Cluster::start(&script(folder.path(), "echo disk on fire; exit 3\n"), config).await;
+        Cluster::start(&script(dir.path(), "echo disk on fire; exit 3\n"), config).await;
     });
 }
 

@@ -42,8 +42,8 @@ impl Browser {
             .header("Last-Event-ID", &self.last_event_id)
             .body(Bytes::new())
             .expect("a request");
-        let answer = self.client.open(request, TIMEOUT).await.ok()?;
-        (answer.status() == StatusCode::OK).then(|| answer.into_body())
+        let response = self.client.open(request, TIMEOUT).await.ok()?;
+        (response.status() == StatusCode::OK).then(|| response.into_body())
     }
 
     /// Reads until the last number arrives. Returns all numbers and the connection count.

@@ -98,9 +98,9 @@ async fn watch(cluster: &Cluster, right: &str) -> AnswerBody {
             .header("Accept", "text/event-stream")
             .body(Bytes::new())
             .expect("a request");
-        let answer = client.open(request, WITHIN).await.expect("a response");
-        match answer.status() {
-            StatusCode::OK => return answer.into_body(),
+        let response = client.open(request, WITHIN).await.expect("a response");
+        match response.status() {
+            StatusCode::OK => return response.into_body(),
             // The shard is not ready yet.
             StatusCode::SERVICE_UNAVAILABLE => sleep(POLL).await,
             status => panic!("{status}"),

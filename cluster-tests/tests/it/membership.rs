@@ -247,8 +247,10 @@ fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
         // The node returns after all, with obsolete data.
         cluster.start_node(0);
         cluster.wait_node(0).await;
-        wait_for_metadata(&cluster, "all moves to finish", |state| has_no_moves(state) && replicas(state).len() == 4)
-            .await;
+        wait_for_metadata(&cluster, "all moves to finish", |state| {
+            has_no_moves(state) && replicas(state).len() == 4
+        })
+        .await;
         load.check(&cluster).await;
     });
 }

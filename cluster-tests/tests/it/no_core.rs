@@ -26,7 +26,7 @@ fn limits_of_core(pid: u32) -> Option<(String, String)> {
 fn an_aborted_process_leaves_no_core() {
     beside(Duration::from_secs(120), || async {
         let binaries = binaries::build();
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let edge = ["--listen", "127.0.0.1:0", "--node", "127.0.0.1:1", "--plaintext", "--open"];
         let programs = [
             ("edge", &binaries.edge, edge.as_slice()),
@@ -37,8 +37,8 @@ fn an_aborted_process_leaves_no_core() {
             // Start the process with a limit that would allow a core dump.
             let mut command = Command::new("sh");
             command.args(["-c", "ulimit -c unlimited; exec \"$@\"", "sh"]).arg(program).args(arguments);
-            command.current_dir(folder.path());
-            let mut process = Process::start(name, command, folder.path()).expect("it can be started");
+            command.current_dir(dir.path());
+            let mut process = Process::start(name, command, dir.path()).expect("it can be started");
             eventually(WITHIN, async || match process.log() {
                 log if log.contains("edge started") => Ok(()),
                 log => Err(format!("{name} does not start:\n{log}")),

@@ -27,9 +27,9 @@ async fn write(client: Client, container: Path, issuer: Entity, end: watch::Rece
         let target = container.child("contentInstances");
         let mut request = RequestPrimitive::new(Method::Create, target, issuer.clone());
         request.body = Body::Raw { content_type: "text/plain".to_owned(), bytes: number.to_string().into() };
-        let answer =
+        let response =
             client.submit(request, Instant::now() + TIMEOUT).await.expect("a leader is found in time");
-        assert_eq!(answer.status, StatusCode::Created, "{}", answer.info);
+        assert_eq!(response.status, StatusCode::Created, "{}", response.info);
         number += 1;
         sleep(Duration::from_millis(5)).await;
     }

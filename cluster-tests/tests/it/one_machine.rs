@@ -155,15 +155,15 @@ fn three_initial_members_start_from_their_generated_directories() {
         replace(&user.at(".config/banyan/profiles.toml"), &ports);
         let mut nodes = Vec::new();
         for host in hosts {
-            let folder = user.at("cluster").join(host);
-            let folder = folder.to_str().expect("a name in UTF-8");
+            let dir = user.at("cluster").join(host);
+            let dir = dir.to_str().expect("a name in UTF-8");
             // All initial members run on this machine.
             ports.push(("0.0.0.0".to_owned(), host.to_owned()));
             ports.push((format!("127.0.0.1{}", ports[3].1), format!("{host}{}", ports[3].1)));
-            ports.push(("/etc/banyan".to_owned(), folder.to_owned()));
-            ports.push(("/var/lib/banyan/node".to_owned(), format!("{folder}/data")));
-            replace(&Path::new(folder).join("node.toml"), &ports);
-            replace(&Path::new(folder).join("edge.toml"), &ports);
+            ports.push(("/etc/banyan".to_owned(), dir.to_owned()));
+            ports.push(("/var/lib/banyan/node".to_owned(), format!("{dir}/data")));
+            replace(&Path::new(dir).join("node.toml"), &ports);
+            replace(&Path::new(dir).join("edge.toml"), &ports);
             ports.truncate(5);
             let config = format!("cluster/{host}/node.toml");
             let command = user.command(&["node", "--config", &config]);

@@ -19,8 +19,8 @@ use crate::support::{beside, cluster};
 fn every_onem2m_transcript_passes() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");
-        let files = std::fs::read_dir(folder).expect("the folder is there");
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");
+        let files = std::fs::read_dir(dir).expect("the folder is there");
         let files: Vec<_> = files.map(|file| file.expect("readable").path()).collect();
         assert!(!files.is_empty());
         let edges = cluster.edges();

@@ -26,12 +26,12 @@ fn more_connections_than_the_soft_limit_allows_are_served() {
             ("dev", &binaries.node, &["dev", "--verbose"]),
         ];
         for (name, program, arguments) in programs {
-            let folder = tempfile::tempdir().expect("a temporary directory");
+            let dir = tempfile::tempdir().expect("a temporary directory");
             let address = format!("127.0.0.1:{}", free_ports(1)[0]);
             let mut command = Command::new("sh");
             command.args(["-c", "ulimit -Sn 256; exec \"$@\"", "sh"]).arg(program).args(arguments);
-            command.args(["--listen", &address]).current_dir(folder.path());
-            let mut process = Process::start(name, command, folder.path()).expect("it can be started");
+            command.args(["--listen", &address]).current_dir(dir.path());
+            let mut process = Process::start(name, command, dir.path()).expect("it can be started");
             eventually(WITHIN, async || match process.log() {
                 log if log.contains("edge started") => Ok(()),
                 log => Err(format!("{name} does not start:\n{log}")),
@@ -41,9 +41,9 @@ fn more_connections_than_the_soft_limit_allows_are_served() {
             for _ in 0..CONNECTIONS {
                 idle.push(TcpStream::connect(&address).await.expect("the kernel takes a connection"));
             }
-            let answer = tokio::time::timeout(WITHIN, ask(&address)).await;
-            let answer = answer.unwrap_or_else(|_| panic!("{name} does not respond:\n{}", process.log()));
-            assert!(answer.starts_with("HTTP/1.1 "), "{name}: {answer}");
+            let response = tokio::time::timeout(WITHIN, ask(&address)).await;
+            let response = response.unwrap_or_else(|_| panic!("{name} does not respond:\n{}", process.log()));
+            assert!(response.starts_with("HTTP/1.1 "), "{name}: {response}");
             assert!(!process.log().contains("failed to accept"), "{name}:\n{}", process.log());
             process.kill().expect("a child can be killed");
         }
@@ -54,7 +54,7 @@ async fn ask(address: &str) -> String {
     let mut connection = TcpStream::connect(address).await.expect("the kernel takes a connection");
     let request = b"GET /m2m HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
     connection.write_all(request).await.expect("the request can be sent");
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).await.expect("the answer is text");
-    answer
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await.expect("the answer is text");
+    response
 }

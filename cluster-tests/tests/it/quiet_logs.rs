@@ -19,11 +19,14 @@ fn a_lost_peer_is_logged_once_and_a_shutdown_logs_no_error() {
     waiting(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config::default()).await;
         let (mut device, collection) = application(&cluster, "measured").await;
-        let away = cluster.status(2).await.expect("a response").node.expect("the status identifies the node").node;
+        let away =
+            cluster.status(2).await.expect("a response").node.expect("the status identifies the node").node;
         let away = format!("{away:016x}");
         let founded = cluster.node_log(0);
-        let founded =
-            founded.lines().find(|line| line.contains("founding a cluster")).expect("the node logs the initialization");
+        let founded = founded
+            .lines()
+            .find(|line| line.contains("founding a cluster"))
+            .expect("the node logs the initialization");
         let number =
             founded.split("cluster=").nth(1).and_then(|rest| rest.split(' ').next()).unwrap_or_default();
         assert_eq!(number.trim_matches('"').len(), 16, "as `banyan ctl status` shows it: {founded}");

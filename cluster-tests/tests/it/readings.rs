@@ -42,10 +42,12 @@ impl Readings {
             request.body =
                 Body::Raw { content_type: "text/csv".to_owned(), bytes: content.to_owned().into() };
             // The deadline is shorter than a failover, so that many outcomes are unknown.
-            let answer = self.client.submit(request, Instant::now() + Duration::from_millis(300)).await;
-            match answer {
-                Ok(answer) if matches!(answer.status, StatusCode::Created | StatusCode::Ok) => return,
-                Ok(answer) => assert_eq!(answer.status, StatusCode::ServiceUnavailable, "{}", answer.info),
+            let response = self.client.submit(request, Instant::now() + Duration::from_millis(300)).await;
+            match response {
+                Ok(response) if matches!(response.status, StatusCode::Created | StatusCode::Ok) => return,
+                Ok(response) => {
+                    assert_eq!(response.status, StatusCode::ServiceUnavailable, "{}", response.info)
+                }
                 Err(_) => {}
             }
             sleep(Duration::from_millis(20)).await;
@@ -72,8 +74,8 @@ impl Readings {
         let mut batches = Vec::new();
         loop {
             let request = self.request(Method::Retrieve, ReadingsRequest::Read(query.clone()));
-            let answer = self.client.submit(request, Instant::now() + Duration::from_secs(20)).await;
-            let Body::Readings(page) = answer.expect("a response").body else { panic!("no page") };
+            let response = self.client.submit(request, Instant::now() + Duration::from_secs(20)).await;
+            let Body::Readings(page) = response.expect("a response").body else { panic!("no page") };
             batches.extend(page.instances.iter().map(|instance| {
                 let content = String::from_utf8(instance.content.bytes.to_vec()).expect("as it was sent");
                 (instance.first(), content)

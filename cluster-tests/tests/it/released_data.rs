@@ -52,13 +52,13 @@ struct Scl {
 }
 
 impl Scl {
-    async fn start(programs: &Binaries, folder: &Path) -> Scl {
-        Scl::start_with(programs, folder, ["", ""]).await
+    async fn start(programs: &Binaries, dir: &Path) -> Scl {
+        Scl::start_with(programs, dir, ["", ""]).await
     }
 
     /// `of_node` and `of_edge` are additional settings for the node and the edge.
-    async fn start_with(programs: &Binaries, folder: &Path, [of_node, of_edge]: [&str; 2]) -> Scl {
-        let data = folder.join("data").display().to_string();
+    async fn start_with(programs: &Binaries, dir: &Path, [of_node, of_edge]: [&str; 2]) -> Scl {
+        let data = dir.join("data").display().to_string();
         let settings = [
             format!(
                 "data = {data:?}\nlisten = {NODE:?}\nfounders = [{NODE:?}]\nreplication_factor = 1\nshards = 2\nplaintext = true\n{of_node}"
@@ -68,14 +68,14 @@ impl Scl {
         let started = [("node", &programs.node), ("edge", &programs.edge)].into_iter().zip(settings);
         let [node, edge] = started
             .map(|((name, program), text)| {
-                let file = folder.join(format!("{name}.toml"));
+                let file = dir.join(format!("{name}.toml"));
                 std::fs::write(&file, text).expect("the directory can be written");
                 let mut command = Command::new(program);
                 if name == "node" {
                     command.arg("node");
                 }
                 command.arg("--config").arg(file).env("RUST_LOG", "info");
-                Process::start(name, command, folder).expect("the process can be started")
+                Process::start(name, command, dir).expect("the process can be started")
             })
             .collect::<Vec<_>>()
             .try_into()
@@ -107,9 +107,9 @@ async fn keep(programs: &Path) {
     let programs = Binaries { node: programs.join("banyan"), edge: programs.join("banyan-edge") };
     let version = Command::new(&programs.node).arg("--version").output().expect("the program runs").stdout;
     let version = String::from_utf8_lossy(&version).split_whitespace().last().expect("a version").to_owned();
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let contact = TcpListener::bind(CONTACT).await.expect("the loopback has this address");
-    let mut scl = Scl::start(&programs, folder.path()).await;
+    let mut scl = Scl::start(&programs, dir.path()).await;
     let mut paths = BTreeSet::from(["/m2m".to_owned()]);
     let requests = std::fs::read_to_string(kept().join("requests.txt")).expect("requests.txt is there");
     for request in requests.lines() {
@@ -124,8 +124,8 @@ async fn keep(programs: &Path) {
     for _ in requests.matches(CONTACT) {
         let (mut stream, _) = contact.accept().await.expect("a notify comes");
         assert!(stream.read(&mut [0; 4_096]).await.expect("a notify comes") > 0);
-        let answer = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
-        stream.write_all(answer).await.expect("the edge listens");
+        let response = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
+        stream.write_all(response).await.expect("the edge listens");
     }
     // Wait until the acknowledgment is also in the log.
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -136,12 +136,12 @@ async fn keep(programs: &Path) {
     scl.stop();
     std::fs::write(kept().join(format!("{version}.txt")), text).expect("the directory can be written");
     let archive = kept().join(format!("{version}.tar.gz"));
-    tar(&["--sort=name", "--owner=0", "--group=0", "-czf"], &archive, folder.path(), &["data"]);
+    tar(&["--sort=name", "--owner=0", "--group=0", "-czf"], &archive, dir.path(), &["data"]);
 }
 
-fn tar(options: &[&str], archive: &Path, folder: &Path, rest: &[&str]) {
+fn tar(options: &[&str], archive: &Path, dir: &Path, rest: &[&str]) {
     let mut command = Command::new("tar");
-    command.args(options).arg(archive).arg("-C").arg(folder).args(rest);
+    command.args(options).arg(archive).arg("-C").arg(dir).args(rest);
     assert!(command.status().expect("tar can be run").success(), "{}", archive.display());
 }
 
@@ -157,9 +157,9 @@ fn normal(document: &str) -> String {
 }
 
 async fn check(shown: &Path) {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    tar(&["-xzf"], &shown.with_extension("tar.gz"), folder.path(), &[]);
-    let mut scl = Scl::start(binaries::build(), folder.path()).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    tar(&["-xzf"], &shown.with_extension("tar.gz"), dir.path(), &[]);
+    let mut scl = Scl::start(binaries::build(), dir.path()).await;
     let text = std::fs::read_to_string(shown).expect("just listed");
     for line in text.lines() {
         let (path, document) = line.split_once(' ').expect("a path and a document");
@@ -180,7 +180,7 @@ async fn check(shown: &Path) {
     assert!(scl.shown(&format!("{instances}/latest")).await.contains("later"));
     scl.stop();
     let upgraded = ["[placement]\nfeatures_after_ms = 1\n", "[onem2m]\nenabled = true\n"];
-    let scl = Scl::start_with(binaries::build(), folder.path(), upgraded).await;
+    let scl = Scl::start_with(binaries::build(), dir.path(), upgraded).await;
     onem2m::check(&text).await;
     scl.stop();
 }

@@ -20,13 +20,13 @@ pub(crate) struct Scl {
 
 impl Scl {
     pub(crate) fn start(id: &str) -> Scl {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let mut command = Command::new(&binaries::build().node);
         command.args(["dev", "--listen", &address, "--scl-id", id]);
         command.env("RUST_LOG", "warn,banyan::delivery=debug");
-        let process = Process::start(id, command, folder.path()).expect("the process starts");
-        Scl { address, process, _folder: folder }
+        let process = Process::start(id, command, dir.path()).expect("the process starts");
+        Scl { address, process, _folder: dir }
     }
 
     pub(crate) async fn wait_ready(&mut self) {

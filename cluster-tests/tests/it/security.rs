@@ -66,8 +66,12 @@ const GNUTLS_SUITES: &[&str] =
 /// Reads the SCL's own registration over an mId channel that uses Kmc.
 fn uses_kmc(what: &str, peer: &mut peer::Peer, scl: &str) {
     let result = peer.ask(&format!("GET /m2m/scls/{scl} HTTP/1.1"), "");
-    let (status, answer) = result.unwrap_or_else(|output| panic!("{what}: no answer by Kmc\n{output}"));
-    assert_eq!((status, body::element(&answer, "link")), (200, Some("http://gw.example.com/m2m")), "{what}");
+    let (status, response) = result.unwrap_or_else(|output| panic!("{what}: no answer by Kmc\n{output}"));
+    assert_eq!(
+        (status, body::element(&response, "link")),
+        (200, Some("http://gw.example.com/m2m")),
+        "{what}"
+    );
 }
 
 #[test]
@@ -86,8 +90,8 @@ fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
         assert_eq!(connect("the first", &mut first, &node.kmr).scl, "gw");
         let scl = body::scl("gw", "http://gw.example.com/m2m");
         let registered = first.ask("POST /m2m/scls HTTP/1.1\nContent-Type: application/xml", &scl);
-        let (status, answer) = registered.unwrap_or_else(|output| panic!("not registered\n{output}"));
-        assert_eq!(status, 201, "{answer}");
+        let (status, response) = registered.unwrap_or_else(|output| panic!("not registered\n{output}"));
+        assert_eq!(status, 201, "{response}");
 
         for offers in OPENSSL_SUITES {
             let what = offers.join(" ");
@@ -132,7 +136,8 @@ fn a_wrong_key_and_an_unknown_identity_look_the_same() {
             for psk in (0..THIRD_PARTY_TRIES).flat_map(|_| [wrong.clone(), unknown()]) {
                 let key = peer::hex(&psk.key);
                 let output = peer::probe(&address, &[version, "-psk_identity", &psk.identity, "-psk", &key]);
-                let expected = if version == "-tls1_2" { [BAD_RECORD_MAC; 2] } else { WRONG_KEY_ALERTS_TLS_1_3 };
+                let expected =
+                    if version == "-tls1_2" { [BAD_RECORD_MAC; 2] } else { WRONG_KEY_ALERTS_TLS_1_3 };
                 let alert = peer::alert(&output).expect("it is refused by an alert");
                 assert!(expected.contains(&alert), "{version} {}: {alert}\n{output}", psk.identity);
                 assert_eq!(*alerts.entry(version).or_insert(alert), alert, "{version} {}", psk.identity);
@@ -155,7 +160,12 @@ fn a_wrong_key_and_an_unknown_identity_look_the_same() {
             );
             // The edge has cached one identity and must look up the other. Neither may be rejected earlier than
             // `REJECTION_DELAY_MIN`.
-            assert!(of_wrong[0].min(of_unknown[0]) >= REJECTION_DELAY_MIN, "{:?} {:?}", of_wrong[0], of_unknown[0]);
+            assert!(
+                of_wrong[0].min(of_unknown[0]) >= REJECTION_DELAY_MIN,
+                "{:?} {:?}",
+                of_wrong[0],
+                of_unknown[0]
+            );
             let apart = medians.0.abs_diff(medians.1);
             assert!(apart < REJECTION_DELAY_MIN / 2, "{apart:?} apart");
         }

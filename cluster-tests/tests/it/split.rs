@@ -150,9 +150,9 @@ fn a_shard_split_only_delays_requests() {
                     .filter(|notify| notify.response_status == 204)
                     .any(|notify| notify.contents().contains(last))
             });
-            let received = received
-                .await
-                .unwrap_or_else(|got| panic!("{last} was never notified; {} notifications arrived", got.len()));
+            let received = received.await.unwrap_or_else(|got| {
+                panic!("{last} was never notified; {} notifications arrived", got.len())
+            });
             notifications::check(&received, contents).unwrap_or_else(|violations| panic!("{violations}"));
         }
         cluster.kill_all();

@@ -7,7 +7,7 @@ use banyan_proto::v1::DirectoryState;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::repeat::Seed;
 
-use crate::membership::{Load, wait_for_metadata, number, replicas, has_no_moves};
+use crate::membership::{Load, has_no_moves, number, replicas, wait_for_metadata};
 use crate::support::{beside, cluster};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);

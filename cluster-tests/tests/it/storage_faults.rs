@@ -28,12 +28,12 @@ struct Load {
 }
 
 impl Load {
-    async fn start(cluster: &Cluster, seed: &Seed, count: u64, patience: Duration) -> Load {
+    async fn start(cluster: &Cluster, seed: &Seed, count: u64, timeout: Duration) -> Load {
         let mut collections = Vec::new();
         let mut writers = Vec::new();
         for number in 0..count {
             let (device, collection) = application(cluster, &format!("busy{number}")).await;
-            let device = cluster.device(device.from()).with_timeout(patience);
+            let device = cluster.device(device.from()).with_timeout(timeout);
             writers.push(Writer::new(number, device, &collection, seed.rng(number)));
             collections.push(collection);
         }

@@ -32,7 +32,9 @@ async fn is_used(cluster: &Cluster) -> bool {
 
 #[test]
 fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is_enabled() {
-    let seed = Seed::of("upgrade::a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is_enabled");
+    let seed = Seed::of(
+        "upgrade::a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is_enabled",
+    );
     alone(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { features_after_ms: Some(1), ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 4).await;

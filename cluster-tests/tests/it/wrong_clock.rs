@@ -30,14 +30,14 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 ";
 
 /// Starts a process with a skewed clock.
-fn start_with_clock(name: &str, mut command: Command, ahead_s: i64, folder: &Path) -> Process {
-    command.env("LD_PRELOAD", compile(folder)).env("CLOCK_AHEAD_S", ahead_s.to_string());
-    Process::start(name, command, folder).expect("the process starts")
+fn start_with_clock(name: &str, mut command: Command, ahead_s: i64, dir: &Path) -> Process {
+    command.env("LD_PRELOAD", compile(dir)).env("CLOCK_AHEAD_S", ahead_s.to_string());
+    Process::start(name, command, dir).expect("the process starts")
 }
 
-fn compile(folder: &Path) -> String {
-    let source = folder.join("clock.c");
-    let shim = folder.join("clock.so");
+fn compile(dir: &Path) -> String {
+    let source = dir.join("clock.c");
+    let shim = dir.join("clock.so");
     std::fs::write(&source, SHIM).expect("the cluster's folder can be written");
     let mut compiler = Command::new("cc");
     let compiled = compiler.args(["-shared", "-fPIC", "-o"]).arg(&shim).arg(&source).status();
@@ -108,9 +108,9 @@ async fn wait_for_readyz_reason(admin: &str, text: &str) {
 fn an_edge_reports_why_no_node_responds() {
     beside(Duration::from_secs(180), || async {
         let certificates = tempfile::tempdir().expect("a temporary directory");
-        let folder = certificates.path().join("made");
+        let dir = certificates.path().join("made");
         let binaries = binaries::build();
-        let certs = Command::new(&binaries.node).arg("certs").arg(&folder).output().expect("it can be run");
+        let certs = Command::new(&binaries.node).arg("certs").arg(&dir).output().expect("it can be run");
         assert!(certs.status.success(), "{certs:?}");
         for (name, role) in [
             ("cluster-ca.pem", "ca.pem"),
@@ -119,7 +119,7 @@ fn an_edge_reports_why_no_node_responds() {
             ("edge.pem", "banyan-edge.pem"),
             ("edge.key", "banyan-edge.key"),
         ] {
-            std::fs::copy(folder.join(name), certificates.path().join(role)).expect("a file of that command");
+            std::fs::copy(dir.join(name), certificates.path().join(role)).expect("a file of that command");
         }
         let mutual = Some(certificates.path().to_owned());
         let config = Config { mutual, ..Config::single() };
@@ -128,7 +128,11 @@ fn an_edge_reports_why_no_node_responds() {
         command.arg("--config").arg(cluster.folder().join("edge-0.toml"));
         let edge = start_with_clock("behind", command, -7 * 86_400, cluster.folder());
         let admin = cluster.edge_admins()[0].clone();
-        wait_for_readyz_reason(&admin, &format!("{}: not reachable: Connection refused", cluster.node_rpc(0))).await;
+        wait_for_readyz_reason(
+            &admin,
+            &format!("{}: not reachable: Connection refused", cluster.node_rpc(0)),
+        )
+        .await;
         cluster.start_node(0);
         wait_for_readyz_reason(&admin, "not valid yet").await;
         // The edge logs a warning after five seconds, then after ten more.

@@ -60,8 +60,11 @@ impl Client {
             match self.rng.random_range(0..100) {
                 0..35 => {
                     let is_done = self.execute(create_instance(LOG, &content)).await;
-                    let answer =
-                        if is_done { Answer::Acknowledged } else { Answer::Unknown("no response".to_owned()) };
+                    let answer = if is_done {
+                        Answer::Acknowledged
+                    } else {
+                        Answer::Unknown("no response".to_owned())
+                    };
                     let sent_at = start + sent_at;
                     let answered_at = start + self.world.elapsed();
                     self.done.writes.push(Write {
@@ -106,9 +109,9 @@ impl Client {
             let at_ms = self.world.elapsed().as_millis() as u64;
             let attempt = between(&mut self.rng, ms(400), ms(5_500));
             let proposed = self.propose(command(id, at_ms, operation.clone()));
-            let answer = tokio::time::timeout(attempt, proposed).await.ok();
-            self.world.trace((self.number, self.sequence, format!("{answer:?}")));
-            match answer {
+            let response = tokio::time::timeout(attempt, proposed).await.ok();
+            self.world.trace((self.number, self.sequence, format!("{response:?}")));
+            match response {
                 Some(Ok(reply)) if is_success(reply.clone()) => {
                     self.done.acknowledged += 1;
                     return true;
@@ -144,18 +147,18 @@ impl Client {
         let Some(node) = self.arrive().await else { return Err(ProposeError::NotLeader { leader: None }) };
         let (sender, receiver) = oneshot::channel();
         node.member.enter(|| {
-            node.group.propose(command, move |answer| {
+            node.group.propose(command, move |response| {
                 // The receiver is gone if the attempt took too long.
-                let _ = sender.send(answer);
+                let _ = sender.send(response);
             });
         });
         self.world.proposes();
-        let answer = receiver.await.unwrap_or(Err(ProposeError::Unknown));
-        if answer.is_ok() {
+        let response = receiver.await.unwrap_or(Err(ProposeError::Unknown));
+        if response.is_ok() {
             self.world.acknowledges();
         }
         tokio::time::sleep(between(&mut self.rng, ms(0), ms(3))).await;
-        answer
+        response
     }
 
     /// Reads a register under the leader's lease. `None` if there was no response.

@@ -65,7 +65,8 @@ impl Net {
         if matches!(directory, Some(None)) {
             sleep(RPC_TIMEOUT).await;
         }
-        let nobody = || NeighbourError { address: address.to_owned(), why: "the node is unreachable".to_owned() };
+        let nobody =
+            || NeighbourError { address: address.to_owned(), why: "the node is unreachable".to_owned() };
         directory.flatten().ok_or_else(nobody)
     }
 }
@@ -325,7 +326,10 @@ impl Cluster {
 
     fn load(&self) -> String {
         let view = self.alive().next().and_then(|node| node.view());
-        view.map_or_else(|| "no cluster metadata".to_owned(), |view| format!("{:?}", replicas(&view).values()))
+        view.map_or_else(
+            || "no cluster metadata".to_owned(),
+            |view| format!("{:?}", replicas(&view).values()),
+        )
     }
 }
 
@@ -350,12 +354,12 @@ fn address(at: usize) -> String {
     format!("node-{at}:1")
 }
 
-async fn start(at: usize, shards: u64, net: &Net, folder: &Path, disk: &SimulatedDisk) -> Arc<Node> {
+async fn start(at: usize, shards: u64, net: &Net, dir: &Path, disk: &SimulatedDisk) -> Arc<Node> {
     let id = NodeId(1 + at as u64);
     let member = SimulatedNode::new(id.0);
-    let folder = folder.join(at.to_string());
-    std::fs::create_dir_all(&folder).expect("the directory can be created");
-    let opened = banyan_storage::simulation::open(&folder, disk, banyan_storage::Config::default());
+    let dir = dir.join(at.to_string());
+    std::fs::create_dir_all(&dir).expect("the directory can be created");
+    let opened = banyan_storage::simulation::open(&dir, disk, banyan_storage::Config::default());
     let (store, driver) = opened.expect("the disk contents are valid");
     let driver = Arc::new(driver);
     let log = Arc::clone(&driver);

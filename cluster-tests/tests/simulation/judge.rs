@@ -42,5 +42,10 @@ fn difference(a: &ReplicaContent, b: &ReplicaContent) -> Option<String> {
     let content = |stored: &ReplicaContent| {
         stored.rows.get(key).map_or("nothing".to_owned(), |value| format!("{value:02x?}"))
     };
-    Some(format!("key {key:02x?} has {} and {}; {} more differences", content(a), content(b), differing.count()))
+    Some(format!(
+        "key {key:02x?} has {} and {}; {} more differences",
+        content(a),
+        content(b),
+        differing.count()
+    ))
 }

@@ -51,7 +51,9 @@ fn no_seed_breaks_a_promise() {
         let threads: Vec<_> = (0..THREADS).map(|thread| scope.spawn(share(thread))).collect();
         let reports = threads.into_iter().map(|thread| thread.join());
         reports
-            .flat_map(|reports: Result<Vec<Report>, _>| reports.expect("a thread panicked; see the output above"))
+            .flat_map(|reports: Result<Vec<Report>, _>| {
+                reports.expect("a thread panicked; see the output above")
+            })
             .collect()
     });
     println!("{} in {:?}", Report::sum(&reports), start.elapsed());

@@ -43,8 +43,8 @@ pub(crate) async fn keep_linked(world: World, a: NodeId, b: NodeId) {
                 }
                 break;
             }
-            let patience = between(&mut rng, ms(500), ms(5_000));
-            let healed = tokio::time::timeout(patience, world.until(|| dead() || open())).await;
+            let timeout = between(&mut rng, ms(500), ms(5_000));
+            let healed = tokio::time::timeout(timeout, world.until(|| dead() || open())).await;
             if healed.is_err() {
                 break;
             }

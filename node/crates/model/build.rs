@@ -101,7 +101,8 @@ fn types(code: &mut String) {
 
 fn onem2m_types() -> String {
     let attributes = rows("onem2m_attributes");
-    let mut code = "/// Every oneM2M type that the server exposes.\npub static TYPES: &[Type] = &[\n".to_owned();
+    let mut code =
+        "/// Every oneM2M type that the server exposes.\npub static TYPES: &[Type] = &[\n".to_owned();
     for t in rows("onem2m_types") {
         let some = |value: String, of: &str| {
             if t[of].is_empty() { "None".to_owned() } else { format!("Some({value})") }

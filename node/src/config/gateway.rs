@@ -290,7 +290,10 @@ impl Config {
         let Some(data) = self.data.clone() else { return wrong("data", "must be set") };
         let Some(listen) = self.listen else { return wrong("listen", "must be set") };
         if listen.ip().is_unspecified() {
-            return wrong("listen", "must be loopback or the address of a single interface, because it serves plain HTTP");
+            return wrong(
+                "listen",
+                "must be loopback or the address of a single interface, because it serves plain HTTP",
+            );
         }
         if self.scl_id.is_empty() || self.scl_id.contains('/') {
             return wrong("scl_id", "must be set, and must not contain a slash");

@@ -69,12 +69,12 @@ pub async fn bootstrap(address: &str, tls: Arc<ClientConfig>) -> Result<RootKey,
     });
     let exported = exported?;
     let wrapping = wrapping?;
-    let answer = response(post(Box::new(stream), "/m2m/bootstrap", &host).await?, &Limits::default());
-    match answer.body {
-        Body::Message(params) if answer.status == StatusCode::Ok => {
+    let reply = response(post(Box::new(stream), "/m2m/bootstrap", &host).await?, &Limits::default());
+    match reply.body {
+        Body::Message(params) if reply.status == StatusCode::Ok => {
             root_key_from(&params, exported, &wrapping, &host)
         }
-        _ => Err(BootstrapError::Refused { status: answer.status, info: answer.info }),
+        _ => Err(BootstrapError::Refused { status: reply.status, info: reply.info }),
     }
 }
 
@@ -146,12 +146,10 @@ mod tests {
     }
 
     /// Writes a self-signed certificate for localhost, and its key, to files with this name.
-    fn files(folder: &Path, name: &str) -> KeyFiles {
+    fn files(dir: &Path, name: &str) -> KeyFiles {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-        let files = KeyFiles {
-            certificate: folder.join(format!("{name}.pem")),
-            key: folder.join(format!("{name}.key")),
-        };
+        let files =
+            KeyFiles { certificate: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}.key")) };
         std::fs::write(&files.certificate, made.cert.pem()).expect("a file");
         std::fs::write(&files.key, made.signing_key.serialize_pem()).expect("a file");
         files
@@ -164,8 +162,8 @@ mod tests {
         body: Option<Struct>,
         known: bool,
     ) -> (Result<RootKey, BootstrapError>, Option<Key>) {
-        let folder = tempfile::tempdir().expect("a folder");
-        let [server, device, other] = ["server", "device", "other"].map(|name| files(folder.path(), name));
+        let dir = tempfile::tempdir().expect("a folder");
+        let [server, device, other] = ["server", "device", "other"].map(|name| files(dir.path(), name));
         let roots = if known { &device } else { &other };
         let trusted = ClientFiles { roots: roots.certificate.clone(), revoked: None };
         let acceptor = TlsAcceptor::from(tls::server(&server, Some(&trusted)).expect("settings"));
@@ -173,7 +171,7 @@ mod tests {
         let port = listener.local_addr().expect("bound").port();
         let body =
             body.map(|body| encode_message(Format::Xml, &body).expect("a message")).unwrap_or_default();
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 {status}\r\ncontent-type: application/xml\r\ncontent-length: {}\r\n\r\n",
             body.len()
         );
@@ -186,7 +184,7 @@ mod tests {
             let mut seen = vec![0; 4096];
             let length = stream.read(&mut seen).await.unwrap_or_default();
             assert!(seen[..length].starts_with(b"POST /m2m/bootstrap "));
-            let whole = [answer.as_bytes(), &body].concat();
+            let whole = [response.as_bytes(), &body].concat();
             stream.write_all(&whole).await.expect("it is read");
             stream.flush().await.expect("it is read");
         });

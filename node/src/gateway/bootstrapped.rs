@@ -199,9 +199,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_repeatedly_rejected_key_is_discarded_and_bootstraps_back_off() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a folder");
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-        let trusted = folder.path().join("trusted.pem");
+        let trusted = dir.path().join("trusted.pem");
         std::fs::write(&trusted, made.cert.pem()).expect("a file");
         let edge = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = edge.local_addr().expect("bound").to_string();
@@ -211,7 +211,7 @@ mod tests {
             tls: tls::client(&trusted, None).expect("settings"),
         };
         drop(gone);
-        let file = folder.path().join("kmr.toml");
+        let file = dir.path().join("kmr.toml");
         let node = M2mNodeId([7; 16]);
         let key = Key::new([1; KEY_OCTETS]);
         let root = RootKey { node, index: 1, mas: "mas".to_owned(), expires: None, key };

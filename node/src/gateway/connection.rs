@@ -196,10 +196,10 @@ impl<H: Handshake> ServiceConnector<H> {
             io::ErrorKind::Other => io::Error::other(ConnectionError::RootRefused(failure)),
             _ => failure,
         })?;
-        let answer = response(post(stream, "/m2m/connection", mas).await?, &Limits::default());
-        let Body::Message(params) = answer.body else {
-            let status = answer.status;
-            let info = answer.info;
+        let reply = response(post(stream, "/m2m/connection", mas).await?, &Limits::default());
+        let Body::Message(params) = reply.body else {
+            let status = reply.status;
+            let info = reply.info;
             return Err(io::Error::other(ConnectionError::Refused { status, info }));
         };
         confirmed(&params, &self.root, &exporter, &self.scl_id).map_err(io::Error::other)

@@ -56,7 +56,9 @@ impl ManagedGateway {
             if described.is_none_or(|at| at.elapsed() >= DESCRIBE_INTERVAL) {
                 match self.describe().await {
                     Ok(()) => described = Some(Instant::now()),
-                    Err(why) => tracing::debug!(why, "failed to write the gateway's management objects; will retry"),
+                    Err(why) => {
+                        tracing::debug!(why, "failed to write the gateway's management objects; will retry")
+                    }
                 }
             }
             if described.is_some()
@@ -125,11 +127,12 @@ impl ManagedGateway {
     async fn ask(&self, method: Method, target: &Path, body: Body) -> Result<Body, String> {
         let entity = Entity(self.desk.scl().ok_or("the local resource tree is not ready")?.base);
         let request = RequestPrimitive { body, ..RequestPrimitive::new(method, target.clone(), entity) };
-        let answer = self.desk.call(&self.address(target)?, request, Instant::now() + REQUEST_TIMEOUT).await;
-        match answer.status {
-            StatusCode::Ok | StatusCode::Created => Ok(answer.body),
+        let response =
+            self.desk.call(&self.address(target)?, request, Instant::now() + REQUEST_TIMEOUT).await;
+        match response.status {
+            StatusCode::Ok | StatusCode::Created => Ok(response.body),
             StatusCode::NotFound if method == Method::Retrieve => Ok(Body::None),
-            status => Err(format!("{target}: {status:?} {}", answer.info)),
+            status => Err(format!("{target}: {status:?} {}", response.info)),
         }
     }
 
@@ -183,8 +186,8 @@ impl ManagedGateway {
         let if_match = if status == "STARTED" { vec![command.etag.clone()] } else { Vec::new() };
         let conditions = Conditions { if_match, ..Conditions::default() };
         let operation = Operation::Update { path: path.clone(), representation, conditions };
-        let answer = self.desk.operate_own(&path, operation).await;
-        answer.is_some_and(|answer| answer.status == StatusCode::Ok)
+        let response = self.desk.operate_own(&path, operation).await;
+        response.is_some_and(|response| response.status == StatusCode::Ok)
     }
 }
 

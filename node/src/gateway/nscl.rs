@@ -95,9 +95,7 @@ impl Nscl {
             self.forget().await
         };
         if tokio::time::timeout(DEREGISTER_TIMEOUT, leave).await.is_err() {
-            tracing::warn!(
-                "deregistration timed out; the registration will expire at its expirationTime"
-            );
+            tracing::warn!("deregistration timed out; the registration will expire at its expirationTime");
         }
     }
 
@@ -108,28 +106,32 @@ impl Nscl {
         scl.set("link", text(&format!("{}{}", config.public_uri, config.scl_base)));
         scl.set("sclType", text("GSCL"));
         let scls = format!("{}/scls", config.nscl_base);
-        let answer = self.ask(Method::Create, &scls, Body::Representation(scl)).await?;
-        Ok(self.granted(answer).await)
+        let response = self.ask(Method::Create, &scls, Body::Representation(scl)).await?;
+        Ok(self.granted(response).await)
     }
 
     async fn adopt(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
-        let answer = self.ask(Method::Retrieve, &self.own_scl(), Body::None).await?;
+        let response = self.ask(Method::Retrieve, &self.own_scl(), Body::None).await?;
         let ours = format!("{}{}", self.config.public_uri, self.config.scl_base);
-        let link = match &answer.body {
+        let link = match &response.body {
             Body::Representation(scl) => scl.text("link"),
             _ => None,
         };
-        if is_done(&answer) && link.is_none_or(|link| normal(link) != normal(&ours)) {
-            tracing::warn!(scl_id = self.config.scl_id, ?link, "another SCL is registered with this sclId at the NSCL");
+        if is_done(&response) && link.is_none_or(|link| normal(link) != normal(&ours)) {
+            tracing::warn!(
+                scl_id = self.config.scl_id,
+                ?link,
+                "another SCL is registered with this sclId at the NSCL"
+            );
             return Ok(Outcome::Failed);
         }
-        if is_done(&answer) { self.refresh(expires).await } else { Ok(outcome(&answer)) }
+        if is_done(&response) { self.refresh(expires).await } else { Ok(outcome(&response)) }
     }
 
     async fn refresh(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
         let scl = self.refreshed(expires);
-        let answer = self.ask(Method::Update, &self.own_scl(), Body::Representation(scl)).await?;
-        Ok(self.granted(answer).await)
+        let response = self.ask(Method::Update, &self.own_scl(), Body::Representation(scl)).await?;
+        Ok(self.granted(response).await)
     }
 
     /// Returns the body of an UPDATE of this SCL's scl at the NSCL.
@@ -175,14 +177,14 @@ impl Nscl {
             if let Some(granted) = granted {
                 revised.set("expirationTime", Value::Datetime(granted));
             }
-            let answer = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
-            return Ok(outcome(&answer));
+            let response = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
+            return Ok(outcome(&response));
         }
         if is_done(&local_scl) {
             // The address of the NSCL has changed.
-            let answer = self.here(Method::Delete, self.local_scl(), Body::None).await;
-            if !is_done(&answer) {
-                return Ok(outcome(&answer));
+            let response = self.here(Method::Delete, self.local_scl(), Body::None).await;
+            if !is_done(&response) {
+                return Ok(outcome(&response));
             }
         }
         let mut scl = Representation::new(ResourceType::Scl);
@@ -194,14 +196,14 @@ impl Nscl {
             scl.set("expirationTime", Value::Datetime(granted));
         }
         let scls = Path::scl_base().child("scls");
-        let answer = self.here(Method::Create, scls, Body::Representation(scl)).await;
-        Ok(outcome(&answer))
+        let response = self.here(Method::Create, scls, Body::Representation(scl)).await;
+        Ok(outcome(&response))
     }
 
     /// Copies searchStrings and accessRightID of the NSCL (docs/standard/procedures.md 2.2, 2 and 3).
     async fn copy(&self) -> Result<Outcome, MissingResponse> {
-        let answer = self.ask(Method::Retrieve, &self.config.nscl_base, Body::None).await?;
-        let Body::Representation(theirs) = &answer.body else { return Ok(outcome(&answer)) };
+        let response = self.ask(Method::Retrieve, &self.config.nscl_base, Body::None).await?;
+        let Body::Representation(theirs) = &response.body else { return Ok(outcome(&response)) };
         let local_scl = self.here(Method::Retrieve, self.local_scl(), Body::None).await;
         let Body::Representation(scl) = &local_scl.body else { return Ok(outcome(&local_scl)) };
         let before = kept_attributes(scl);
@@ -216,8 +218,8 @@ impl Nscl {
         if revised == before {
             return Ok(Outcome::Done(None));
         }
-        let answer = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
-        Ok(outcome(&answer))
+        let response = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
+        Ok(outcome(&response))
     }
 
     /// Tells the NSCL how to reach this SCL (docs/standard/procedures.md 2.2, 5).
@@ -236,26 +238,26 @@ impl Nscl {
         poc.set("expirationTime", Value::Datetime(expires));
         let pocs = format!("{}/m2mPocs", self.own_scl());
         let poc_path = format!("{pocs}/{POC}");
-        let answer = self.ask(Method::Update, &poc_path, Body::Representation(poc.clone())).await?;
-        if answer.status != StatusCode::NotFound {
-            return Ok(outcome(&answer));
+        let response = self.ask(Method::Update, &poc_path, Body::Representation(poc.clone())).await?;
+        if response.status != StatusCode::NotFound {
+            return Ok(outcome(&response));
         }
         poc.set("id", text(POC));
-        let answer = self.ask(Method::Create, &pocs, Body::Representation(poc)).await?;
-        Ok(outcome(&answer))
+        let response = self.ask(Method::Create, &pocs, Body::Representation(poc)).await?;
+        Ok(outcome(&response))
     }
 
     /// Returns the contactURI of the channel; creates the channel if it does not exist.
     async fn channel(&self) -> Result<Result<String, Outcome>, MissingResponse> {
         let channels = format!("{}/communicationChannels", self.own_scl());
-        let mut answer = self.ask(Method::Retrieve, &format!("{channels}/{CHANNEL}"), Body::None).await?;
-        if answer.status == StatusCode::NotFound {
+        let mut response = self.ask(Method::Retrieve, &format!("{channels}/{CHANNEL}"), Body::None).await?;
+        if response.status == StatusCode::NotFound {
             let mut channel = Representation::new(ResourceType::CommunicationChannel);
             channel.set("id", text(CHANNEL));
             channel.set("channelType", text("LONG_POLLING"));
-            answer = self.ask(Method::Create, &channels, Body::Representation(channel)).await?;
+            response = self.ask(Method::Create, &channels, Body::Representation(channel)).await?;
         }
-        let Body::Representation(channel) = &answer.body else { return Ok(Err(outcome(&answer))) };
+        let Body::Representation(channel) = &response.body else { return Ok(Err(outcome(&response))) };
         let poll = match channel.get("channelData") {
             Some(Value::Struct(data)) => data.text("longPollingURI"),
             _ => None,
@@ -310,11 +312,11 @@ impl Nscl {
         method: Method,
         uri: &str,
         body: Body,
-        answers: Option<String>,
+        responses: Option<String>,
         limit: Duration,
     ) -> Result<ResponsePrimitive, SendError> {
         let entity = Entity(self.own_scl());
-        let correlation = answers.map(|id| Correlation { id, contact: None });
+        let correlation = responses.map(|id| Correlation { id, contact: None });
         let request =
             RequestPrimitive { body, correlation, ..RequestPrimitive::new(method, Path::scl_base(), entity) };
         let request = match self.caller.request(&request, uri, Format::Xml) {
@@ -348,17 +350,17 @@ fn kept_attributes(scl: &Representation) -> Representation {
     copy
 }
 
-fn is_done(answer: &ResponsePrimitive) -> bool {
-    matches!(answer.status, StatusCode::Ok | StatusCode::Created)
+fn is_done(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::Ok | StatusCode::Created)
 }
 
-fn outcome(answer: &ResponsePrimitive) -> Outcome {
-    match answer.status {
+fn outcome(response: &ResponsePrimitive) -> Outcome {
+    match response.status {
         StatusCode::Ok | StatusCode::Created => Outcome::Done(None),
         StatusCode::Conflict => Outcome::Conflict,
         StatusCode::NotFound => Outcome::Gone,
         status => {
-            tracing::warn!(?status, info = answer.info, "registration request rejected");
+            tracing::warn!(?status, info = response.info, "registration request rejected");
             Outcome::Failed
         }
     }

@@ -85,10 +85,13 @@ async fn execute(nscl: &Nscl, message: &Struct) {
     let channel_request =
         (message.name == "RequestNotify").then(|| asked(&scl, message, &Limits::default())).flatten();
     let Some(ReceivedChannelRequest { request, format, contact, correlation_id }) = channel_request else {
-        tracing::debug!(message = message.name, "ignoring a channel message that is not a valid requestNotify");
+        tracing::debug!(
+            message = message.name,
+            "ignoring a channel message that is not a valid requestNotify"
+        );
         return;
     };
-    let answer = match request {
+    let response = match request {
         Ok(mut request) => {
             let uri = scl.address(&request.target);
             if request.correlation.is_some() {
@@ -99,7 +102,7 @@ async fn execute(nscl: &Nscl, message: &Struct) {
         }
         Err(refusal) => refusal.into(),
     };
-    let notify = binding::response_notify(Style::from(format), &nscl.config().public_uri, &answer);
+    let notify = binding::response_notify(Style::from(format), &nscl.config().public_uri, &response);
     let body = Body::Message(response_notify_body(notify));
     // Responses go only to the NSCL, whatever address the message contains.
     let contact = nscl.at_nscl(&contact);
@@ -118,11 +121,11 @@ async fn outcome(router: &RequestRouter, uri: &str, request: RequestPrimitive) -
     let is_asynchronous = request.correlation.is_some();
     let mut pause = QUERY_DELAY_MIN;
     loop {
-        let answer = router.call(uri, request.clone(), deadline).await;
+        let response = router.call(uri, request.clone(), deadline).await;
         let next_try = Instant::now() + pause;
         // A synchronous request must not be executed twice.
-        if !is_asynchronous || !answer.is_pending() || next_try >= deadline {
-            return answer;
+        if !is_asynchronous || !response.is_pending() || next_try >= deadline {
+            return response;
         }
         sleep_until(next_try.into()).await;
         pause = (pause * 2).min(QUERY_DELAY_MAX);

@@ -170,7 +170,9 @@ mod tests {
             if let NextAction::Wait(until) = machine.next(Timestamp(now)) {
                 now = until.0;
             }
-            let NextAction::Do(step) = machine.next(Timestamp(now)) else { panic!("still waiting after the delay") };
+            let NextAction::Do(step) = machine.next(Timestamp(now)) else {
+                panic!("still waiting after the delay")
+            };
             let name = format!("{step:?}");
             seen.push(format!("{now} {}", name.split('(').next().unwrap_or_default()));
             machine.did(outcome, Timestamp(now), u32::MAX);

@@ -119,8 +119,8 @@ pub fn write(file: &Path, root: &RootKey) -> Result<(), RootKeyError> {
     let mut new_file = new_file.map_err(failed("create"))?;
     new_file.write_all(text.as_bytes()).and_then(|()| new_file.sync_all()).map_err(failed("write"))?;
     fs::rename(&beside, file).map_err(failed("rename"))?;
-    let folder = file.parent().unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync the directory of"))
+    let dir = file.parent().unwrap_or(Path::new("."));
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed("sync the directory of"))
 }
 
 fn key_of(hex: &str) -> Option<Key> {
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_root_key_file_is_owner_only_and_replaced_atomically() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("kmr.toml");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("kmr.toml");
         assert!(read(&file).expect("no file is no error").is_none());
         for (index, expires) in [(1, None), (2, Some(Timestamp(1_800_000_000_000)))] {
             let node = M2mNodeId::parse("000102030405060708090a0b0c0d0e0f").expect("32 digits");
@@ -156,8 +156,8 @@ mod tests {
 
     #[test]
     fn a_provisioned_key_is_64_digits() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("kmr.hex");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("kmr.hex");
         fs::write(&file, format!("{}\n", "0F".repeat(32))).expect("a file");
         assert_eq!(read_key(&file).expect("a key"), Key::new([15; KEY_OCTETS]));
         for wrong in ["0f".repeat(31), "0g".repeat(32), "é".repeat(32)] {

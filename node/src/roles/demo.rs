@@ -37,7 +37,7 @@ use print::Printer;
 use rand::RngExt;
 use rand::distr::Alphanumeric;
 use std::{io, net::SocketAddr, time::Duration};
-use step::{JSON, StepRunner, Request, TEXT, XML};
+use step::{JSON, Request, StepRunner, TEXT, XML};
 
 /// Reason why the demo failed.
 #[derive(Debug, thiserror::Error)]
@@ -177,7 +177,7 @@ async fn perform(
     gateway: Option<&Participant>,
     ports: DevicePorts,
     printer: Printer,
-    patience: Timeouts,
+    timeout: Timeouts,
 ) -> Result<(), DemoError> {
     let mut player = StepRunner::new(base_url, printer)?;
     let suffix = rand::rng().sample_iter(Alphanumeric).take(5).map(char::from).collect::<String>();
@@ -186,17 +186,17 @@ async fn perform(
 
     register(&mut player, &cast).await?;
     keep_measurements(&mut player, &cast).await?;
-    notify(&mut player, &cast, &mut listener, patience).await?;
-    refuse_and_grant(&mut player, &cast, patience).await?;
+    notify(&mut player, &cast, &mut listener, timeout).await?;
+    refuse_and_grant(&mut player, &cast, timeout).await?;
     clean_up(&mut player, &cast).await?;
     if let Some(gateway) = gateway {
-        gateway::play(&mut player, &cast, gateway, patience).await?;
+        gateway::play(&mut player, &cast, gateway, timeout).await?;
     }
     if let Some(edge) = ports.cwmp {
-        device::play(&mut player, &cast, edge, patience).await?;
+        device::play(&mut player, &cast, edge, timeout).await?;
     }
     if let Some(edge) = ports.coap {
-        sensor::play(&mut player, &cast, edge, patience).await?;
+        sensor::play(&mut player, &cast, edge, timeout).await?;
     }
     player.say("The demo is complete: every response was as expected.")?;
     Ok(())
@@ -247,7 +247,10 @@ async fn keep_measurements(player: &mut StepRunner, cast: &Parties) -> Result<()
         player.expect(&[201], Request::post(&gateway, &format!("{gateway}/containers"), XML, body)).await?;
     }
 
-    player.begin("The heating sends a measurement", "A contentInstance, here as XML; the SCL assigns its name.")?;
+    player.begin(
+        "The heating sends a measurement",
+        "A contentInstance, here as XML; the SCL assigns its name.",
+    )?;
     let instances = format!("{gateway}/containers/heating/contentInstances");
     let body = body::content_instance("21.5 Cel");
     player.expect(&[201], Request::post(&gateway, &instances, XML, body)).await?;
@@ -258,7 +261,7 @@ async fn notify(
     player: &mut StepRunner,
     cast: &Parties,
     listener: &mut Listener,
-    patience: Timeouts,
+    timeout: Timeouts,
 ) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
@@ -277,7 +280,8 @@ async fn notify(
     player.begin("The smart meter sends JSON", "The same resource as JSON; the response is JSON too.")?;
     let body = body::content_instance_json(second);
     player.expect(&[201], Request::post(&gateway, &instances, JSON, body)).await?;
-    player.begin("The smart meter sends raw content", "With any other media type, the body is the content.")?;
+    player
+        .begin("The smart meter sends raw content", "With any other media type, the body is the content.")?;
     player.expect(&[201], Request::post(&gateway, &instances, TEXT, third.to_owned())).await?;
 
     player.begin(
@@ -285,18 +289,24 @@ async fn notify(
         "The SCL posts a notification for each change, or one for several; its representation is base64, shown decoded. \
          Notifications are delivered at least once and in order.",
     )?;
-    player.expect_notifications(listener, &MEASUREMENTS, patience.notification).await
+    player.expect_notifications(listener, &MEASUREMENTS, timeout.notification).await
 }
 
-async fn refuse_and_grant(player: &mut StepRunner, cast: &Parties, patience: Timeouts) -> Result<(), DemoError> {
+async fn refuse_and_grant(
+    player: &mut StepRunner,
+    cast: &Parties,
+    timeout: Timeouts,
+) -> Result<(), DemoError> {
     let supplier = cast.supplier();
     let gateway = cast.gateway();
     let manufacturer = cast.manufacturer();
     let instances = format!("{gateway}/containers/smart-meter/contentInstances");
     let latest = format!("{instances}/latest");
 
-    player
-        .begin("The meter's manufacturer registers", "Another network application, with no permissions here.")?;
+    player.begin(
+        "The meter's manufacturer registers",
+        "Another network application, with no permissions here.",
+    )?;
     let body = body::application(id(&manufacturer));
     let applications = format!("{}/applications", cast.base);
     player.expect(&[201], Request::post(&manufacturer, &applications, XML, body)).await?;
@@ -325,12 +335,13 @@ async fn refuse_and_grant(player: &mut StepRunner, cast: &Parties, patience: Tim
         "The manufacturer reads the latest measurement",
         "Permissions are cached for at most a second, so the request may need a retry.",
     )?;
-    player.until(200, Request::get(&manufacturer, &latest), patience.right).await?;
+    player.until(200, Request::get(&manufacturer, &latest), timeout.right).await?;
 
-    player.begin("The manufacturer reads the raw content", "The content of an instance has its own address.")?;
-    let answer = player.expect(&[200], Request::get(&manufacturer, &format!("{latest}/content"))).await?;
+    player
+        .begin("The manufacturer reads the raw content", "The content of an instance has its own address.")?;
+    let response = player.expect(&[200], Request::get(&manufacturer, &format!("{latest}/content"))).await?;
     let [.., last] = MEASUREMENTS;
-    player.compare(&answer, last)
+    player.compare(&response, last)
 }
 
 async fn clean_up(player: &mut StepRunner, cast: &Parties) -> Result<(), DemoError> {

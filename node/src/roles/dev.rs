@@ -254,14 +254,14 @@ pub fn run(arguments: Arguments) -> LocalBoxFuture<'static, Result<(), DevError>
 
 async fn run_until_signal(arguments: Arguments) -> Result<(), DevError> {
     let stop = signals::stop().map_err(DevError::Signal)?;
-    let folder = Folder::new(arguments.data.as_deref())?;
-    let outcome = serve(&arguments, &folder.path, stop).await;
-    folder.remove();
+    let dir = Folder::new(arguments.data.as_deref())?;
+    let outcome = serve(&arguments, &dir.path, stop).await;
+    dir.remove();
     outcome
 }
 
-async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = ()>) -> Result<(), DevError> {
-    let listeners = listeners(folder).await?;
+async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>) -> Result<(), DevError> {
+    let listeners = listeners(dir).await?;
     let addresses: Vec<SocketAddr> =
         listeners.iter().map(TcpListener::local_addr).collect::<io::Result<_>>().map_err(DevError::Port)?;
     let (stopping, stopped) = watch::channel(false);
@@ -272,7 +272,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
             let _ = stopped.wait_for(|stopped| *stopped).await;
         }
     };
-    let (people, password) = provision::people(folder)?;
+    let (people, password) = provision::people(dir)?;
     let edge = bind_edge(arguments, edge_config(arguments, &addresses, people)).await;
     // Persistent data keeps the authorities from its first start.
     let edge = edge.map(|edge| edge.with_authorities(arguments.authorities.clone()));
@@ -295,7 +295,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     let mid = edge.addresses().mid_psk.unwrap_or(listens);
     let device_ports = DevicePorts { cwmp: edge.devices_address(), coap: edge.coap_address() };
     let mqtt = edge.mqtt_address();
-    let provisioning = SecretFiles::new(folder)?;
+    let provisioning = SecretFiles::new(dir)?;
     let url = format!("http://{listens}");
 
     let mut nodes: JoinSet<Result<(), DevError>> = JoinSet::new();
@@ -306,7 +306,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
             authorities: arguments.authorities(listens),
             scl_id: arguments.scl_id.clone(),
             keys: KeySettings { kek: Some(provisioning.kek.clone()), ..KeySettings::default() },
-            ..node_config(folder, number, &addresses)
+            ..node_config(dir, number, &addresses)
         };
         let checked = config.check()?;
         let store = node::open(&checked.data, checked.storage.clone()).await?;
@@ -314,7 +314,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
             // The nodes would never become ready on this disk.
             let free_mib = free_bytes >> 20;
             let needed_mib = FREE_BYTES_MIN >> 20;
-            return Err(DevError::Full { folder: folder.to_owned(), free_mib, needed_mib });
+            return Err(DevError::Full { folder: dir.to_owned(), free_mib, needed_mib });
         }
         let node = Node::start_on(checked, store, listener).await?;
         readiness.push(node.readiness());
@@ -339,7 +339,7 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     // If every authority addresses the NSCL, then so does the gateway's, and the two SCLs cannot be distinguished.
     let has_gateway = !arguments.authorities(listens).is_empty();
     if has_gateway {
-        let config = gateway_config(arguments, folder, listens, mid, &provisioning);
+        let config = gateway_config(arguments, dir, listens, mid, &provisioning);
         let ended = || {
             let mut ended = gateway_ended.clone();
             async move {
@@ -418,9 +418,9 @@ async fn serve(arguments: &Arguments, folder: &Path, stop: impl Future<Output = 
     outcome
 }
 
-fn node_config(folder: &Path, number: usize, addresses: &[SocketAddr]) -> Config {
+fn node_config(dir: &Path, number: usize, addresses: &[SocketAddr]) -> Config {
     Config {
-        data: Some(folder.join(format!("node-{number}"))),
+        data: Some(dir.join(format!("node-{number}"))),
         listen: Some(addresses[number]),
         founders: addresses.iter().map(SocketAddr::to_string).collect(),
         shards: SHARDS,
@@ -493,13 +493,13 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
 /// SCLs.
 fn gateway_config(
     arguments: &Arguments,
-    folder: &Path,
+    dir: &Path,
     nscl: SocketAddr,
     mid: SocketAddr,
     provisioning: &SecretFiles,
 ) -> gateway::Config {
     gateway::Config {
-        data: Some(folder.join(GATEWAY)),
+        data: Some(dir.join(GATEWAY)),
         listen: Some(arguments.gateway),
         scl_id: GATEWAY.to_owned(),
         public_uri: GATEWAY_URI.to_owned(),
@@ -548,8 +548,8 @@ async fn wait_registered(
 }
 
 /// Binds the nodes' ports, and records them in the data directory so that a restart reuses them.
-async fn listeners(folder: &Path) -> Result<Vec<TcpListener>, DevError> {
-    let file = folder.join(PORTS);
+async fn listeners(dir: &Path) -> Result<Vec<TcpListener>, DevError> {
+    let file = dir.join(PORTS);
     let failed = |action: &'static str| {
         let path = file.clone();
         move |source| DevError::Folder { action, path, source }
@@ -601,8 +601,8 @@ async fn is_ready(url: &str) -> bool {
     let client = Client::new(ClientConfig::default());
     let request = http::Request::get(url).header(http::header::FROM, url).body(bytes::Bytes::new());
     let Ok(request) = request else { return false };
-    let answer = client.send(request, POLL * 20).await;
-    answer.is_ok_and(|answer| answer.status() != http::StatusCode::SERVICE_UNAVAILABLE)
+    let response = client.send(request, POLL * 20).await;
+    response.is_ok_and(|response| response.status() != http::StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Returns the address of sclBase.

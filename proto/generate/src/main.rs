@@ -46,8 +46,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn files(folder: &Path) -> Result<Vec<PathBuf>, std::io::Error> {
-    let mut files = fs::read_dir(folder)?
+fn files(dir: &Path) -> Result<Vec<PathBuf>, std::io::Error> {
+    let mut files = fs::read_dir(dir)?
         .map(|entry| entry.map(|entry| entry.path()))
         .collect::<Result<Vec<PathBuf>, _>>()?;
     files.sort();

@@ -162,11 +162,11 @@ impl<'a> Decoder<'a> {
 
     fn long_varint(&mut self) -> Option<u64> {
         let mut number = 0;
-        for (index, octet) in self.rest.iter().take(10).enumerate() {
-            number |= u64::from(octet & 0x7f) << (7 * index);
-            if *octet < 0x80 {
+        for (index, byte) in self.rest.iter().take(10).enumerate() {
+            number |= u64::from(byte & 0x7f) << (7 * index);
+            if *byte < 0x80 {
                 self.rest = &self.rest[index + 1..];
-                let fits = index < 9 || *octet == 1;
+                let fits = index < 9 || *byte == 1;
                 return (*octet != 0 && fits).then_some(number);
             }
         }

@@ -200,19 +200,19 @@ impl Encoder {
         self.buffer.len() - self.start
     }
 
-    fn octets(&mut self, octets: &[u8]) {
-        if octets.len() > self.start {
-            self.grow(octets.len());
+    fn octets(&mut self, bytes: &[u8]) {
+        if bytes.len() > self.start {
+            self.grow(bytes.len());
         }
         let end = self.start;
-        self.start -= octets.len();
-        self.buffer[self.start..end].copy_from_slice(octets);
+        self.start -= bytes.len();
+        self.buffer[self.start..end].copy_from_slice(bytes);
     }
 
     #[cold]
-    fn grow(&mut self, octets: usize) {
+    fn grow(&mut self, bytes: usize) {
         let length = self.length();
-        let mut buffer = vec![0; 2 * (length + octets)];
+        let mut buffer = vec![0; 2 * (length + bytes)];
         let start = buffer.len() - length;
         buffer[start..].copy_from_slice(&self.buffer[self.start..]);
         *self = Encoder { buffer, start };
@@ -224,15 +224,15 @@ impl Encoder {
             self.buffer[self.start] = number as u8;
             return;
         }
-        let mut octets = [0; 10];
+        let mut bytes = [0; 10];
         let mut last = 0;
         while number >= 0x80 {
-            octets[last] = number as u8 | 0x80;
+            bytes[last] = number as u8 | 0x80;
             number >>= 7;
             last += 1;
         }
-        octets[last] = number as u8;
-        self.octets(&octets[..=last]);
+        bytes[last] = number as u8;
+        self.octets(&bytes[..=last]);
     }
 
     fn key(&mut self, field: u32, kind: u32) {
@@ -250,15 +250,15 @@ impl Encoder {
         }
     }
 
-    fn text(&mut self, field: u32, octets: &[u8]) {
-        self.octets(octets);
-        self.varint(octets.len() as u64);
+    fn text(&mut self, field: u32, bytes: &[u8]) {
+        self.octets(bytes);
+        self.varint(bytes.len() as u64);
         self.key(field, LENGTH);
     }
 
-    fn nonempty(&mut self, field: u32, octets: &[u8]) {
-        if !octets.is_empty() {
-            self.text(field, octets);
+    fn nonempty(&mut self, field: u32, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.text(field, bytes);
         }
     }
 

@@ -48,10 +48,10 @@ impl TryFrom<v1::OneM2mRequest> for OneM2mRequest {
             Ok(v1::OneM2mPurpose::Result) => Purpose::Result,
             Err(_) => return Err(ConversionError::unknown("purpose", request.purpose)),
         };
-        let octets = request.source.as_ref();
-        let source = <[u8; 4]>::try_from(octets)
+        let bytes = request.source.as_ref();
+        let source = <[u8; 4]>::try_from(bytes)
             .map(IpAddr::from)
-            .or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from));
+            .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
         Ok(OneM2mRequest {
             purpose,
             root_name: request.root_name,

@@ -75,8 +75,8 @@ pub fn key_ref(key: Option<v1::KeyRef>) -> Result<KeyRef, ConversionError> {
 ///
 /// # Errors
 /// [`ConversionError`] if the ID is not 16 bytes long.
-pub fn node_id(octets: &[u8]) -> Result<M2mNodeId, ConversionError> {
-    octets.try_into().map(M2mNodeId).map_err(|_| ConversionError::Missing("M2M-Node-ID"))
+pub fn node_id(bytes: &[u8]) -> Result<M2mNodeId, ConversionError> {
+    bytes.try_into().map(M2mNodeId).map_err(|_| ConversionError::Missing("M2M-Node-ID"))
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// The cluster rejects legitimate requests.
-pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> Result<(), String> {
+pub(crate) async fn run(dir: &Path, duration: Duration, per_second: f64) -> Result<(), String> {
     let factory = Factory::new();
     let strangers = Factory::with_name("strangers");
     strangers.issue_device("device", 2, &[0x66; 16]);
@@ -43,7 +43,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> R
         edges: 1,
         keys: true,
         devices: Some(factory.folder()),
-        folder: Some(folder.to_owned()),
+        folder: Some(dir.to_owned()),
         log: "warn".to_owned(),
         ..Config::default()
     };
@@ -62,7 +62,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> R
     honest.measure(duration / 2).await;
     let before = honest.measure(duration).await;
     println!("{}\n{}", heading(), row("before", &before, &before));
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for attack in Attack::all(&edge, cluster.mid(0), &factory, &strangers)? {
         let name = attack.name.clone();
         let attackers = Attackers::begin(attack)?;
@@ -70,11 +70,11 @@ pub(crate) async fn run(folder: &Path, duration: Duration, per_second: f64) -> R
         tokio::time::sleep(Duration::from_secs(2)).await;
         let during = honest.measure(duration).await;
         println!("{}", row(&name, &during, &before));
-        answers.push(format!("{name}: {}", attackers.end()?));
+        responses.push(format!("{name}: {}", attackers.end()?));
         tokio::time::sleep(COOLDOWN).await;
     }
     println!("{}", row("after all", &honest.measure(duration).await, &before));
-    println!("\nresponses to the attackers:\n{}", answers.join("\n"));
+    println!("\nresponses to the attackers:\n{}", responses.join("\n"));
     Ok(())
 }
 
@@ -122,8 +122,8 @@ impl ReconnectingClient {
 impl Worker for ReconnectingClient {
     async fn step(&mut self) -> Result<(), String> {
         let mut connection = Connection::open(&self.edge, CONNECT_WITHIN).await.map_err(|e| e.to_string())?;
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, connection.send(&self.request, false)).await;
-        match answer.map_err(|_| "response timeout")?.map_err(|e| e.to_string())?.status {
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, connection.send(&self.request, false)).await;
+        match response.map_err(|_| "response timeout")?.map_err(|e| e.to_string())?.status {
             200 => Ok(()),
             status => Err(format!("status {status}")),
         }

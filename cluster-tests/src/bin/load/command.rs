@@ -84,7 +84,9 @@ impl Devices {
             let mut notified = device.subscribe();
             let first = timeout(NOTIFY_WITHIN, notified.wait_for(|arrived| *arrived > 0)).await;
             if first.is_err() {
-                return Err(format!("no notification arrived at {address}; check that the edges can reach --contact"));
+                return Err(format!(
+                    "no notification arrived at {address}; check that the edges can reach --contact"
+                ));
             }
         }
         Ok(Devices { _server: server, edges: edges.to_owned(), containers, arrived })

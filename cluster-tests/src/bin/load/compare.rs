@@ -192,47 +192,47 @@ impl Options {
 /// # Errors
 /// A process fails to start or does not respond.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
-    if let Some(folder) = &options.programs {
-        binaries::use_directory(folder);
+    if let Some(dir) = &options.programs {
+        binaries::use_directory(dir);
     }
     let temporary = match &options.folder {
         Some(_) => None,
         None => Some(tempfile::Builder::new().prefix("banyan-load-").tempdir().map_err(text)?),
     };
-    let folder = match (&options.folder, &temporary) {
-        (Some(folder), _) => folder.clone(),
+    let dir = match (&options.folder, &temporary) {
+        (Some(dir), _) => dir.clone(),
         (None, Some(temporary)) => temporary.path().to_owned(),
         (None, None) => return Err("no data directory".to_owned()),
     };
     if options.yardsticks_only {
-        return rates::run(&options, None, &folder).await.map(drop);
+        return rates::run(&options, None, &dir).await.map(drop);
     }
     if options.wants(Table::Attack) {
-        attack::run(&folder.join("attacked"), options.duration(), options.honest_rate).await?;
+        attack::run(&dir.join("attacked"), options.duration(), options.honest_rate).await?;
     }
     if options.wants(Table::Idle) {
-        idle::run(&folder, options.duration(), options.shards).await?;
+        idle::run(&dir, options.duration(), options.shards).await?;
     }
     if options.wants(Table::Overload) {
-        overload::run(&folder, options.duration(), options.shards, options.flood).await?;
+        overload::run(&dir, options.duration(), options.shards, options.flood).await?;
     }
     if options.wants(Table::Failover) {
-        failover::run(&folder, options.kills, !options.no_etcd).await?;
+        failover::run(&dir, options.kills, !options.no_etcd).await?;
     }
     if options.wants(Table::Onem2m) {
-        onem2m::run(&folder, options.duration()).await?;
+        onem2m::run(&dir, options.duration()).await?;
     }
     if options.wants(Table::Tracing) {
-        tracing::run(&folder, options.duration()).await?;
+        tracing::run(&dir, options.duration()).await?;
     }
     if options.wants(Table::Members) {
-        members::run(&folder, options.duration(), options.shards).await?;
+        members::run(&dir, options.duration(), options.shards).await?;
     }
     if options.wants(Table::Nodes) {
-        nodes::run(&folder, options.duration(), options.nodes, options.shards).await?;
+        nodes::run(&dir, options.duration(), options.nodes, options.shards).await?;
     }
     if options.wants(Table::Applications) {
-        discovery::applications::run(&folder, &options.applications, options.copied, options.shards).await?;
+        discovery::applications::run(&dir, &options.applications, options.copied, options.shards).await?;
     }
     if !options.tables.is_empty() && options.tables.iter().all(Table::starts_own_cluster) {
         return Ok(());
@@ -240,17 +240,17 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     let config = Config {
         edges: 1,
         shards: options.shards,
-        folder: Some(folder.join("banyan")),
+        folder: Some(dir.join("banyan")),
         log: "warn".to_owned(),
         mqtt: options.wants(Table::Readings),
         features_after_ms: options.wants(Table::Readings).then_some(0),
         ..Config::default()
     };
     let mut cluster = Cluster::start(binaries::build(), config).await;
-    println!("nodes and edge: {:?}; data in {}", cluster.pids(), folder.display());
+    println!("nodes and edge: {:?}; data in {}", cluster.pids(), dir.display());
     let mut all = Vec::new();
     if options.wants(Table::Rates) {
-        all.extend(rates::run(&options, Some(&cluster), &folder).await?);
+        all.extend(rates::run(&options, Some(&cluster), &dir).await?);
     }
     if options.wants(Table::Flat) {
         all.extend(flat::run(&options, &cluster).await?);

@@ -231,9 +231,9 @@ async fn exchange(
         Some(connection) => connection,
         None => Connection::open(edge, TIMEOUT).await.map_err(|e| e.to_string())?,
     };
-    let answer = tokio::time::timeout(TIMEOUT, connection.send(request, false)).await;
-    let answer = answer.map_err(|_| "response timeout".to_owned())?.map_err(|e| e.to_string())?;
-    let response = (answer.status, String::from_utf8_lossy(answer.body).into_owned());
+    let reply = tokio::time::timeout(TIMEOUT, connection.send(request, false)).await;
+    let reply = reply.map_err(|_| "response timeout".to_owned())?.map_err(|e| e.to_string())?;
+    let response = (reply.status, String::from_utf8_lossy(reply.body).into_owned());
     if connection.is_open() {
         *idle_connection = Some(connection);
     }

@@ -30,11 +30,11 @@ pub(crate) struct EtcdCluster {
 }
 
 impl EtcdCluster {
-    /// Starts three members with their data in `folder` and these additional arguments, and waits until puts succeed.
+    /// Starts three members with their data in `dir` and these additional arguments, and waits until puts succeed.
     ///
     /// # Errors
     /// Debian's `etcd-server` is not installed, or no put succeeded within 20 s.
-    pub(crate) async fn start(folder: &Path, further: &[&str]) -> std::io::Result<EtcdCluster> {
+    pub(crate) async fn start(dir: &Path, further: &[&str]) -> std::io::Result<EtcdCluster> {
         let ports = free_ports(6);
         let peer = |i: usize| format!("http://127.0.0.1:{}", ports[i]);
         let client = |i: usize| format!("http://127.0.0.1:{}", ports[3 + i]);
@@ -42,7 +42,7 @@ impl EtcdCluster {
         let arguments = |i: usize| {
             let peer = peer(i);
             let client = client(i);
-            let data = folder.join(format!("e{i}")).display().to_string();
+            let data = dir.join(format!("e{i}")).display().to_string();
             let own = [
                 ["--name", &format!("e{i}")],
                 ["--data-dir", &data],
@@ -57,10 +57,10 @@ impl EtcdCluster {
             own.iter().flatten().chain(further).map(|argument| (*argument).to_owned()).collect()
         };
         let arguments: Vec<Vec<String>> = (0..3).map(arguments).collect();
-        let members = arguments.iter().enumerate().map(|(i, arguments)| member(i, arguments, folder));
+        let members = arguments.iter().enumerate().map(|(i, arguments)| member(i, arguments, dir));
         let members = members.collect::<std::io::Result<Vec<Process>>>()?;
         let endpoints = (0..3).map(client).collect();
-        let cluster = EtcdCluster { members, arguments, endpoints, folder: folder.to_owned() };
+        let cluster = EtcdCluster { members, arguments, endpoints, folder: dir.to_owned() };
         let until = Instant::now() + Duration::from_secs(20);
         loop {
             let mut workers = cluster.workers(3, 3, 16, 0)?;
@@ -144,10 +144,10 @@ impl EtcdCluster {
     }
 }
 
-fn member(number: usize, arguments: &[String], folder: &Path) -> std::io::Result<Process> {
+fn member(number: usize, arguments: &[String], dir: &Path) -> std::io::Result<Process> {
     let mut command = Command::new("etcd");
     command.args(arguments);
-    Process::start(&format!("etcd-{number}"), command, folder)
+    Process::start(&format!("etcd-{number}"), command, dir)
 }
 
 /// Returns the id of the member at this endpoint, and the id of its leader.

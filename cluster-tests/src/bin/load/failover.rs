@@ -38,13 +38,9 @@ const ETCD: [&str; 6] =
 ///
 /// # Errors
 /// A cluster does not start, or elects no leader.
-pub(crate) async fn run(folder: &Path, kills: u64, with_etcd: bool) -> Result<(), String> {
-    let config = Config {
-        shards: 1,
-        folder: Some(folder.join("failover")),
-        log: "warn".to_owned(),
-        ..Config::default()
-    };
+pub(crate) async fn run(dir: &Path, kills: u64, with_etcd: bool) -> Result<(), String> {
+    let config =
+        Config { shards: 1, folder: Some(dir.join("failover")), log: "warn".to_owned(), ..Config::default() };
     let mut banyan = Cluster::start(binaries::build(), config).await;
     let edges = banyan.edges();
     let containers: Rc<[_]> = set_up(&edges[0], "failover", WORKERS, 64).await?.into();
@@ -52,9 +48,9 @@ pub(crate) async fn run(folder: &Path, kills: u64, with_etcd: bool) -> Result<()
     let mut etcd = None;
     let mut puts = Vec::new();
     if with_etcd {
-        let folder = folder.join("failover-etcd");
-        std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        let cluster = EtcdCluster::start(&folder, &ETCD).await;
+        let dir = dir.join("failover-etcd");
+        std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+        let cluster = EtcdCluster::start(&dir, &ETCD).await;
         let cluster = cluster.map_err(|error| error.to_string())?;
         puts = cluster.workers(WORKERS, 3, 64, 2).map_err(|error| error.to_string())?;
         etcd = Some(cluster);

@@ -208,11 +208,13 @@ async fn import(node: &str, gateways: &[GatewayKey]) -> Result<(), String> {
                 ..Default::default()
             })
         });
-        let keys = keys.collect::<Option<_>>().ok_or("the key file contains a node id or Kmr that is not valid hexadecimal")?;
+        let keys = keys
+            .collect::<Option<_>>()
+            .ok_or("the key file contains a node id or Kmr that is not valid hexadecimal")?;
         let import = v1::ImportKeys { keys, source: "load".to_owned() };
         let question = v1::KeysQuestion { kind: Some(v1::keys_question::Kind::Import(import)) };
-        let answer = admin.keys(question).await.map_err(|e| format!("{node}: {e}"))?.into_inner();
-        match answer.kind {
+        let response = admin.keys(question).await.map_err(|e| format!("{node}: {e}"))?.into_inner();
+        match response.kind {
             Some(v1::keys_answer::Kind::Imported(imported)) => {
                 if let Some(why) = imported.refused.iter().find(|why| !why.is_empty()) {
                     return Err(format!("{node}: a key was rejected: {why}"));
@@ -253,8 +255,10 @@ async fn begin(
     let kmr = key(&kmr).ok_or("kmr: expected 64 hexadecimal digits")?;
     let identity = format!("kmr/{node}/{index}@mas.example.com");
     let (mut requests, kmc) = channel(&connector, &edge, &identity, &kmr).await?;
-    let answer = send_expecting(&mut requests, &request("POST", &edge, "/m2m/connection", ""), &[200]).await?;
-    let of = |name| body::element(&answer, name).map(str::to_owned).ok_or(format!("the response has no {name}"));
+    let response =
+        send_expecting(&mut requests, &request("POST", &edge, "/m2m/connection", ""), &[200]).await?;
+    let of =
+        |name| body::element(&response, name).map(str::to_owned).ok_or(format!("the response has no {name}"));
     let connection = of("securityConnectionId")?;
     let kmc_index = of("securityKmcIndex")?;
     let connection: u64 = connection.parse().map_err(|_| "securityConnectionId: not a valid number")?;
@@ -265,8 +269,10 @@ async fn begin(
     let channels = format!("/m2m/scls/{scl}/communicationChannels");
     send_expecting(&mut requests, &request("POST", &edge, &channels, channel_body), &[201, 409]).await?;
     let description =
-        send_expecting(&mut requests, &request("GET", &edge, &format!("{channels}/poll"), ""), &[200]).await?;
-    let poll = body::element(&description, "longPollingURI").ok_or("the communicationChannel has no longPollingURI")?;
+        send_expecting(&mut requests, &request("GET", &edge, &format!("{channels}/poll"), ""), &[200])
+            .await?;
+    let poll = body::element(&description, "longPollingURI")
+        .ok_or("the communicationChannel has no longPollingURI")?;
     let poll = Uri::parse(poll).ok_or("longPollingURI is not absolute")?;
     let poll = request("GET", &edge, poll.path, "");
 
@@ -329,11 +335,11 @@ pub(super) async fn channel(
 
 /// Returns the body of the response if its status is one of `expected`.
 async fn send_expecting(channel: &mut Channel, request: &[u8], expected: &[u16]) -> Result<String, String> {
-    let answer = channel.send(request, false).await.map_err(|e| e.to_string())?;
-    let status = answer.status;
-    let text = String::from_utf8_lossy(answer.body).into_owned();
+    let response = channel.send(request, false).await.map_err(|e| e.to_string())?;
+    let status = response.status;
+    let text = String::from_utf8_lossy(response.body).into_owned();
     expected.contains(&status).then_some(text.clone()).ok_or_else(|| {
-        let line = request.split(|octet| *octet == b'\r').next().unwrap_or_default();
+        let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
         format!("{}: {status} {text}", String::from_utf8_lossy(line))
     })
 }

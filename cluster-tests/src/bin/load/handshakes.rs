@@ -73,9 +73,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
             println!("{:<30} {}", suite.unwrap_or("TLS 1.3"), result.await?);
         }
     }
-    if let Some(folder) = &options.certificates {
+    if let Some(dir) = &options.certificates {
         for (what, version) in [("certificates, TLS 1.2", &TLS12), ("certificates, TLS 1.3", &TLS13)] {
-            let client = Arc::new(client(folder, version)?);
+            let client = Arc::new(client(dir, version)?);
             let edge = options.edge_tls.clone();
             let name = options.name.clone();
             let result = measure(&options, move |_| {
@@ -133,17 +133,17 @@ fn connector(suite: Option<&'static str>) -> Result<PskConnector, String> {
 }
 
 /// Returns a client for one version that presents the device's certificate and never resumes a session.
-fn client(folder: &Path, version: &'static SupportedProtocolVersion) -> Result<ClientConfig, String> {
-    let failed = |what: &str, error: &dyn std::fmt::Display| format!("{}/{what}: {error}", folder.display());
+fn client(dir: &Path, version: &'static SupportedProtocolVersion) -> Result<ClientConfig, String> {
+    let failed = |what: &str, error: &dyn std::fmt::Display| format!("{}/{what}: {error}", dir.display());
     let chain = |what: &str| -> Result<Vec<CertificateDer<'static>>, String> {
-        let certificates = CertificateDer::pem_file_iter(folder.join(what)).and_then(Iterator::collect);
+        let certificates = CertificateDer::pem_file_iter(dir.join(what)).and_then(Iterator::collect);
         certificates.map_err(|error| failed(what, &error))
     };
     let mut roots = RootCertStore::empty();
     for root in chain("ca.pem")? {
         roots.add(root).map_err(|error| failed("ca.pem", &error))?;
     }
-    let key = PrivateKeyDer::from_pem_file(folder.join("device.key"));
+    let key = PrivateKeyDer::from_pem_file(dir.join("device.key"));
     let key = key.map_err(|error| failed("device.key", &error))?;
     let mut client = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[version])

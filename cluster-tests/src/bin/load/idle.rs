@@ -29,20 +29,23 @@ const ASLEEP_WITHIN: Duration = Duration::from_secs(120);
 ///
 /// # Errors
 /// The cluster rejects requests.
-pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Result<(), String> {
+pub(crate) async fn run(dir: &Path, duration: Duration, shards: u64) -> Result<(), String> {
     println!("{shards} idle shards on {NODES} nodes, {} s each", duration.as_secs_f64());
     println!(
         "| shards | asleep | CPU of a node, share of a core | octets/s a node sends | memory of a node |"
     );
     println!("| --- | --- | --- | --- | --- |");
     for hibernate_after_ms in [0, HIBERNATE_AFTER.as_millis() as u64] {
-        let lan = Lan::new(NODES + 1).inspect_err(|why| println!("traffic is not measured: {why}")).ok().map(Arc::new);
+        let lan = Lan::new(NODES + 1)
+            .inspect_err(|why| println!("traffic is not measured: {why}"))
+            .ok()
+            .map(Arc::new);
         let config = Config {
             nodes: NODES,
             edges: 1,
             shards,
             hibernate_after_ms: Some(hibernate_after_ms),
-            folder: Some(folder.join(format!("idle-{hibernate_after_ms}"))),
+            folder: Some(dir.join(format!("idle-{hibernate_after_ms}"))),
             lan,
             log: "warn".to_owned(),
             ..Config::default()

@@ -35,7 +35,7 @@ const LEAVES_WITHIN: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// The cluster rejects requests, or a phase times out.
-pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Result<(), String> {
+pub(crate) async fn run(dir: &Path, duration: Duration, shards: u64) -> Result<(), String> {
     let lan = Lan::new(NODES + SPARES + EDGES).inspect_err(|why| println!("traffic is not measured: {why}"));
     let has_octets = lan.is_ok();
     let config = Config {
@@ -44,7 +44,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
         edges: EDGES,
         shards,
         leader_return_ms: 2_000,
-        folder: Some(folder.join("members")),
+        folder: Some(dir.join("members")),
         lan: lan.ok().map(Arc::new),
         log: "warn".to_owned(),
         ..Config::default()

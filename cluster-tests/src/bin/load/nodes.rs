@@ -24,14 +24,14 @@ const PHASE_MAX: Duration = Duration::from_secs(300);
 ///
 /// # Errors
 /// A phase times out, or a node does not respond.
-pub(crate) async fn run(folder: &Path, duration: Duration, nodes: usize, shards: u64) -> Result<(), String> {
+pub(crate) async fn run(dir: &Path, duration: Duration, nodes: usize, shards: u64) -> Result<(), String> {
     let config = Config {
         nodes: INITIAL_MEMBERS,
         spares: nodes.saturating_sub(INITIAL_MEMBERS),
         edges: 1,
         shards,
         leader_return_ms: LEADER_RETURN_MS,
-        folder: Some(folder.join("nodes")),
+        folder: Some(dir.join("nodes")),
         log: "warn".to_owned(),
         ..Config::default()
     };

@@ -41,17 +41,13 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// # Errors
 /// The cluster rejects requests.
 pub(crate) async fn run(
-    folder: &Path,
+    dir: &Path,
     duration: Duration,
     shards: u64,
     connections: usize,
 ) -> Result<(), String> {
-    let config = Config {
-        shards,
-        folder: Some(folder.join("overloaded")),
-        log: "warn".to_owned(),
-        ..Config::default()
-    };
+    let config =
+        Config { shards, folder: Some(dir.join("overloaded")), log: "warn".to_owned(), ..Config::default() };
     let cluster = Cluster::start(binaries::build(), config).await;
     let (crowd, polite) = {
         let edge = &cluster.edges()[0];

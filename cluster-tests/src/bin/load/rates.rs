@@ -19,7 +19,7 @@ use cluster_tests::process::{POLL, Process};
 pub(super) async fn run(
     options: &Options,
     cluster: Option<&Cluster>,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<Vec<Row>, String> {
     let containers: Rc<[Container]> = match cluster {
         Some(cluster) => {
@@ -30,11 +30,11 @@ pub(super) async fn run(
     let etcd = if options.no_etcd {
         None
     } else {
-        let folder = folder.join("etcd");
-        std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        Some(EtcdCluster::start(&folder, &[]).await.map_err(|error| error.to_string())?)
+        let dir = dir.join("etcd");
+        std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+        Some(EtcdCluster::start(&dir, &[]).await.map_err(|error| error.to_string())?)
     };
-    let (idle, address) = do_nothing(folder).await?;
+    let (idle, address) = do_nothing(dir).await?;
     let observe = |pids, admins| ObservedProcesses { pids, admins };
     let of_idle = observe(vec![idle.id()], Vec::new());
     let of_etcd = observe(etcd.as_ref().map(EtcdCluster::pids).unwrap_or_default(), Vec::new());
@@ -104,10 +104,10 @@ fn comparison(create: &Row, latest: &Row, put: Option<&Row>, get: &Row) -> Strin
 }
 
 /// Starts the no-op server as a separate process, which prints its address on the first line.
-async fn do_nothing(folder: &Path) -> Result<(Process, String), String> {
+async fn do_nothing(dir: &Path) -> Result<(Process, String), String> {
     let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
     command.args(["do-nothing", "--listen", "127.0.0.1:0"]);
-    let process = Process::start("do-nothing", command, folder).map_err(|error| error.to_string())?;
+    let process = Process::start("do-nothing", command, dir).map_err(|error| error.to_string())?;
     let until = Instant::now() + Duration::from_secs(5);
     loop {
         if let Some(address) = process.log().lines().last() {

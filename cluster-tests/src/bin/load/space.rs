@@ -54,8 +54,8 @@ pub(crate) struct Options {
 /// # Errors
 /// The cluster rejects requests, or a node does not return its metrics.
 pub(crate) async fn run(options: Options) -> Result<(), String> {
-    if let Some(folder) = &options.programs {
-        binaries::use_directory(folder);
+    if let Some(dir) = &options.programs {
+        binaries::use_directory(dir);
     }
     let config = Config { nodes: options.nodes, log: "warn".to_owned(), ..Config::default() };
     let cluster = Cluster::start(binaries::build(), config).await;
@@ -100,22 +100,22 @@ async fn row(cluster: &Cluster, creates: u64, per_second: f64, live: u64) -> Res
     let of = |name: &str| metrics.sum(name).unwrap_or_default();
     let state = of("banyan_state_disk_bytes");
     let log = of("banyan_log_disk_bytes");
-    let folder = of("banyan_disk_bytes");
+    let dir = of("banyan_disk_bytes");
     let mib = f64::from(1 << 20);
     println!(
         "| {creates} | {per_second:.0} | {:.1} | {:.1} | {:.1} | {:.0} |",
         state / mib,
         log / mib,
-        folder / mib,
+        dir / mib,
         state / live as f64
     );
     Ok(())
 }
 
 /// Returns the disk space allocated to the files below a directory, excluding holes.
-fn allocated(folder: &Path) -> u64 {
+fn allocated(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries
         .map(|entry| match entry.metadata() {
             Ok(data) if data.is_dir() => allocated(&entry.path()),

@@ -23,7 +23,7 @@ const CONTAINERS: usize = 64;
 ///
 /// # Errors
 /// A cluster rejects requests.
-pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String> {
+pub(crate) async fn run(dir: &Path, duration: Duration) -> Result<(), String> {
     let mut clusters = Vec::new();
     for (name, share) in SHARES {
         let collector = Collector::start().await;
@@ -35,7 +35,7 @@ pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String>
         });
         let config = Config {
             edges: 1,
-            folder: Some(folder.join(format!("traced-{}", clusters.len()))),
+            folder: Some(dir.join(format!("traced-{}", clusters.len()))),
             log: "warn".to_owned(),
             environment,
             ..Config::default()

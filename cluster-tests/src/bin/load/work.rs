@@ -205,9 +205,9 @@ impl HttpWorker {
             Some(connection) => connection,
             None => Connection::open(&self.to, CONNECT_TIMEOUT).await.map_err(|e| describe(&e))?,
         };
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, connection.send(&self.request, false)).await;
-        let status = match answer {
-            Ok(Ok(answer)) => answer.status,
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, connection.send(&self.request, false)).await;
+        let status = match response {
+            Ok(Ok(response)) => response.status,
             Ok(Err(error)) => return Err(describe(&error)),
             Err(_) => return Err("response timeout".to_owned()),
         };

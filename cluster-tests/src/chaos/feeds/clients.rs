@@ -131,19 +131,19 @@ impl Client {
 
     /// Returns the body of a successful response. `response` is `None` after a timeout.
     fn judge(&mut self, response: Option<io::Result<Response>>) -> Result<Vec<u8>, Answer> {
-        let answer = match response {
+        let reply = match response {
             Some(Ok((200..300, body))) => return Ok(body),
             Some(Ok((status, _))) => judge_status(status),
             Some(Err(error)) => Answer::Unknown(error.to_string()),
             None => Answer::Unknown("timeout".to_owned()),
         };
-        if matches!(answer, Answer::Unknown(_)) {
+        if matches!(reply, Answer::Unknown(_)) {
             self.switches += 1;
             self.http = None;
             self.mqtt = None;
             self.coap = None;
         }
-        Err(answer)
+        Err(reply)
     }
 
     fn edge(&self) -> Edge {

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
 use super::{Endpoint, Failure, Login, Reason, Target, Value, etsi, onem2m};
-use crate::columns::{Transport, AccessMethod};
+use crate::columns::{AccessMethod, Transport};
 
 /// DTLS drops records from a client with a wrong key, so a handshake that stalls for this long counts as rejected.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -33,7 +33,8 @@ impl Coap {
         let Endpoint { source, address, .. } = endpoint;
         let client = match (endpoint.column.transport, &endpoint.login) {
             (Transport::Dtls, Login::Key { identity, key }) => {
-                let handshake = timeout(HANDSHAKE_TIMEOUT, Client::dtls(source, address, identity, key)).await;
+                let handshake =
+                    timeout(HANDSHAKE_TIMEOUT, Client::dtls(source, address, identity, key)).await;
                 handshake.map_err(|_| Failure::new(Reason::Denied, "the handshake does not complete"))??
             }
             (Transport::Tcp, _) => Client::tcp(source, address).await?,

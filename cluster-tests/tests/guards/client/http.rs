@@ -57,15 +57,15 @@ impl Http {
             Some(connection) => connection,
             None => Connection::over(self.open().await?),
         };
-        let answer = connection.send(&self.encode(request), false).await?;
-        let onem2m_code = answer.header("x-m2m-rsc").and_then(|code| code.parse().ok());
-        let result = match answer.status {
+        let response = connection.send(&self.encode(request), false).await?;
+        let onem2m_code = response.header("x-m2m-rsc").and_then(|code| code.parse().ok());
+        let result = match response.status {
             200..300 => Ok(Response {
-                body: answer.body.to_vec(),
-                cookie: answer.header("set-cookie").map(str::to_owned),
-                is_readable_by_page: answer.header(ALLOW_ORIGIN).is_some(),
+                body: response.body.to_vec(),
+                cookie: response.header("set-cookie").map(str::to_owned),
+                is_readable_by_page: response.header(ALLOW_ORIGIN).is_some(),
             }),
-            status => Err(onem2m::refine(Failure::of_status(status, answer.body), onem2m_code)),
+            status => Err(onem2m::refine(Failure::of_status(status, response.body), onem2m_code)),
         };
         self.connection = Some(connection);
         result
@@ -91,7 +91,7 @@ impl Http {
     pub(super) async fn closed(&mut self) -> Failure {
         let connection = self.connection.as_mut().expect("a request has opened the connection");
         match connection.send(b"", false).await {
-            Ok(answer) => Failure::new(Reason::Malformed, format!("{} without a request", answer.status)),
+            Ok(response) => Failure::new(Reason::Malformed, format!("{} without a request", response.status)),
             Err(error) => error.into(),
         }
     }
@@ -103,9 +103,9 @@ impl Http {
         if column.authenticates_in_handshake() && column.way != AccessMethod::Bootstrap {
             let request = self.encode(&Request::post("/m2m/connection".to_owned(), "application/json", ""));
             let mut connection = Connection::over(&mut stream);
-            let answer = connection.send(&request, false).await?;
-            if answer.status != 200 {
-                return Err(Failure::of_status(answer.status, answer.body));
+            let response = connection.send(&request, false).await?;
+            if response.status != 200 {
+                return Err(Failure::of_status(response.status, response.body));
             }
         }
         Ok(stream)

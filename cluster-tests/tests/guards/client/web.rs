@@ -43,7 +43,9 @@ impl Web {
 
     pub(super) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         let request = match self.endpoint.column.way {
-            AccessMethod::Http => Request::post(target.path() + "/contentInstances", JSON, etsi::instance(value)),
+            AccessMethod::Http => {
+                Request::post(target.path() + "/contentInstances", JSON, etsi::instance(value))
+            }
             AccessMethod::Readings => {
                 let is_header =
                     value.media_type.len() < 4_096 && !value.media_type.contains(char::is_control);

@@ -2,7 +2,7 @@
 
 use super::working_client;
 use crate::client::{Failure, Reason, Value};
-use crate::columns::{Column, AccessMethod};
+use crate::columns::{AccessMethod, Column};
 use crate::matrix::{Cell, Verdict, exempt, require};
 use crate::site::Site;
 use crate::wait::eventually;

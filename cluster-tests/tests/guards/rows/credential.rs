@@ -11,7 +11,7 @@ use crate::client::{Client, Failure, Reason};
 use crate::columns::AccessMethod;
 use crate::matrix::{Cell, Verdict, require};
 use crate::site::{Account, Server, Site};
-use crate::wait::{eventually, event_timeout, within};
+use crate::wait::{event_timeout, eventually, within};
 
 /// Grace period for the other components of an edge, after the edge has rejected the first new request.
 const GRACE: Duration = Duration::from_secs(2);

@@ -10,10 +10,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{needs_limits, working_client};
 use crate::client::{Client, Failure, Reason};
-use crate::columns::{Column, Transport, AccessMethod};
+use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Matrix, Verdict, exempt, for_all_columns, require};
 use crate::site::{Account, Options, Server, Site};
-use crate::wait::{eventually, event_timeout};
+use crate::wait::{event_timeout, eventually};
 
 /// Below the limit on service connections per M2M node, because each mId client opens one.
 const POOL: usize = 5;
@@ -29,10 +29,7 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
             !is_session && column.way == AccessMethod::CoapObserve,
             "an observation is a subscription in the tree",
         )?;
-        exempt(
-            !is_session && !column.subscribes(),
-            "the client uses no pool with a configurable limit",
-        )?;
+        exempt(!is_session && !column.subscribes(), "the client uses no pool with a configurable limit")?;
         let _permit = sites.acquire().await;
         // The node's pool is tested with MQTT. For other columns it is larger, so that a stream reaches the edge's
         // limit first.

@@ -2,7 +2,7 @@
 
 use super::working_client;
 use crate::client::{Reason, Value};
-use crate::columns::{Column, AccessMethod};
+use crate::columns::{AccessMethod, Column};
 use crate::matrix::{Cell, exempt, require};
 use crate::site::{Server, Site};
 use crate::wait::eventually;

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::working_client;
 use crate::client::{Client, Failure, Reason, Target, Value, shortened};
-use crate::columns::{Column, Role, AccessMethod};
+use crate::columns::{AccessMethod, Column, Role};
 use crate::matrix::{Cell, Verdict, exempt, for_all_columns};
 use crate::site::{Account, Server, Site};
 use crate::wait::{eventually, unless_busy};
@@ -203,7 +203,9 @@ async fn deliver(reader: &mut Member, shared: &Target, value: &Value) -> Result<
     let bytes = unless_busy(async || reader.client.read(shared).await).await?;
     match column.way {
         // Every value must leave the readings readable, but only a short, plain text is a reading itself.
-        AccessMethod::Readings if is_plain(value) => has_reading(&bytes, &String::from_utf8_lossy(&value.bytes)),
+        AccessMethod::Readings if is_plain(value) => {
+            has_reading(&bytes, &String::from_utf8_lossy(&value.bytes))
+        }
         AccessMethod::Readings => Ok(()),
         _ if bytes == value.bytes => Ok(()),
         _ => Err(Failure::new(Reason::Malformed, format!("it is read as [{}]", shortened(&bytes)))),

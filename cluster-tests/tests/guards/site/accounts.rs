@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 
 use super::Site;
 use crate::client::{Login, Target, container_name};
-use crate::columns::{Column, Transport, AccessMethod};
+use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Verdict, exempt};
 
 #[derive(Clone, Debug)]
@@ -75,8 +75,8 @@ impl Account {
 impl Site {
     /// Creates an account whose credential is in the cluster if the column accepts that, or else in the settings.
     pub(crate) async fn account(&self, column: Column) -> Result<Account, Verdict> {
-        let is_listed =
-            self.options.is_open && column.way != AccessMethod::OmaDm || accepts_cluster_credential(column).is_err();
+        let is_listed = self.options.is_open && column.way != AccessMethod::OmaDm
+            || accepts_cluster_credential(column).is_err();
         if is_listed { self.listed_account(column).await } else { self.cluster_account(column, None).await }
     }
 
@@ -239,10 +239,7 @@ impl Site {
 
 /// Exempts the columns that do not accept tokens or keys stored in the cluster.
 fn accepts_cluster_credential(column: Column) -> Cell {
-    exempt(
-        column.is_gateway(),
-        "a gateway has credentials only in its settings, which it reads at startup",
-    )?;
+    exempt(column.is_gateway(), "a gateway has credentials only in its settings, which it reads at startup")?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let is_application_key = column.is_onem2m() && column.transport == Transport::Dtls;
     exempt(is_application_key, "oneM2M is for applications, whose pre-shared keys are not in the cluster")

@@ -16,7 +16,7 @@ use super::listed::OPERATOR_TOKEN;
 use super::{Account, Site};
 use crate::client::{Endpoint, Target};
 use crate::columns::{LISTENERS, Role};
-use crate::wait::{eventually, event_timeout};
+use crate::wait::{event_timeout, eventually};
 
 /// Settings of every edge. No timeout may close a connection that a guard should close.
 const EDGE_DEFAULTS: [(&str, &str); 4] = [
@@ -162,7 +162,8 @@ impl Server {
         let failure = |why: String| format!("the operator's {method} {path} failed: {why}");
         let reply = eventually(async || {
             let _permit = self.requests.acquire().await;
-            let mut device = Device::new([self.addresses["listen"].to_string()], "").with_timeout(event_timeout());
+            let mut device =
+                Device::new([self.addresses["listen"].to_string()], "").with_timeout(event_timeout());
             let reply =
                 device.raw(request.as_bytes(), false).await.map_err(|error| failure(error.to_string()))?;
             if reply.status > 500 { Err(failure(reply.text().to_owned())) } else { Ok(reply) }

@@ -137,8 +137,8 @@ pub(crate) enum Expectation {
 /// # Panics
 /// A file cannot be read or parsed.
 pub(crate) fn all(only: Option<&str>) -> Vec<Case> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/conformance/cases");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/conformance/cases");
+    let mut files: Vec<PathBuf> = std::fs::read_dir(&dir)
         .expect("the cases directory exists")
         .map(|entry| entry.expect("a directory can be listed").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))
@@ -220,14 +220,14 @@ fn action(line: &str) -> Result<Action, String> {
             Ok(Action::Start { name: name.to_owned(), request: request(rest)? })
         }
         "finish" => {
-            let (name, answer) = rest.split_once(" -> ").ok_or("no answer")?;
-            Ok(Action::Finish { name: name.to_owned(), statuses: statuses(answer)? })
+            let (name, response) = rest.split_once(" -> ").ok_or("no answer")?;
+            Ok(Action::Finish { name: name.to_owned(), statuses: statuses(response)? })
         }
         _ if word.chars().all(|c| c.is_ascii_uppercase()) => {
-            let (request_text, answer) = line.rsplit_once(" -> ").ok_or("no answer")?;
-            let (codes, within) = match answer.split_once(" within ") {
+            let (request_text, response) = line.rsplit_once(" -> ").ok_or("no answer")?;
+            let (codes, within) = match response.split_once(" within ") {
                 Some((codes, within)) => (codes, Some(duration(within)?)),
-                None => (answer, None),
+                None => (response, None),
             };
             Ok(Action::Request { request: request(request_text)?, statuses: statuses(codes)?, within })
         }
@@ -365,9 +365,6 @@ fn at_least_250_cases_parse_and_every_known_failure_exists() {
     assert!(cases.len() >= 250, "{} cases", cases.len());
     let expected_failures = super::ledger::not_yet();
     for name in expected_failures.keys() {
-        assert!(
-            cases.iter().any(|case| case.name == *name),
-            "not_yet.txt lists the unknown case {name}"
-        );
+        assert!(cases.iter().any(|case| case.name == *name), "not_yet.txt lists the unknown case {name}");
     }
 }

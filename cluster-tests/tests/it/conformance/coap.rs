@@ -75,7 +75,7 @@ fn format_of(media_type: &str) -> Option<u32> {
 
 /// Translates a raw HTTP request to CoAP and sends it.
 pub(crate) async fn send(edge: &str, http: &[u8]) -> Reply {
-    let end = http.windows(4).position(|octets| octets == b"\r\n\r\n").expect("a head");
+    let end = http.windows(4).position(|bytes| bytes == b"\r\n\r\n").expect("a head");
     let head = String::from_utf8_lossy(&http[..end]);
     let body = &http[end + 4..];
     let mut request = translate(&head);
@@ -137,14 +137,14 @@ fn translate(head: &str) -> Message {
 
 fn unescape(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
-    let mut octets = parts.next().unwrap_or_default().as_bytes().to_vec();
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
         match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(octet) => octets.extend([&[octet], &part.as_bytes()[2..]].concat()),
-            None => octets.extend([b"%", part.as_bytes()].concat()),
+            Some(byte) => bytes.extend([&[byte], &part.as_bytes()[2..]].concat()),
+            None => bytes.extend([b"%", part.as_bytes()].concat()),
         }
     }
-    octets
+    bytes
 }
 
 /// Sends a message and returns its response. Responds to pings.
@@ -157,10 +157,10 @@ async fn exchange(socket: &UdpSocket, request: &mut Message) -> Message {
         socket.recv_buf(&mut datagram).await.expect("the edge listens");
         let message = Message::from_datagram(datagram.into()).expect("a message");
         if message.kind == Kind::Confirmable {
-            let mut answer = Message::new(Code::EMPTY);
-            answer.id = message.id;
-            answer.kind = if message.code == Code::EMPTY { Kind::Reset } else { Kind::Acknowledgement };
-            socket.send(&answer.to_datagram()).await.expect("the edge listens");
+            let mut response = Message::new(Code::EMPTY);
+            response.id = message.id;
+            response.kind = if message.code == Code::EMPTY { Kind::Reset } else { Kind::Acknowledgement };
+            socket.send(&response.to_datagram()).await.expect("the edge listens");
         }
         if message.token == request.token {
             return message;

@@ -24,9 +24,9 @@ fn a_device_behind_nat_is_woken_through_the_port_that_it_keeps_open() {
         let port = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let outside = port.local_addr().expect("an address");
         port.send_to(&[&[0, 1, 0, 0][..], &[7; 16]].concat(), server).await.expect("a binding request");
-        let answer = received(&port, server).await;
+        let response = received(&port, server).await;
         let mapped = [&[0, 1, 0, 8, 0, 1][..], &outside.port().to_be_bytes(), &[127, 0, 0, 1]].concat();
-        assert_eq!((&answer[..2], &answer[4..32]), (&[1, 1][..], &[&[7; 16][..], &mapped].concat()[..]));
+        assert_eq!((&response[..2], &response[4..32]), (&[1, 1][..], &[&[7; 16][..], &mapped].concat()[..]));
 
         let name = "Device.ManagementServer.UDPConnectionRequestAddress".to_owned();
         let parameters = vec![(name, Parameter::read_only(Kind::Text, &outside.to_string()))];
@@ -80,18 +80,18 @@ async fn agent(listener: TcpListener, user: &str, accepted: tokio::sync::mpsc::S
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {
             match stream.read_u8().await {
-                Ok(octet) => request.push(octet),
+                Ok(byte) => request.push(byte),
                 Err(_) => break,
             }
         }
         let request = String::from_utf8_lossy(&request).into_owned();
         let is_accepted = request.contains(&format!("Authorization: Digest username=\"{user}\""));
-        let answer = if is_accepted {
+        let response = if is_accepted {
             "HTTP/1.1 200 OK\r\n"
         } else {
             "HTTP/1.1 401 Unauthorized\nWWW-Authenticate: Digest\n   realm=\"box\",\n   qop=\"auth\",\n   nonce=\"n\"\n"
         };
-        stream.write_all(answer.as_bytes()).await.expect("the edge reads it");
+        stream.write_all(response.as_bytes()).await.expect("the edge reads it");
         if is_accepted && accepted.send(()).await.is_err() {
             return;
         }
@@ -130,10 +130,7 @@ fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
 
         edge.restart_with("devices.wake_user = \"factory\"\ndevices.wake_password = \"secret\"\n").await;
         let command = execute(&mut application, "/m2m/scls/a/mgmtObjs/reboot", &[]).await;
-        tokio::time::timeout(TIMEOUT, accepted.recv())
-            .await
-            .expect("a connection request")
-            .expect("it runs");
+        tokio::time::timeout(TIMEOUT, accepted.recv()).await.expect("a connection request").expect("it runs");
         sessions(&device, "6 CONNECTION REQUEST").await.expect("a session");
         assert_eq!(fault_code(&ended(&mut application, &command).await), "0");
     });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_tests::body::element;
 use cluster_tests::cluster::Config;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 use futures_util::future::join_all;

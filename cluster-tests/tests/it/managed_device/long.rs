@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_tests::body::element;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter, Quirks};
 
 use super::{ended, execute, fault_code, sessions, start_for_device};
 use crate::support::{expect, waiting};

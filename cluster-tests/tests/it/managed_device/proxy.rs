@@ -34,9 +34,9 @@ impl Proxy {
             banyan_testkit::skip::report("nginx", "apt-get install nginx-light");
             return None;
         };
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let at = folder.path().display();
+        let at = dir.path().display();
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let temporary: String = temporary.map(|name| format!("{name}_temp_path {at}/{name};\n")).concat();
         let settings = format!(
@@ -45,12 +45,12 @@ impl Proxy {
              server {{ listen {address}; location / {{ proxy_pass http://edge; proxy_http_version 1.1; \
              proxy_set_header Connection \"\"; }} }}\n}}\n"
         );
-        std::fs::write(folder.path().join("nginx.conf"), settings).expect("the directory can be written");
+        std::fs::write(dir.path().join("nginx.conf"), settings).expect("the directory can be written");
         let mut command = Command::new(program);
-        command.args(["-e", "stderr", "-p"]).arg(folder.path()).args(["-c", "nginx.conf"]);
-        let process = Process::start("nginx", command, folder.path()).expect("the process starts");
+        command.args(["-e", "stderr", "-p"]).arg(dir.path()).args(["-c", "nginx.conf"]);
+        let process = Process::start("nginx", command, dir.path()).expect("the process starts");
         wait_for_listener(&process, &address).await;
-        Some(Proxy { address, _process: process, _folder: folder })
+        Some(Proxy { address, _process: process, _folder: dir })
     }
 }
 

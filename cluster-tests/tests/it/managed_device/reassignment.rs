@@ -40,7 +40,11 @@ fn the_previous_customer_loses_a_reassigned_device() {
         let rejected =
             expect("values in a new object", 400, acme.create(&mgmt_objs, &server_object(value)).await);
         assert!(rejected.text().contains("create it without values"), "{}", rejected.text());
-        expect("another customer learns nothing", 404, globex.create(&mgmt_objs, &server_object(value)).await);
+        expect(
+            "another customer learns nothing",
+            404,
+            globex.create(&mgmt_objs, &server_object(value)).await,
+        );
         expect("a customer creates", 201, acme.create(&mgmt_objs, &server_object("")).await);
         sessions(&device, "2 PERIODIC").await.expect("a session");
         let server = expect("a customer reads", 200, acme.retrieve(&format!("{mgmt_objs}/server")).await);

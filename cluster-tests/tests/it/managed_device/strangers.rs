@@ -68,15 +68,15 @@ fn a_device_authenticates_with_its_certificate() {
             1 BOOT</EventCode></EventStruct></Event></Inform></Body></Envelope>";
         let (refused, _) = post(&address, &factory, "00D09E-S2", "", inform).await;
         assert_eq!(refused, 401, "its certificate is not listed");
-        let (mut status, mut answer) = post(&address, &factory, "00D09E-S1", "", inform).await;
-        assert!(status == 200 && answer.contains("InformResponse"), "{answer}");
-        let cookie = answer.lines().find_map(|line| line.strip_prefix("Set-Cookie: ")).expect("a cookie");
+        let (mut status, mut response) = post(&address, &factory, "00D09E-S1", "", inform).await;
+        assert!(status == 200 && response.contains("InformResponse"), "{response}");
+        let cookie = response.lines().find_map(|line| line.strip_prefix("Set-Cookie: ")).expect("a cookie");
         let cookie = format!("cookie: {cookie}\r\n");
         // The device supports no methods, so the edge soon runs out of requests.
         while status == 200 {
-            (status, answer) = post(&address, &factory, "00D09E-S1", &cookie, "").await;
+            (status, response) = post(&address, &factory, "00D09E-S1", &cookie, "").await;
         }
-        assert_eq!(status, 204, "{answer}");
+        assert_eq!(status, 204, "{response}");
         expect("its deviceInfo", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
 
         cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
@@ -99,9 +99,9 @@ async fn post(address: &str, factory: &Factory, name: &str, headers: &str, body:
     let head =
         format!("POST / HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{headers}content-length: {length}");
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.expect("it is sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("a response");
-    (answer.get(9..12).and_then(|status| status.parse().ok()).expect("a status"), answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("a response");
+    (response.get(9..12).and_then(|status| status.parse().ok()).expect("a status"), response)
 }
 
 #[test]

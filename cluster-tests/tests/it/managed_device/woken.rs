@@ -48,10 +48,10 @@ fn devices_with_every_quirk_are_woken_for_a_command() {
                         assert_eq!(fault_code(&ended(&mut application, &command).await), "0", "{name}");
                     }
                 };
-                let patience = Duration::from_secs(90);
+                let timeout = Duration::from_secs(90);
                 let in_time = tokio::select! {
                     () = device.run() => false,
-                    done = tokio::time::timeout(patience, restarts) => done.is_ok(),
+                    done = tokio::time::timeout(timeout, restarts) => done.is_ok(),
                 };
                 let restarts = device.effects().iter().filter(|effect| **effect == Effect::Rebooted).count();
                 (!in_time || restarts != 2).then(|| format!("{name}: {restarts} restarts"))

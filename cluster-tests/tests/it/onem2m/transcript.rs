@@ -95,7 +95,8 @@ impl Player {
         let mut headers = words.fold(String::new(), |lines, header| lines + header + "\r\n");
         if !headers.contains("Content-Type") && (!body.is_empty() || !number.is_empty()) {
             let format = if body.starts_with('<') { "xml" } else { "json" };
-            write!(headers, "Content-Type: application/{format}{number}\r\n").expect("writing to a String cannot fail");
+            write!(headers, "Content-Type: application/{format}{number}\r\n")
+                .expect("writing to a String cannot fail");
         }
         let (mut client, is_http) = match who.split_once(':') {
             Some(("old", origin)) => {

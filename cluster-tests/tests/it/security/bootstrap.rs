@@ -46,12 +46,12 @@ fn the_key_that_openssl_exports_at_bootstrap_opens_a_service_connection() {
         {
             let mut peer = device(&factory, &cluster.mid(index).bootstrap, "device", version);
             let result = peer.ask(BOOTSTRAP, "");
-            let (status, answer) = result.unwrap_or_else(|output| panic!("{version}: no answer\n{output}"));
-            assert_eq!(status, 200, "{version}: {answer}");
-            schema::assert_valid("bootstrapParamSet", &answer);
-            let of = |name: &str| body::element(&answer, name).map(str::to_ascii_lowercase);
-            assert_eq!(of("securityM2MNodeId"), Some(peer::hex(&id)), "{answer}");
-            assert_eq!(of("securityKmrIndex"), Some((index + 1).to_string()), "{answer}");
+            let (status, response) = result.unwrap_or_else(|output| panic!("{version}: no answer\n{output}"));
+            assert_eq!(status, 200, "{version}: {response}");
+            schema::assert_valid("bootstrapParamSet", &response);
+            let of = |name: &str| body::element(&response, name).map(str::to_ascii_lowercase);
+            assert_eq!(of("securityM2MNodeId"), Some(peer::hex(&id)), "{response}");
+            assert_eq!(of("securityKmrIndex"), Some((index + 1).to_string()), "{response}");
             let output = peer.output();
             // Without the extended master secret, a TLS 1.2 exporter is not bound to the session (RFC 7627).
             assert!(version != "-tls1_2" || output.contains("Extended master secret: yes"), "{output}");
@@ -97,10 +97,10 @@ fn a_rejected_bootstrap_leaves_no_key_on_either_side() {
                 }
             }
         }
-        let (status, answer) = device(&factory, &cluster.mid(0).bootstrap, "good", "-tls1_3")
+        let (status, response) = device(&factory, &cluster.mid(0).bootstrap, "good", "-tls1_3")
             .ask(BOOTSTRAP, "")
             .expect("a response");
-        assert_eq!(status, 200, "{answer}");
+        assert_eq!(status, 200, "{response}");
         let nodes: Vec<_> = listed(&cluster).await.into_iter().map(|node| node.node).collect();
         assert_eq!(nodes, [good.to_vec()], "only the accepted device has a key");
     });

@@ -68,7 +68,7 @@ fn an_invalid_device_certificate_gets_no_session() {
                     let more: Vec<&str> = shows.iter().map(String::as_str).chain([version]).collect();
                     let output = match Peer::s_client(address, CONNECTION_LABEL, &more).ask(head, "") {
                         Err(output) => output,
-                        Ok(answer) => panic!("{listener}, {what}, {version}: {answer:?}"),
+                        Ok(response) => panic!("{listener}, {what}, {version}: {response:?}"),
                     };
                     let actual = peer::alert(&output);
                     println!("{listener} {version}, certificate {what}: alert {actual:?}");
@@ -79,9 +79,9 @@ fn an_invalid_device_certificate_gets_no_session() {
             // The correct certificate.
             let shows = openssl_options(&factory, "device");
             let more: Vec<&str> = shows.iter().map(String::as_str).collect();
-            let (status, answer) =
+            let (status, response) =
                 Peer::s_client(address, CONNECTION_LABEL, &more).ask(head, "").expect("a response");
-            assert_eq!(status, 200, "{listener}: {answer}");
+            assert_eq!(status, 200, "{listener}: {response}");
         }
     });
 }

@@ -29,10 +29,10 @@ async fn post(address: &str, of: &Factory, trusts: &Factory, body: &str) -> std:
         let head =
             format!("POST /keys HTTP/1.1\r\nhost: n\r\nconnection: close\r\ncontent-length: {}", body.len());
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        let status = answer.get(9..12).and_then(|status| status.parse().ok());
-        Ok((status.ok_or_else(|| std::io::Error::other(answer.clone()))?, answer))
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        let status = response.get(9..12).and_then(|status| status.parse().ok());
+        Ok((status.ok_or_else(|| std::io::Error::other(response.clone()))?, response))
     };
     tokio::time::timeout(RESPONSE_TIMEOUT, asking).await.expect("an answer, or a refusal")
 }
@@ -88,31 +88,31 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
             ("node_id", &hex(&node.id)[..], "node"),
         ] {
             let bad = body(&node, &first, 1).replace(from, to);
-            let (status, answer) =
+            let (status, response) =
                 post(cluster.handover(follower), &factory, &factory, &bad).await.expect(to);
-            assert_eq!(status, 400, "{attribute}: {answer}");
-            assert!(answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{answer}");
+            assert_eq!(status, 400, "{attribute}: {response}");
+            assert!(response.contains(&format!("\"attribute\":\"{attribute}\"")), "{response}");
         }
 
         // Send the key to a follower, then again to the leader.
         for at in [follower, leader] {
             let answered = post(cluster.handover(at), &factory, &factory, &body(&node, &first, 1)).await;
-            let (status, answer) = answered.expect("its certificate is good");
-            assert_eq!(status, 201, "{answer}");
+            let (status, response) = answered.expect("its certificate is good");
+            assert_eq!(status, 201, "{response}");
         }
         for edge in 0..2 {
             connects(&cluster, edge, &first).await;
         }
         let duplicate = body(&node, &second, 1);
-        let (status, answer) =
+        let (status, response) =
             post(cluster.handover(leader), &factory, &factory, &duplicate).await.expect("good");
-        assert_eq!(status, 409, "another key has this index: {answer}");
+        assert_eq!(status, 409, "another key has this index: {response}");
 
         // The next GBA run produces a new key with a new B-TID.
         let next = body(&node, &second, 2);
-        let (status, answer) =
+        let (status, response) =
             post(cluster.handover(follower), &factory, &factory, &next).await.expect("good");
-        assert_eq!(status, 201, "{answer}");
+        assert_eq!(status, 201, "{response}");
         connects(&cluster, 0, &second).await;
 
         let lines = cluster.audit(cluster.leader_of_keys().await);

@@ -92,9 +92,9 @@ fn nodes_offer_mutual_tls_and_nothing_else() {
         }
         let mut socket = TcpStream::connect(address).await.expect("it listens");
         socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("it is taken");
-        let mut answer = Vec::new();
-        let _ = socket.read_to_end(&mut answer).await;
-        assert!(answer.is_empty() || answer[0] == 21, "plain text is answered: {answer:?}");
+        let mut response = Vec::new();
+        let _ = socket.read_to_end(&mut response).await;
+        assert!(response.is_empty() || response[0] == 21, "plain text is answered: {response:?}");
     });
 }
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use banyan_net::mid::{ConnectorConfig, PskConnector};
 use futures_util::{StreamExt, stream};
 
-use super::handshake;
 use super::cluster_with_keys;
+use super::handshake;
 use super::provisioned::{Node, Psk, import};
 use crate::support::alone;
 

@@ -28,33 +28,33 @@ struct Secret {
 }
 
 impl Secret {
-    fn new(what: &'static str, octets: &[u8]) -> Secret {
-        let lower = hex(octets);
-        let colons: Vec<&str> = (0..octets.len()).map(|at| &lower[2 * at..2 * at + 2]).collect();
-        let debug = format!("{octets:?}");
+    fn new(what: &'static str, bytes: &[u8]) -> Secret {
+        let lower = hex(bytes);
+        let colons: Vec<&str> = (0..bytes.len()).map(|at| &lower[2 * at..2 * at + 2]).collect();
+        let debug = format!("{bytes:?}");
         let texts = [
             lower.to_uppercase(),
             colons.join(":"),
-            STANDARD.encode(octets),
+            STANDARD.encode(bytes),
             // The last Base64 digit also depends on the bytes that follow the key.
-            STANDARD_NO_PAD.encode(&octets[..30]),
-            URL_SAFE_NO_PAD.encode(&octets[..30]),
+            STANDARD_NO_PAD.encode(&bytes[..30]),
+            URL_SAFE_NO_PAD.encode(&bytes[..30]),
             debug.trim_matches(['[', ']']).to_owned(),
-            octets.escape_ascii().to_string(),
+            bytes.escape_ascii().to_string(),
             lower,
         ];
-        let forms = texts.into_iter().map(String::into_bytes).chain([octets.to_vec()]).collect();
+        let forms = texts.into_iter().map(String::into_bytes).chain([bytes.to_vec()]).collect();
         Secret { what, forms }
     }
 
-    fn is_in(&self, octets: &[u8]) -> bool {
-        self.forms.iter().any(|form| memmem::find(octets, form).is_some())
+    fn is_in(&self, bytes: &[u8]) -> bool {
+        self.forms.iter().any(|form| memmem::find(bytes, form).is_some())
     }
 }
 
 /// Appends every file below a directory to `into`.
-fn files(folder: &Path, into: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("a folder that can be read") {
+fn files(dir: &Path, into: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).expect("a folder that can be read") {
         let path = entry.expect("an entry that can be read").path();
         if path.is_dir() { files(&path, into) } else { into.push(path) }
     }
@@ -66,7 +66,7 @@ fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
     let mut all = Vec::new();
     files(cluster.folder(), &mut all);
     let witnesses = [hex(node).into_bytes(), node.to_vec()];
-    let mut octets = 0;
+    let mut bytes = 0;
     let mut counts = [0; 2];
     for file in &all {
         let content = match fs::read(file) {
@@ -75,7 +75,7 @@ fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
             Err(gone) if gone.kind() == ErrorKind::NotFound => continue,
             Err(failure) => panic!("{}: {failure}", file.display()),
         };
-        octets += content.len();
+        bytes += content.len();
         for (witness, count) in witnesses.iter().zip(&mut counts) {
             *count += usize::from(memmem::find(&content, witness).is_some());
         }
@@ -87,7 +87,7 @@ fn look_in_files(cluster: &Cluster, secrets: &[Secret], node: &[u8; 16]) {
         "{} keys appear in none of {} files of {} KiB; the node's id appears in {counts:?}",
         secrets.len(),
         all.len(),
-        octets >> 10
+        bytes >> 10
     );
     assert!(counts.iter().all(|count| *count > 0), "the search did not find the node's id");
 }

@@ -110,8 +110,8 @@ impl Peer {
     /// Returns the 32 bytes that s_client exported.
     pub(super) fn exported(&self) -> [u8; 32] {
         let output = self.output();
-        let octets = exported(&output).unwrap_or_else(|| panic!("no keying material in\n{output}"));
-        octets.try_into().unwrap_or_else(|octets: Vec<u8>| panic!("{} bytes in\n{output}", octets.len()))
+        let bytes = exported(&output).unwrap_or_else(|| panic!("no keying material in\n{output}"));
+        bytes.try_into().unwrap_or_else(|bytes: Vec<u8>| panic!("{} bytes in\n{output}", bytes.len()))
     }
 }
 
@@ -139,8 +139,8 @@ pub(super) fn alert(output: &str) -> Option<u8> {
     rest.lines().next()?.trim().parse().ok()
 }
 
-pub(super) fn hex(octets: &[u8]) -> String {
-    HEXLOWER.encode(octets)
+pub(super) fn hex(bytes: &[u8]) -> String {
+    HEXLOWER.encode(bytes)
 }
 
 pub(super) fn unhex(text: &str) -> Option<Vec<u8>> {

@@ -93,13 +93,13 @@ pub(super) struct ServiceConnection {
 
 /// Requests a service connection and checks the response, in which Kmc is wrapped with Kmr.
 pub(super) fn connect(what: &str, peer: &mut Peer, kmr: &Psk) -> ServiceConnection {
-    let (status, answer) =
+    let (status, response) =
         peer.ask(CONNECT, "").unwrap_or_else(|output| panic!("{what}: no answer\n{output}"));
-    assert_eq!(status, 200, "{what}: {answer}");
-    assert!(answer.contains("<m2m:connectionParamSet "), "{what}: {answer}");
-    schema::assert_valid("connectionParamSet", &answer);
+    assert_eq!(status, 200, "{what}: {response}");
+    assert!(response.contains("<m2m:connectionParamSet "), "{what}: {response}");
+    schema::assert_valid("connectionParamSet", &response);
     let text =
-        |name: &str| body::element(&answer, name).unwrap_or_else(|| panic!("{what}: {name}: {answer}"));
+        |name: &str| body::element(&response, name).unwrap_or_else(|| panic!("{what}: {name}: {response}"));
     let connection: u64 = text("securityConnectionId").parse().expect("a number");
     let index: u32 = text("securityKmcIndex").parse().expect("a number");
     let wrapped = unhex(text("securityEncryptedM2MKey")).expect("hexadecimal digits");

@@ -39,12 +39,12 @@ fn impersonating_the_scl_of_another_node_is_denied_and_audited() {
             let mut gw = nodes[0].kmr.s_client(address, &[version]);
             connect(version, &mut gw, &nodes[0].kmr);
             for id in ["other", "nobody"] {
-                let (status, answer) = gw.ask(REGISTER, &scl(id)).expect("a response");
-                assert_eq!(status, 401, "{version} {id}: {answer}");
+                let (status, response) = gw.ask(REGISTER, &scl(id)).expect("a response");
+                assert_eq!(status, 401, "{version} {id}: {response}");
                 assert_eq!(
-                    body::element(&answer, "statusCode"),
+                    body::element(&response, "statusCode"),
                     Some("STATUS_PERMISSION_DENIED"),
-                    "{answer}"
+                    "{response}"
                 );
             }
             for (head, from) in [
@@ -54,8 +54,8 @@ fn impersonating_the_scl_of_another_node_is_denied_and_audited() {
                 ("GET /m2m HTTP/1.1", "http://other.example.com/m2m/applications/a"),
             ] {
                 let result = gw.ask(&format!("{head}\nFrom: {from}"), "");
-                let (status, answer) = result.expect("a response");
-                assert_eq!(status, 403, "{version} {head} from {from}: {answer}");
+                let (status, response) = result.expect("a response");
+                assert_eq!(status, 403, "{version} {head} from {from}: {response}");
             }
         }
         let mut device = cluster.device("/m2m");
@@ -111,14 +111,15 @@ fn plaintext_at_a_tls_port_is_rejected_and_not_logged() {
                 let mut socket = TcpStream::connect(address).await.expect("it listens");
                 socket.write_all(request.as_bytes()).await.expect("it is taken");
                 let began = Instant::now();
-                let mut answer = Vec::new();
+                let mut response = Vec::new();
                 // A reset is also acceptable: the data was not read.
-                let ended = tokio::time::timeout(CLOSED_WITHIN, socket.read_to_end(&mut answer)).await;
+                let ended = tokio::time::timeout(CLOSED_WITHIN, socket.read_to_end(&mut response)).await;
                 assert!(ended.is_ok(), "{what} of edge {edge} stays open");
                 // The only response is an error message, unless the reset discards it.
-                let answer = String::from_utf8_lossy(&answer);
-                let is_told = answer.starts_with("HTTP/1.1 400 ") && answer.contains("this port expects TLS");
-                assert!(answer.is_empty() || is_told, "{what} of edge {edge}: {answer}");
+                let response = String::from_utf8_lossy(&response);
+                let is_told =
+                    response.starts_with("HTTP/1.1 400 ") && response.contains("this port expects TLS");
+                assert!(response.is_empty() || is_told, "{what} of edge {edge}: {response}");
                 println!("{what} of edge {edge} closed after {:?}", began.elapsed());
             }
         }

@@ -140,11 +140,11 @@ async fn connects(client: Arc<ClientConfig>, address: &str) -> std::io::Result<(
     let name = "nscl".try_into().expect("a name");
     let mut stream = TlsConnector::from(client).connect(name, socket).await?;
     stream.write_all(b"GET /m2m HTTP/1.1\r\nHost: nscl\r\nFrom: /m2m\r\n\r\n").await?;
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).await?;
-    if answer.starts_with(b"HTTP/1.1 ") {
+    let mut response = [0; 12];
+    stream.read_exact(&mut response).await?;
+    if response.starts_with(b"HTTP/1.1 ") {
         Ok(())
     } else {
-        Err(std::io::Error::other(String::from_utf8_lossy(&answer).into_owned()))
+        Err(std::io::Error::other(String::from_utf8_lossy(&response).into_owned()))
     }
 }

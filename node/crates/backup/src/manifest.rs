@@ -173,7 +173,9 @@ impl Manifest {
             }
             let Some(Slots { first_slot, last_slot }) = part.slots else { continue };
             if next != Some(first_slot) || last_slot < first_slot {
-                wrong(format!("slots {first_slot:016x} to {last_slot:016x} do not follow the previous range"));
+                wrong(format!(
+                    "slots {first_slot:016x} to {last_slot:016x} do not follow the previous range"
+                ));
             }
             next = last_slot.checked_add(1);
         }
@@ -199,8 +201,7 @@ struct Format {
 }
 
 fn line(text: &mut Vec<u8>, value: &impl Serialize) {
-    serde_json::to_writer(&mut *text, value)
-        .expect("serializing strings and numbers to a Vec cannot fail");
+    serde_json::to_writer(&mut *text, value).expect("serializing strings and numbers to a Vec cannot fail");
     text.push(b'\n');
 }
 

@@ -81,7 +81,7 @@ impl fmt::Debug for Bucket {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Folder(folder) => write!(f, "{}", folder.display()),
+            Place::Folder(dir) => write!(f, "{}", dir.display()),
             Place::Bucket(bucket) => f.write_str(&bucket.address),
         }
     }
@@ -101,9 +101,9 @@ impl Place {
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let prefix = object_store::path::Path::parse(prefix).map_err(|error| refused(error.into()))?;
         let mut store = AmazonS3Builder::from_env().with_bucket_name(bucket);
-        for (variable, key, patience) in DEFAULT_TIMEOUTS {
+        for (variable, key, timeout) in DEFAULT_TIMEOUTS {
             if std::env::var_os(variable).is_none() {
-                store = store.with_config(AmazonS3ConfigKey::Client(key), patience);
+                store = store.with_config(AmazonS3ConfigKey::Client(key), timeout);
             }
         }
         let store = store.build();
@@ -119,7 +119,7 @@ impl Place {
     /// Creates the directory if it is missing.
     pub(crate) fn prepare(&self) -> Result<(), Cause> {
         match self {
-            Place::Folder(folder) => Ok(fs::create_dir_all(folder)?),
+            Place::Folder(dir) => Ok(fs::create_dir_all(dir)?),
             // Buckets are created by the store's owner.
             Place::Bucket(_) => Ok(()),
         }
@@ -128,7 +128,7 @@ impl Place {
     /// Returns the size of a file; `None` if it does not exist.
     pub(crate) async fn size(&self, file: &str) -> Result<Option<u64>, Cause> {
         match self {
-            Place::Folder(folder) => match fs::metadata(folder.join(file)) {
+            Place::Folder(dir) => match fs::metadata(dir.join(file)) {
                 Ok(meta) => Ok(Some(meta.len())),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(error) => Err(error.into()),
@@ -147,8 +147,8 @@ impl Place {
         file: &str,
     ) -> Result<impl Stream<Item = Result<Bytes, Cause>> + Send + Unpin + use<>, Cause> {
         Ok(match self {
-            Place::Folder(folder) => {
-                let file = File::open(folder.join(file))?;
+            Place::Folder(dir) => {
+                let file = File::open(dir.join(file))?;
                 stream::unfold(Some(file), |file| async {
                     let mut file = file?;
                     let mut buffer = vec![0; READ_BYTES];
@@ -170,7 +170,7 @@ impl Place {
     /// Opens a file for writing `bytes` bytes, replacing any existing file.
     pub(crate) async fn write(&self, file: &str, bytes: u64) -> Result<Sink, Cause> {
         Ok(match self {
-            Place::Folder(folder) => Sink::File(create_private(&folder.join(file))?),
+            Place::Folder(dir) => Sink::File(create_private(&dir.join(file))?),
             Place::Bucket(bucket) => {
                 let upload = bucket.store.put_multipart(&bucket.prefix.clone().join(file)).await?;
                 let part = PART_BYTES_MIN.max(bytes.div_ceil(PARTS_MAX));
@@ -182,16 +182,16 @@ impl Place {
     /// Writes a small file atomically, after everything that was written before.
     pub(crate) async fn publish(&self, file: &str, bytes: Vec<u8>) -> Result<(), Cause> {
         match self {
-            Place::Folder(folder) => {
-                let path = folder.join(file);
+            Place::Folder(dir) => {
+                let path = dir.join(file);
                 let draft = path.with_extension("draft");
                 let mut file = create_private(&draft)?;
                 file.write_all(&bytes)?;
                 file.sync_all()?;
                 // Sync the directory first, so that the other files exist when the manifest appears.
-                File::open(folder)?.sync_all()?;
+                File::open(dir)?.sync_all()?;
                 fs::rename(&draft, &path)?;
-                File::open(folder)?.sync_all()?;
+                File::open(dir)?.sync_all()?;
             }
             Place::Bucket(bucket) => {
                 bucket.store.put(&bucket.prefix.clone().join(file), bytes.into()).await?;

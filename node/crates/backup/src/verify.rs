@@ -30,7 +30,9 @@ pub struct Backup {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// There is no manifest.
-    #[error("{place} has no {MANIFEST}, so it is not a backup or the backup was interrupted; use another backup")]
+    #[error(
+        "{place} has no {MANIFEST}, so it is not a backup or the backup was interrupted; use another backup"
+    )]
     None {
         /// The backup location.
         place: String,
@@ -138,7 +140,7 @@ impl Backup {
         self.place.name(&part.file)
     }
 
-    /// Returns a backup file on the local disk. A file in an object store is downloaded into `folder` and verified
+    /// Returns a backup file on the local disk. A file in an object store is downloaded into `dir` and verified
     /// against the manifest; a local file is used in place.
     ///
     /// # Errors
@@ -146,14 +148,14 @@ impl Backup {
     pub async fn fetch(
         &self,
         part: &Part,
-        folder: &Path,
+        dir: &Path,
     ) -> Result<Local, Box<dyn std::error::Error + Send + Sync>> {
         if let Place::Folder(here) = &self.place {
             return Ok(Local { path: here.join(&part.file), is_fetched: false });
         }
         // Download one file at a time under a fixed name, because the name from the manifest may be in use in that
         // directory.
-        let local = Local { path: folder.join(FETCHED), is_fetched: true };
+        let local = Local { path: dir.join(FETCHED), is_fetched: true };
         let mut file = place::create_private(&local.path)?;
         match self.check(part, |bytes| file.write_all(bytes)).await {
             None => Ok(local),
@@ -210,8 +212,7 @@ impl Backup {
                 return Some(format!("cannot be saved locally: {error}"));
             }
         }
-        (sha256.finish() != part.sha256)
-            .then(|| "is corrupt: SHA-256 does not match the manifest".to_owned())
+        (sha256.finish() != part.sha256).then(|| "is corrupt: SHA-256 does not match the manifest".to_owned())
     }
 }
 
@@ -221,20 +222,20 @@ mod tests {
     use crate::manifest::tests::manifest;
     use std::fs;
 
-    async fn open(folder: &Path) -> Result<Backup, OpenError> {
-        Backup::open(Place::Folder(folder.to_owned())).await
+    async fn open(dir: &Path) -> Result<Backup, OpenError> {
+        Backup::open(Place::Folder(dir.to_owned())).await
     }
 
     /// Modifies a valid backup, whose files contain `state`, and checks which faults are reported.
     async fn check(change: impl FnOnce(&Path), expected: &[&str]) {
-        let folder = tempfile::tempdir().expect("writable");
+        let dir = tempfile::tempdir().expect("writable");
         let manifest = manifest();
         for part in &manifest.parts {
-            fs::write(folder.path().join(&part.file), "state").expect("writable");
+            fs::write(dir.path().join(&part.file), "state").expect("writable");
         }
-        fs::write(folder.path().join(MANIFEST), manifest.encode()).expect("writable");
-        change(folder.path());
-        let faults = open(folder.path()).await.expect("a manifest").faults().await;
+        fs::write(dir.path().join(MANIFEST), manifest.encode()).expect("writable");
+        change(dir.path());
+        let faults = open(dir.path()).await.expect("a manifest").faults().await;
         let faults: Vec<String> = faults.iter().map(Fault::to_string).collect();
         assert_eq!(faults, expected);
     }
@@ -250,7 +251,8 @@ mod tests {
             &["shard-2.snapshot: is corrupt: SHA-256 does not match the manifest"],
         )
         .await;
-        check(write("keys.snapshot", "stat"), &["keys.snapshot: has 4 bytes, but the manifest lists 5"]).await;
+        check(write("keys.snapshot", "stat"), &["keys.snapshot: has 4 bytes, but the manifest lists 5"])
+            .await;
         check(
             |folder| fs::remove_file(folder.join("shard-1.snapshot")).expect("there"),
             &["shard-1.snapshot: is missing"],
@@ -271,13 +273,13 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_manifest_there_is_no_backup() {
-        let folder = tempfile::tempdir().expect("writable");
-        assert!(matches!(open(folder.path()).await, Err(OpenError::None { .. })));
-        fs::write(folder.path().join(MANIFEST), "{\"format\":2,\"release\":\"0.9.0\"}\n").expect("writable");
-        let refused = open(folder.path()).await.expect_err("a newer one").to_string();
+        let dir = tempfile::tempdir().expect("writable");
+        assert!(matches!(open(dir.path()).await, Err(OpenError::None { .. })));
+        fs::write(dir.path().join(MANIFEST), "{\"format\":2,\"release\":\"0.9.0\"}\n").expect("writable");
+        let refused = open(dir.path()).await.expect_err("a newer one").to_string();
         assert!(refused.contains("format 2, but this release supports formats up to 1"), "{refused}");
         let bytes = manifest().encode();
-        fs::write(folder.path().join(MANIFEST), &bytes[..bytes.len() - 9]).expect("writable");
-        assert!(matches!(open(folder.path()).await, Err(OpenError::Unreadable { .. })));
+        fs::write(dir.path().join(MANIFEST), &bytes[..bytes.len() - 9]).expect("writable");
+        assert!(matches!(open(dir.path()).await, Err(OpenError::Unreadable { .. })));
     }
 }

@@ -221,11 +221,13 @@ impl Client {
         bytes: usize,
         id_source: RequestIdSource,
         deadline: Instant,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<answer::What, RequestError> {
         let shared = &*self.inner.shared;
         if bytes > REQUEST_BYTES_MAX {
-            return Err(RequestError::Refused(format!("request size {bytes} exceeds {REQUEST_BYTES_MAX} bytes")));
+            return Err(RequestError::Refused(format!(
+                "request size {bytes} exceeds {REQUEST_BYTES_MAX} bytes"
+            )));
         }
         let weight = bytes.max(REQUEST_BYTES_MIN).min(shared.config.in_flight_bytes_max);
         let busy = |limit: &Counter, retry_after| {
@@ -254,25 +256,25 @@ impl Client {
             what,
             bytes,
         };
-        let answer = request::ask(shared, target, question, patience).await;
-        match &answer {
+        let response = request::ask(shared, target, question, timeout).await;
+        match &response {
             Ok(_) => shard_limiter.widen(),
             Err(RequestError::Busy { .. }) => shard_limiter.narrow(),
             Err(_) => {}
         }
-        answer
+        response
     }
 }
 
-fn response(answer: answer::What) -> Result<ResponsePrimitive, RequestError> {
-    match answer {
+fn response(response: answer::What) -> Result<ResponsePrimitive, RequestError> {
+    match response {
         answer::What::Response(bytes) => Ok(convert::response_from_bytes(bytes)?),
         other => Err(unexpected(&other)),
     }
 }
 
-pub(crate) fn unexpected(answer: &answer::What) -> RequestError {
-    let kind = match answer {
+pub(crate) fn unexpected(response: &answer::What) -> RequestError {
+    let kind = match response {
         answer::What::Response(_) => "response",
         answer::What::Members(_) => "members",
         answer::What::Polled(_) => "polled",

@@ -88,7 +88,7 @@ pub struct Replica {
 
 impl Cluster {
     /// Combines the cluster metadata with the members' status responses.
-    pub fn of(state: Option<DirectoryState>, answers: &[NodeStatus]) -> Cluster {
+    pub fn of(state: Option<DirectoryState>, responses: &[NodeStatus]) -> Cluster {
         let Some(state) = state else {
             return Cluster {
                 cluster: None,
@@ -101,7 +101,7 @@ impl Cluster {
             };
         };
         let settings = state.settings.clone().unwrap_or_default();
-        let reports = Reports::of(answers);
+        let reports = Reports::of(responses);
         let groups = groups(&state, &reports);
         let loads = loads(&state, &groups);
         Cluster {
@@ -152,10 +152,10 @@ struct Reports<'a> {
 }
 
 impl<'a> Reports<'a> {
-    fn of(answers: &'a [NodeStatus]) -> Reports<'a> {
+    fn of(responses: &'a [NodeStatus]) -> Reports<'a> {
         let mut reports =
-            Reports { nodes: HashMap::new(), replicas: HashMap::new(), leaders: leaders(answers) };
-        for status in answers {
+            Reports { nodes: HashMap::new(), replicas: HashMap::new(), leaders: leaders(responses) };
+        for status in responses {
             let Some(node) = &status.node else { continue };
             reports.nodes.insert(node.node, status);
             for group in &status.groups {
@@ -280,22 +280,22 @@ pub fn status_after(known: Option<&DirectoryState>) -> StatusRequest {
 }
 
 /// Returns the latest cluster metadata that any member reported.
-pub fn directory(answers: &[NodeStatus]) -> Option<DirectoryState> {
-    let directories = answers.iter().filter_map(|member| member.directory.as_ref());
+pub fn directory(responses: &[NodeStatus]) -> Option<DirectoryState> {
+    let directories = responses.iter().filter_map(|member| member.directory.as_ref());
     directories.max_by_key(|directory| directory.epoch).cloned()
 }
 
 /// Returns the node that claims to lead a group in the highest term, and its status for that group.
-pub fn leader(answers: &[NodeStatus], group: u64) -> Option<(&GroupStatus, &NodeInfo)> {
-    leaders(answers).remove(&group)
+pub fn leader(responses: &[NodeStatus], group: u64) -> Option<(&GroupStatus, &NodeInfo)> {
+    leaders(responses).remove(&group)
 }
 
 /// Like `leader`, for all groups, keyed by group id.
 pub fn leaders<'a>(
-    answers: impl IntoIterator<Item = &'a NodeStatus>,
+    responses: impl IntoIterator<Item = &'a NodeStatus>,
 ) -> HashMap<u64, (&'a GroupStatus, &'a NodeInfo)> {
     let mut leaders: HashMap<u64, (&GroupStatus, &NodeInfo)> = HashMap::new();
-    for status in answers {
+    for status in responses {
         let Some(node) = &status.node else { continue };
         for group in status.groups.iter().filter(|group| group.role == "Leader") {
             if leaders.get(&group.group).is_none_or(|(other, _)| other.term <= group.term) {
@@ -320,7 +320,7 @@ mod tests {
                 ..Default::default()
             })
             .collect();
-        let answers: Vec<NodeStatus> = (1..=1_000)
+        let responses: Vec<NodeStatus> = (1..=1_000)
             .map(|node| NodeStatus {
                 node: Some(NodeInfo { node, ..Default::default() }),
                 groups: shards
@@ -335,9 +335,9 @@ mod tests {
                 ..Default::default()
             })
             .collect();
-        let members = answers.iter().filter_map(|status| status.node.clone()).collect();
+        let members = responses.iter().filter_map(|status| status.node.clone()).collect();
         let state = DirectoryState { members, shards, ..Default::default() };
-        let cluster = Cluster::of(Some(state), &answers);
+        let cluster = Cluster::of(Some(state), &responses);
         assert!(cluster.members.iter().all(|member| (member.replicas, member.leads) == (90, 30)));
         assert!(cluster.groups[1..].iter().all(|group| group.state == "awake"));
     }

@@ -110,9 +110,9 @@ impl Edge {
 }
 
 /// Combines the members' responses, sorted by host and listen address.
-pub fn combine(answers: impl IntoIterator<Item = ConnectedEdge>) -> Vec<Edge> {
+pub fn combine(responses: impl IntoIterator<Item = ConnectedEdge>) -> Vec<Edge> {
     let mut edges: BTreeMap<String, (usize, EdgeReport)> = BTreeMap::new();
-    for ConnectedEdge { edge, report } in answers {
+    for ConnectedEdge { edge, report } in responses {
         let (members, latest) = edges.entry(edge).or_default();
         *members += 1;
         if let Some(report) = report.filter(|report| report.up_ms >= latest.up_ms) {
@@ -148,13 +148,13 @@ mod tests {
             Some(EdgeReport { host, up_ms, minutes: vec![minute], ..EdgeReport::default() })
         };
         let connected = |edge: &str, report| ConnectedEdge { edge: edge.to_owned(), report };
-        let answers = [
+        let responses = [
             connected("2", report(30, 400)),
             connected("1", None),
             connected("2", report(20, 100)),
             connected("2", None),
         ];
-        let edges = combine(answers);
+        let edges = combine(responses);
         let shown: Vec<_> =
             edges.iter().map(|edge| (edge.edge.as_str(), edge.members, edge.rate())).collect();
         assert_eq!(shown, [("1", 1, 0.0), ("2", 3, 20.0)]);

@@ -51,10 +51,9 @@ impl RequestError {
                 (StatusCode::ServiceUnavailable, "too many requests in flight".to_owned())
             }
             RequestError::Unavailable { why, .. } => (StatusCode::ServiceUnavailable, (*why).to_owned()),
-            RequestError::OutcomeUnknown { .. } => (
-                StatusCode::RequestTimeout,
-                "request timed out but may still be executed".to_owned(),
-            ),
+            RequestError::OutcomeUnknown { .. } => {
+                (StatusCode::RequestTimeout, "request timed out but may still be executed".to_owned())
+            }
             RequestError::Refused(_) | RequestError::Answer(_) => {
                 (StatusCode::InternalServerError, String::new())
             }

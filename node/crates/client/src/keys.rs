@@ -324,9 +324,9 @@ impl Client {
     }
 }
 
-fn read_answer(answer: What) -> Result<Option<keys_answer::Kind>, RequestError> {
-    match answer {
-        What::Keys(answer) => match answer.kind {
+fn read_answer(response: What) -> Result<Option<keys_answer::Kind>, RequestError> {
+    match response {
+        What::Keys(response) => match response.kind {
             Some(keys_answer::Kind::Refused(refused)) => Err(RequestError::Refused(refused.why)),
             kind => Ok(kind),
         },
@@ -344,12 +344,12 @@ fn resolved_key(key: v1::ResolvedKey) -> Result<ResolvedKey, ConversionError> {
     })
 }
 
-fn secret(octets: &[u8]) -> Result<Secret, ConversionError> {
+fn secret(bytes: &[u8]) -> Result<Secret, ConversionError> {
     let mut secret = Secret::default();
-    if octets.len() != KEY_OCTETS {
+    if bytes.len() != KEY_OCTETS {
         return Err(ConversionError::Missing("secret"));
     }
-    secret.copy_from_slice(octets);
+    secret.copy_from_slice(bytes);
     Ok(secret)
 }
 
@@ -363,13 +363,13 @@ fn closure(closed: v1::Closed) -> Result<Closure, ConversionError> {
     }
 }
 
-fn unexpected_reply(answer: Option<keys_answer::Kind>) -> RequestError {
-    answer.as_ref().map_or(RequestError::Answer(ConversionError::Missing("response")), unexpected_kind)
+fn unexpected_reply(response: Option<keys_answer::Kind>) -> RequestError {
+    response.as_ref().map_or(RequestError::Answer(ConversionError::Missing("response")), unexpected_kind)
 }
 
 /// Returns an error that names only the response's kind, because the response may contain a secret.
-fn unexpected_kind(answer: &keys_answer::Kind) -> RequestError {
-    let what = match answer {
+fn unexpected_kind(response: &keys_answer::Kind) -> RequestError {
+    let what = match response {
         keys_answer::Kind::Resolved(_) => "resolved",
         keys_answer::Kind::Bootstrapped(_) => "bootstrapped",
         keys_answer::Kind::Opened(_) => "opened",

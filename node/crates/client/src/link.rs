@@ -88,9 +88,9 @@ impl Connection {
     fn send(self: Arc<Self>, question: OutboundRequest) -> Option<ResponseFuture> {
         let (sender, receiver) = oneshot::channel();
         let correlation = self.pending.add(sender)?;
-        let answer = ResponseFuture { pending: self.pending.clone(), correlation, receiver };
+        let response = ResponseFuture { pending: self.pending.clone(), correlation, receiver };
         self.queue.try_send((correlation, question)).ok()?;
-        Some(answer)
+        Some(response)
     }
 }
 
@@ -179,10 +179,18 @@ async fn keep_open(
         let mut up = false;
         let Err(error) = serve(&address, tls.as_ref(), queue_max, &current, &mut up).await;
         if up {
-            tracing::warn!(node = address, error = &error as &dyn std::error::Error, "lost the stream to a node");
+            tracing::warn!(
+                node = address,
+                error = &error as &dyn std::error::Error,
+                "lost the stream to a node"
+            );
             backoff.succeeded();
         } else {
-            tracing::debug!(node = address, error = &error as &dyn std::error::Error, "failed to open a stream to a node");
+            tracing::debug!(
+                node = address,
+                error = &error as &dyn std::error::Error,
+                "failed to open a stream to a node"
+            );
         }
         drop(error);
         tokio::time::sleep(backoff.failed(rand::random())).await;
@@ -203,16 +211,17 @@ async fn serve(
     let mut client = SubmitClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let opening = client.stream(frames(questions, pending.clone()));
     let response = tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| LinkError::Timeout)?;
-    let mut answers = response?.into_inner();
+    let mut responses = response?.into_inner();
 
     let _guard = ConnectionGuard::new(current, Arc::new(Connection { queue, pending: pending.clone() }));
     *up = true;
     tracing::debug!(node = address, "opened a stream to a node");
-    while let Some(frame) = answers.message().await? {
+    while let Some(frame) = responses.message().await? {
         for answer in frame.answers {
             // This release does not know the response type, so the outcome is unknown.
-            let what =
-                answer.what.unwrap_or_else(|| answer::What::OutcomeUnknown("unknown response type".to_owned()));
+            let what = answer
+                .what
+                .unwrap_or_else(|| answer::What::OutcomeUnknown("unknown response type".to_owned()));
             if let Some(sender) = pending.remove(answer.correlation) {
                 // The receiver may have been dropped just now.
                 let _ = sender.send(what);

@@ -19,7 +19,7 @@ use futures_util::{
     StreamExt,
     stream::{BoxStream, SelectAll},
 };
-use part::{WatchPart, PartEvent};
+use part::{PartEvent, WatchPart};
 use progress::Progress;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -397,7 +397,8 @@ impl Observer {
 
     fn add_part(&mut self, range: SlotRange, target: RequestTarget, progress: Progress, was_open: bool) {
         self.owing_retained += usize::from(progress.owes_retained());
-        let part = WatchPart::new(self.client.clone(), Arc::clone(&self.observation), target, progress, was_open);
+        let part =
+            WatchPart::new(self.client.clone(), Arc::clone(&self.observation), target, progress, was_open);
         let (attached, detach) = oneshot::channel();
         self.running.push((range, Some(attached)));
         self.parts.push(part.events(detach).map(move |event| (range, event)).boxed());

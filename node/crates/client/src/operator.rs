@@ -39,8 +39,8 @@ impl Client {
     /// Returns the edges that receive deliveries from the responding members.
     pub async fn edges(&self, within: Duration) -> Vec<Edge> {
         let list = |channel| async move { ConnectedEdgesClient::new(channel).list(EdgesQuestion {}).await };
-        let answers = self.ask_all(within, list).await;
-        edges::combine(answers.into_iter().flatten().flat_map(|answer| answer.edges))
+        let responses = self.ask_all(within, list).await;
+        edges::combine(responses.into_iter().flatten().flat_map(|response| response.edges))
     }
 
     async fn ask_all<T, A>(&self, within: Duration, question: impl Fn(Channel) -> A) -> Vec<Option<T>>
@@ -87,9 +87,10 @@ impl Client {
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
             question(channel).await.map(Response::into_inner)
         };
-        let answer = timeout(within, exchange).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::unavailable("timed out waiting for a response")));
-        answer.inspect_err(
+        let response = timeout(within, exchange).await;
+        let response =
+            response.unwrap_or_else(|_| Err(Status::unavailable("timed out waiting for a response")));
+        response.inspect_err(
             |status| tracing::debug!(node = %member, %status, "operator request to a member failed"),
         )
     }

@@ -4,7 +4,7 @@
 use crate::{
     RequestError,
     client::ClientState,
-    link::{ResponseFuture, OutboundRequest},
+    link::{OutboundRequest, ResponseFuture},
     map::Map,
     target::RequestTarget,
     timeouts::{LEADER_CHECK, LEADERLESS_MAX, RETRY_AFTER, give_up},
@@ -84,8 +84,8 @@ pub(crate) async fn ask(
     }
 }
 
-async fn attempt(node: NodeId, answer: ResponseFuture) -> (NodeId, Option<answer::What>) {
-    (node, answer.await)
+async fn attempt(node: NodeId, response: ResponseFuture) -> (NodeId, Option<answer::What>) {
+    (node, response.await)
 }
 
 struct RequestAttempts<'a> {
@@ -239,7 +239,8 @@ impl RequestAttempts<'_> {
             _ => {
                 self.shared.remove_leader(shard, node);
                 self.avoided = (leader != Some(node)).then_some(node);
-                self.next = now + if self.unanswered.is_empty() { jitter(RETRY_DELAY) } else { self.patience };
+                self.next =
+                    now + if self.unanswered.is_empty() { jitter(RETRY_DELAY) } else { self.patience };
                 if self.unanswered.is_empty() {
                     self.leaderless_since.get_or_insert(now);
                 }

@@ -18,11 +18,7 @@ impl ProtocolMetrics for CoapMetrics {
     fn write(&self, page: &mut Page<'_>) -> fmt::Result {
         page.counts("edge_coap_messages", "CoAP messages, by result.", "result", self.messages.all())?;
         page.gauge("edge_coap_sessions", "Open DTLS sessions.", self.sessions.get())?;
-        page.counter(
-            "edge_coap_handshakes_refused",
-            "Failed DTLS handshakes.",
-            self.handshakes_refused.get(),
-        )
+        page.counter("edge_coap_handshakes_refused", "Failed DTLS handshakes.", self.handshakes_refused.get())
     }
 
     fn sessions(&self) -> i64 {

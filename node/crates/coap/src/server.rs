@@ -170,7 +170,8 @@ impl Inbound for CoapListeners {
         };
         let budget =
             Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
-        let server = Server::new(Arc::clone(&self.handler) as _, limits, budget, Arc::clone(&metrics.messages));
+        let server =
+            Server::new(Arc::clone(&self.handler) as _, limits, budget, Arc::clone(&metrics.messages));
         let removals = Arc::new(Removals::new(edge.client.clone()));
         let mut dtls = None;
         let mut sessions = None;

@@ -212,8 +212,10 @@ pub fn decode_content(content_type: &str, bytes: &Bytes, limits: &Limits, expect
     let Some(format) = Format::from_media_type(content_type) else {
         if bytes.len() > limits.bytes_max {
             let most = limits.bytes_max;
-            let refusal =
-                Refusal::new(StatusCode::PayloadTooLarge, format!("the body exceeds the limit of {most} bytes"));
+            let refusal = Refusal::new(
+                StatusCode::PayloadTooLarge,
+                format!("the body exceeds the limit of {most} bytes"),
+            );
             return Body::Malformed(refusal);
         }
         return Body::Raw { content_type: content_type.to_owned(), bytes: bytes.clone() };

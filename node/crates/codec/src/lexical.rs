@@ -34,12 +34,17 @@ pub(crate) fn read(field: &FieldDef, text: &str) -> Result<Value, Reason> {
                 Shape::String | Shape::Uri => Value::Text(string(field, text)?),
                 Shape::Enum(name) => Value::Text(enumeration(name, text)?.to_owned()),
                 Shape::Datetime => Value::Datetime(
-                    Timestamp::parse(text).ok_or("not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z")?,
+                    Timestamp::parse(text)
+                        .ok_or("not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z")?,
                 ),
                 Shape::Time if is_time(text) => Value::Text(text.to_owned()),
                 Shape::Time => return Err("not a valid xs:time; expected a time such as 12:30:00".into()),
-                Shape::Duration => Value::Duration(duration(text).ok_or("not a valid xs:duration; expected a duration such as PT1H")?),
-                Shape::Bool => Value::Bool(boolean(text).ok_or("not a valid xs:boolean; expected true, false, 1 or 0")?),
+                Shape::Duration => Value::Duration(
+                    duration(text).ok_or("not a valid xs:duration; expected a duration such as PT1H")?,
+                ),
+                Shape::Bool => {
+                    Value::Bool(boolean(text).ok_or("not a valid xs:boolean; expected true, false, 1 or 0")?)
+                }
                 Shape::Long => Value::Long(integer(field, text)?),
                 Shape::Hex => {
                     binary(HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| "not valid xs:hexBinary")?)
@@ -109,10 +114,10 @@ pub(crate) fn is_xml_text(text: &str) -> bool {
 /// Returns the position of the first byte that matches `is_wanted`. Tests 32 bytes at a time, so that the compiler can
 /// vectorize the loop.
 pub(crate) fn find_byte(text: &str, is_wanted: impl Fn(u8) -> bool) -> Option<usize> {
-    let octets = text.as_bytes();
-    let chunk = octets.chunks(32).position(|chunk| chunk.iter().fold(false, |any, b| any | is_wanted(*b)))?;
+    let bytes = text.as_bytes();
+    let chunk = bytes.chunks(32).position(|chunk| chunk.iter().fold(false, |any, b| any | is_wanted(*b)))?;
     let from = chunk * 32;
-    octets[from..].iter().position(|b| is_wanted(*b)).map(|at| from + at)
+    bytes[from..].iter().position(|b| is_wanted(*b)).map(|at| from + at)
 }
 
 /// True for XML's white space, which is narrower than Unicode's.

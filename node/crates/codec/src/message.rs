@@ -113,13 +113,13 @@ pub struct ResponseNotify {
 
 /// Returns a responseNotify. The body is included in Base64 with its Content-Type as xmime:contentType; the values of
 /// headers are included as text.
-pub fn response_notify(style: impl Into<Style>, answer: ResponseNotify) -> Bytes {
-    message(style.into(), response_notify_body(answer))
+pub fn response_notify(style: impl Into<Style>, response: ResponseNotify) -> Bytes {
+    message(style.into(), response_notify_body(response))
 }
 
 /// Builds an unencoded responseNotify for a receiver inside this SCL.
-pub fn response_notify_body(answer: ResponseNotify) -> Struct {
-    let ResponseNotify { status, body, location, etag, last_modified } = answer;
+pub fn response_notify_body(response: ResponseNotify) -> Struct {
+    let ResponseNotify { status, body, location, etag, last_modified } = response;
     let mut fields = vec![("statusCode", Value::Text(status_name(status).to_owned()))];
     if let Some((content_type, bytes)) = body {
         fields.push(("representation", Value::Binary { content_type: Some(content_type), bytes }));

@@ -212,7 +212,9 @@ pub(crate) fn spelled<'t>(edition: Edition, field: &FieldDef, text: &'t str) -> 
 pub(crate) fn unknown(kind: &str, name: &str, owner: &str) -> String {
     match (owner, name) {
         // V2.1.1 dropped these without a replacement: ignoring them would mislead clients that rely on them.
-        ("filterCriteria", "creator" | "ifMatch") => "this V1.1.1 filter criterion is not supported".to_owned(),
+        ("filterCriteria", "creator" | "ifMatch") => {
+            "this V1.1.1 filter criterion is not supported".to_owned()
+        }
         _ => format!("unknown {kind} {owner}"),
     }
 }

@@ -1,7 +1,7 @@
 //! Handles requests under `/console/`.
 
 use crate::{
-    Config, SclHandler, People, Recorder, SclAccess, handler, files,
+    Config, People, Recorder, SclAccess, SclHandler, files, handler,
     overview::Selection,
     people::Person,
     queries::ClusterQueries,
@@ -103,7 +103,10 @@ impl<D: SclHandler> Console<D> {
         }
         // Neither links nor pages of other origins can send this header.
         if !request.headers().contains_key(CONSOLE) {
-            return refusal(StatusCode::FORBIDDEN, "X-Console: missing; only the console's page may use this API");
+            return refusal(
+                StatusCode::FORBIDDEN,
+                "X-Console: missing; only the console's page may use this API",
+            );
         }
         if (route, request.method()) == (("api", "session"), &Method::POST) {
             return self.sign_in(request, peer).await;
@@ -192,7 +195,9 @@ impl<D: SclHandler> Console<D> {
             "edges" => self.questions.edges().await,
             "stored" => self.questions.stored().await,
             "subscriptions" => match query.get("below").map(|below| scl.local_path(below)) {
-                Some(None) => refusal(StatusCode::BAD_REQUEST, format!("below: expected a path under {}", scl.base)),
+                Some(None) => {
+                    refusal(StatusCode::BAD_REQUEST, format!("below: expected a path under {}", scl.base))
+                }
                 below => self.questions.subscriptions(scl, below.flatten()).await,
             },
             "explain" => self.questions.explain(scl, &text("from"), &text("method"), &text("target")).await,

@@ -82,7 +82,7 @@ mod tests {
         files.sort_by_key(|file| name(file));
         let line = |file: &PathBuf| {
             let digest = digest(&SHA256, &fs::read(file).unwrap());
-            let digits: String = digest.as_ref().iter().map(|octet| format!("{octet:02x}")).collect();
+            let digits: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
             format!("{digits}  {}\n", name(file))
         };
         files.iter().map(line).collect()

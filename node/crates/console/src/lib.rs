@@ -17,8 +17,8 @@ pub use renamed::*;
 mod cache;
 mod config;
 mod console;
-mod handler;
 mod files;
+mod handler;
 mod overview;
 mod people;
 mod queries;
@@ -31,6 +31,6 @@ mod renamed;
 
 pub use config::{Config, ConfigError};
 pub use console::{Console, is_at};
-pub use handler::{SclHandler, SclAccess};
+pub use handler::{SclAccess, SclHandler};
 pub use people::People;
 pub use recorder::Recorder;

@@ -88,8 +88,8 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<People, String> {
-        let folder = tempfile::tempdir().expect("writable");
-        let file = folder.path().join("people.toml");
+        let dir = tempfile::tempdir().expect("writable");
+        let file = dir.path().join("people.toml");
         fs::write(&file, text).expect("writable");
         People::read(&file, false).map_err(|error| {
             let message = error.to_string();

@@ -90,13 +90,13 @@ impl ClusterQueries {
         let ask = async move {
             let question =
                 |mut admin: AdminClient<Channel>| async move { admin.stored(StoredQuestion {}).await };
-            let answers = client.ask_members(MEMBER_TIMEOUT, question).await;
-            let silent = answers.iter().filter(|answer| answer.is_none()).count();
+            let responses = client.ask_members(MEMBER_TIMEOUT, question).await;
+            let silent = responses.iter().filter(|response| response.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
-            for answer in answers.into_iter().flatten() {
-                all.extend(answer.stored);
-                more |= answer.more;
+            for response in responses.into_iter().flatten() {
+                all.extend(response.stored);
+                more |= response.more;
             }
             stored::sort(&mut all);
             let lines: Vec<_> = all.iter().map(stored::Line::from).collect();
@@ -115,13 +115,13 @@ impl ClusterQueries {
                 let below = wire.clone();
                 async move { admin.subscriptions(SubscriptionsQuestion { below }).await }
             };
-            let answers = client.ask_members(MEMBER_TIMEOUT, question).await;
-            let silent = answers.iter().filter(|answer| answer.is_none()).count();
+            let responses = client.ask_members(MEMBER_TIMEOUT, question).await;
+            let silent = responses.iter().filter(|response| response.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
-            for answer in answers.into_iter().flatten() {
-                all.extend(answer.subscriptions);
-                more |= answer.more;
+            for response in responses.into_iter().flatten() {
+                all.extend(response.subscriptions);
+                more |= response.more;
             }
             all.sort_by_cached_key(|one| {
                 let path = one.subscription.clone().map(Path::from).unwrap_or_default();
@@ -152,7 +152,10 @@ impl ClusterQueries {
     pub(crate) async fn explain(&self, scl: &Scl, from: &str, method: &str, target: &str) -> Response {
         let Some(method) = Method::from_str_name(method).filter(|method| *method != Method::Unspecified)
         else {
-            return refusal(StatusCode::BAD_REQUEST, "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY");
+            return refusal(
+                StatusCode::BAD_REQUEST,
+                "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY",
+            );
         };
         let Some(path) = scl.local_path(target) else {
             return refusal(StatusCode::BAD_REQUEST, format!("target: expected a path under {}", scl.base));
@@ -167,12 +170,12 @@ impl ClusterQueries {
         match self.client.ask_any_member(EXPLAIN_TIMEOUT, question).await {
             Some(Ok(explanation)) => {
                 let allowed = explanation.refused.is_empty();
-                let answer = value!({
+                let response = value!({
                     "allowed": allowed,
                     "refused": explanation.refused,
                     "because": explanation.because,
                 });
-                json(StatusCode::OK, &answer)
+                json(StatusCode::OK, &response)
             }
             Some(Err(status)) => refusal(StatusCode::BAD_GATEWAY, status.message()),
             None => refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding"),
@@ -192,12 +195,13 @@ async fn fetch_status(client: Client, before: Option<Arc<Status>>) -> (Status, D
     };
     let directory = before.as_ref().and_then(|before| before.directory.clone());
     // Query one member first, so that changed metadata is not sent by every member.
-    let first = client.ask_any_member(MEMBER_TIMEOUT, question(directory.as_ref())).await.and_then(Result::ok);
+    let first =
+        client.ask_any_member(MEMBER_TIMEOUT, question(directory.as_ref())).await.and_then(Result::ok);
     let has_answered = first.is_some();
     let directory = first.and_then(|status| status.directory).or(directory);
     let asked_at = Instant::now();
-    let answers = client.ask_members(MEMBER_TIMEOUT, question(directory.as_ref())).await;
-    let statuses: Vec<_> = answers.into_iter().flatten().collect();
+    let responses = client.ask_members(MEMBER_TIMEOUT, question(directory.as_ref())).await;
+    let statuses: Vec<_> = responses.into_iter().flatten().collect();
     let directory = cluster::directory(&statuses).or(directory);
     let cluster = Cluster::of(directory.clone().filter(|_| has_answered || !statuses.is_empty()), &statuses);
     let lifetime = CACHE_TTL.max(CACHE_TTL_PER_GROUP.mul_f64(cluster.groups.len() as f64));

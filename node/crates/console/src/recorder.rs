@@ -151,8 +151,8 @@ impl OpenRecord<'_> {
         record.body = text(&request.body);
         record.status = response.status().as_u16();
         record.millis = start.elapsed().as_secs_f64() * 1_000.0;
-        let answer = response.body().beginning();
-        record.answer = text(&answer[..answer.len().min(RESPONSE_BYTES_MAX)]);
+        let reply = response.body().beginning();
+        record.answer = text(&reply[..reply.len().min(RESPONSE_BYTES_MAX)]);
         let now = Instant::now();
         let mut tapes = recorder.tapes.lock();
         tapes.retain(|tape| now.duration_since(tape.last_read) < TAPE_LIFETIME);
@@ -167,8 +167,8 @@ impl OpenRecord<'_> {
     }
 }
 
-fn text(octets: &[u8]) -> String {
-    String::from_utf8_lossy(octets).into_owned()
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }
 
 fn now_ms() -> u64 {

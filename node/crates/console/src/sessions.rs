@@ -56,9 +56,9 @@ impl Sessions {
 /// Returns the digest under which a session is stored. The timing of a lookup may leak information about the digest,
 /// but not about the session ID.
 fn digest_of(number: &str) -> [u8; 32] {
-    let mut octets = [0; 32];
-    octets.copy_from_slice(digest(&SHA256, number.as_bytes()).as_ref());
-    octets
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest(&SHA256, number.as_bytes()).as_ref());
+    bytes
 }
 
 #[cfg(test)]

@@ -267,7 +267,10 @@ async fn copy(
         if (part.bytes, part.crc32()) == (start.bytes, start.crc32) {
             Ok(())
         } else {
-            Err(broken_copy(&format!("size or checksum mismatch after {} of {} bytes", part.bytes, start.bytes)))
+            Err(broken_copy(&format!(
+                "size or checksum mismatch after {} of {} bytes",
+                part.bytes, start.bytes
+            )))
         }
     };
     let filled = tokio::select! {

@@ -4,7 +4,7 @@
 
 use crate::{
     CtlError,
-    new_files::{self, NewFile, NewFilesError, SHARED_DIRECTORY_MODE, PUBLIC, SECRET},
+    new_files::{self, NewFile, NewFilesError, PUBLIC, SECRET, SHARED_DIRECTORY_MODE},
     secrets::{
         certificates::{CA, CERTIFICATE, EDGE_CERTIFICATE, EDGE_KEY, KEY, of_cluster, of_hosts},
         generate_key,
@@ -94,9 +94,9 @@ impl Files {
     }
 
     /// Returns the files to write into a directory.
-    pub(crate) fn at(&self, folder: &Path) -> Vec<NewFile> {
+    pub(crate) fn at(&self, dir: &Path) -> Vec<NewFile> {
         let file = |file: &File| NewFile {
-            path: folder.join(file.name),
+            path: dir.join(file.name),
             mode: file.mode,
             content: file.content.clone(),
         };
@@ -112,9 +112,9 @@ mod tests {
 
     #[test]
     fn generated_certificates_match_and_a_second_run_does_not_replace_them() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let arguments =
-            Arguments { folder: folder.path().join("certs"), hosts: vec!["nscl.example.com".to_owned()] };
+            Arguments { folder: dir.path().join("certs"), hosts: vec!["nscl.example.com".to_owned()] };
         run(&arguments).unwrap();
         let at = |name: &str| arguments.folder.join(name);
         for role in ["node", "edge", "https"] {
@@ -130,7 +130,7 @@ mod tests {
         let before = fs::read(at("node.key")).unwrap();
         assert!(matches!(run(&arguments), Err(CertsError::Files(NewFilesError::Exists(_)))));
         assert_eq!(fs::read(at("node.key")).unwrap(), before);
-        let wrong = Arguments { folder: folder.path().join("none"), hosts: vec!["ä b".to_owned()] };
+        let wrong = Arguments { folder: dir.path().join("none"), hosts: vec!["ä b".to_owned()] };
         assert!(matches!(run(&wrong), Err(CertsError::Host(_))));
         assert!(!wrong.folder.exists());
     }

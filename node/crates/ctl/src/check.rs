@@ -200,9 +200,9 @@ impl Edge {
         let writing = self.ask(Method::POST, instances.clone(), TEXT, name.to_owned());
         steps.take("write", writing).await?;
         let latest = format!("{instances}/latest/content");
-        steps.take("read what was written", self.expect(latest, TEXT, |answer| answer == name)).await?;
+        steps.take("read what was written", self.expect(latest, TEXT, |response| response == name)).await?;
         let discovery = format!("{base}/discovery?searchString={name}");
-        let finding = self.expect(discovery, JSON, |answer| answer.contains(&container));
+        let finding = self.expect(discovery, JSON, |response| response.contains(&container));
         steps.take("discover the container", finding).await
     }
 
@@ -213,11 +213,11 @@ impl Edge {
         media: &str,
         right: impl FnOnce(&str) -> bool,
     ) -> Result<(), CtlError> {
-        let (status, answer) = self.ask(Method::GET, path, media, String::new()).await?;
-        if right(&answer) {
+        let (status, response) = self.ask(Method::GET, path, media, String::new()).await?;
+        if right(&response) {
             Ok(())
         } else {
-            Err(CtlError::EdgeAnswered { status: status.as_u16(), said: answer })
+            Err(CtlError::EdgeAnswered { status: status.as_u16(), said: response })
         }
     }
 
@@ -250,17 +250,19 @@ impl Edge {
             request = request.header(header::HOST, host);
         }
         let request = request.body(Bytes::from(body)).map_err(|_| CtlError::EdgeAddress(path))?;
-        let answer = loop {
+        let response = loop {
             match self.client.send(request.clone(), RESPONSE_TIMEOUT).await {
                 // The connection failed, so the request was not sent.
-                Err(SendError::Transport(error)) if error.is_connect() && !self.node.connect_time_left().is_zero() => {
+                Err(SendError::Transport(error))
+                    if error.is_connect() && !self.node.connect_time_left().is_zero() =>
+                {
                     sleep(CONNECT_RETRY_DELAY).await;
                 }
-                answer => break answer.map_err(CtlError::EdgeSilent)?,
+                response => break response.map_err(CtlError::EdgeSilent)?,
             }
         };
-        let body = String::from_utf8_lossy(answer.body()).into_owned();
-        match answer.status() {
+        let body = String::from_utf8_lossy(response.body()).into_owned();
+        match response.status() {
             status if status.is_success() => Ok((status, body)),
             status => Err(CtlError::EdgeAnswered { status: status.as_u16(), said: body }),
         }

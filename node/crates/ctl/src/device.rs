@@ -153,10 +153,14 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
         }
         rows.push(vec!["wake address".to_owned(), or_dash(&address)]);
         rows.extend(
-            failure.map(|failure| vec!["wake failure".to_owned(), format!("{}: {}", failure.at, failure.why)]),
+            failure
+                .map(|failure| vec!["wake failure".to_owned(), format!("{}: {}", failure.at, failure.why)]),
         );
         if described.is_none() {
-            rows.push(vec!["description".to_owned(), "none yet; the device has not had a session".to_owned()]);
+            rows.push(vec![
+                "description".to_owned(),
+                "none yet; the device has not had a session".to_owned(),
+            ]);
         }
         rows.extend(attributes.iter().map(|(name, value)| vec![(*name).to_owned(), (*value).to_owned()]));
         let mut text = table(&["device", scl], rows);

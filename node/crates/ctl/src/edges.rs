@@ -35,9 +35,9 @@ pub(crate) async fn connected(node: &NodeArguments) -> Result<(Vec<ConnectedEdge
     }
     let mut connected = Vec::new();
     let mut errors = Vec::new();
-    for answer in questions.join_all().await {
-        match answer {
-            Ok(answer) => connected.extend(answer.edges),
+    for response in questions.join_all().await {
+        match response {
+            Ok(response) => connected.extend(response.edges),
             Err(error) => errors.push(error),
         }
     }

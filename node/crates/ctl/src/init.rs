@@ -57,7 +57,7 @@ pub struct Arguments {
 /// Parses a host name or IP address without a port. The value is also used as a directory name.
 fn host(text: &str) -> Result<String, &'static str> {
     let is_name = text.split('.').all(|label| {
-        let takes = |octet: u8| octet.is_ascii_alphanumeric() || b"-_".contains(&octet);
+        let takes = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         !label.is_empty() && label.bytes().all(takes)
     });
     if is_name || text.parse::<IpAddr>().is_ok() {
@@ -77,7 +77,9 @@ pub enum InitError {
     #[error(transparent)]
     Files(#[from] NewFilesError),
     /// There are too few initial members, or duplicates.
-    #[error("--initial-members needs at least {INITIAL_MEMBERS_MIN} distinct hosts; omit it for a single machine")]
+    #[error(
+        "--initial-members needs at least {INITIAL_MEMBERS_MIN} distinct hosts; omit it for a single machine"
+    )]
     Founders,
     /// The directory path is not valid UTF-8, so it cannot appear in the settings.
     #[error("the path {} is not valid UTF-8; choose another directory", .0.display())]
@@ -114,8 +116,8 @@ struct Shared {
 /// # Errors
 /// [`InitError`]. Existing files are never replaced.
 pub fn run(arguments: &Arguments) -> Result<(), InitError> {
-    let folder = std::path::absolute(&arguments.folder).map_err(InitError::Path)?;
-    let machines = arguments.machines(&folder)?;
+    let dir = std::path::absolute(&arguments.folder).map_err(InitError::Path)?;
+    let machines = arguments.machines(&dir)?;
     let own = if arguments.initial_members.is_empty() {
         let name = host(&machine::host_name()).ok();
         name.into_iter().chain(["localhost", "127.0.0.1"].map(str::to_owned)).collect()
@@ -142,14 +144,14 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
         files.extend(machine.files(&shared)?);
     }
     new_files::write(&files, PRIVATE_DIRECTORY_MODE)?;
-    let profile = save_profile(&folder, &machines[0], arguments.initial_members.first());
+    let profile = save_profile(&dir, &machines[0], arguments.initial_members.first());
     let guide = guide::text(&arguments.folder, &machines, &profile);
     output::print(guide).map_err(|error| CtlError::Print(error).into())
 }
 
 /// Saves a profile for `banyan ctl` and the data commands. Returns the `--profile` option that those commands need, if
 /// any.
-fn save_profile(folder: &Path, first: &Machine, member: Option<&String>) -> String {
+fn save_profile(dir: &Path, first: &Machine, member: Option<&String>) -> String {
     let at = |name: &str| Some(first.folder.join(name));
     let profile = Profile {
         edge: Some(match member {
@@ -164,32 +166,36 @@ fn save_profile(folder: &Path, first: &Machine, member: Option<&String>) -> Stri
         node_key: at("node.key"),
         ..Profile::default()
     };
-    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let name = name.replace(|letter| !profile::is_in_name(letter), "-");
     match profile::add(&name, profile) {
         Ok((_, true)) => String::new(),
         Ok((name, false)) => format!(" --profile {name}"),
         Err(error) => {
             let why = exit_reason::sentence(&error);
-            output::note(format_args!("failed to save a profile, so the next commands need connection options: {why}"));
+            output::note(format_args!(
+                "failed to save a profile, so the next commands need connection options: {why}"
+            ));
             String::new()
         }
     }
 }
 
 impl Arguments {
-    fn machines(&self, folder: &Path) -> Result<Vec<Machine>, InitError> {
+    fn machines(&self, dir: &Path) -> Result<Vec<Machine>, InitError> {
         if self.initial_members.is_empty() {
             let local = format!("127.0.0.1:{NODE_PORT}");
-            let home = folder.to_owned();
+            let home = dir.to_owned();
             return Ok(vec![Machine { folder: home.clone(), home, listen: local.clone(), advertise: local }]);
         }
         let is_repeated = |(at, member)| self.initial_members[..at].contains(member);
-        if self.initial_members.len() < INITIAL_MEMBERS_MIN || self.initial_members.iter().enumerate().any(is_repeated) {
+        if self.initial_members.len() < INITIAL_MEMBERS_MIN
+            || self.initial_members.iter().enumerate().any(is_repeated)
+        {
             return Err(InitError::Founders);
         }
         let machine = |member: &String| Machine {
-            folder: folder.join(member),
+            folder: dir.join(member),
             home: SERVICE_SETTINGS.into(),
             listen: format!("0.0.0.0:{NODE_PORT}"),
             advertise: address(member, NODE_PORT),

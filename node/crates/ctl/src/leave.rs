@@ -25,13 +25,14 @@ pub(crate) struct OrdinalAddress {
 
 /// Parses an address.
 pub(crate) fn ordinal_address(address: &str) -> Result<OrdinalAddress, String> {
-    let wrong =
-        || "must be a host:port whose first label ends in a number, such as banyan-node-3.peers:7000".to_owned();
+    let wrong = || {
+        "must be a host:port whose first label ends in a number, such as banyan-node-3.peers:7000".to_owned()
+    };
     if !address.contains(':') || address.parse::<SocketAddr>().is_ok() {
         return Err(wrong());
     }
     let (name, after) = address.split_at(address.find(['.', ':']).ok_or_else(wrong)?);
-    let before = name.trim_end_matches(|octet: char| octet.is_ascii_digit());
+    let before = name.trim_end_matches(|byte: char| byte.is_ascii_digit());
     let number = name[before.len()..].parse().map_err(|_| wrong())?;
     Ok(OrdinalAddress { before: before.to_owned(), number, after: after.to_owned() })
 }
@@ -90,8 +91,8 @@ async fn poll(from: &OrdinalAddress, node: &NodeArguments) -> Result<(Vec<NodeIn
         return Ok((members, 0));
     }
     let nodes = members.iter().map(|member| member.node).collect();
-    let answer = place::call_leader(node, Kind::Leave(LeaveMembers { nodes })).await?;
-    Ok((members, answer.remaining))
+    let response = place::call_leader(node, Kind::Leave(LeaveMembers { nodes })).await?;
+    Ok((members, response.remaining))
 }
 
 /// Returns true if a retry may succeed.

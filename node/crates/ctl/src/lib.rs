@@ -549,11 +549,13 @@ impl NodeArguments {
         let exchange = async {
             let channel = self.connect().await?;
             match question(channel).await {
-                Ok(answer) => Ok(answer.into_inner()),
+                Ok(response) => Ok(response.into_inner()),
                 Err(status) => Err(self.explained(self.refused(status)).await),
             }
         };
-        timeout(wait + self.connect_time_left(), exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
+        timeout(wait + self.connect_time_left(), exchange)
+            .await
+            .map_err(|_| CtlError::Timeout(self.node.clone()))?
     }
 
     /// Returns the remaining time for connection attempts.

@@ -39,8 +39,8 @@ impl<'a> Members<'a> {
             questions.spawn(async move { member.status(request).await });
         }
         self.answers.clear();
-        while let Some(answer) = questions.join_next().await {
-            self.answers.extend(answer.ok().and_then(Result::ok));
+        while let Some(response) = questions.join_next().await {
+            self.answers.extend(response.ok().and_then(Result::ok));
         }
         self.directory = cluster::directory(&self.answers).or(self.directory.take());
     }

@@ -54,8 +54,8 @@ pub(crate) fn write(files: &[NewFile], folder_mode: u32) -> Result<(), NewFilesE
 }
 
 fn write_one(file: &NewFile, folder_mode: u32) -> io::Result<()> {
-    if let Some(folder) = file.path.parent() {
-        DirBuilder::new().recursive(true).mode(folder_mode).create(folder)?;
+    if let Some(dir) = file.path.parent() {
+        DirBuilder::new().recursive(true).mode(folder_mode).create(dir)?;
     }
     let mut options = OpenOptions::new();
     let mut written = options.write(true).create_new(true).mode(file.mode).open(&file.path)?;
@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn a_failure_leaves_no_files_behind() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
         let file = |name: &str| NewFile { path: at(name), mode: SECRET, content: "text".to_owned() };
         fs::write(at("taken"), "").unwrap();
         let written = write(&[file("a"), file("taken/b")], PRIVATE_DIRECTORY_MODE);

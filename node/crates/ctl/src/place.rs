@@ -356,9 +356,9 @@ fn lost_member(state: &DirectoryState, name: &str, up: &BTreeSet<u64>) -> Result
         candidates.iter().copied().filter(|member| !up.contains(&member.node)).collect();
     match (&silent[..], candidates.first()) {
         ([lost], _) => Ok((*lost).clone()),
-        ([], Some(answers)) => Err(CtlError::NotPlaced(format!(
+        ([], Some(responses)) => Err(CtlError::NotPlaced(format!(
             "{:016x} at {} still responds; stop it first, or drain it with `banyan ctl node drain`",
-            answers.node, answers.address
+            responses.node, responses.address
         ))),
         ([], None) => Err(CtlError::NoSuchMember(name.to_owned())),
         _ => Err(CtlError::NotPlaced(format!(
@@ -461,8 +461,8 @@ pub(crate) async fn call_leader(node: &NodeArguments, kind: Kind) -> Result<Plac
     let mut at = node.clone();
     for _ in 0..ATTEMPTS_MAX {
         let question = PlaceQuestion { kind: Some(kind.clone()) };
-        let answer = match at.within(TIMEOUT, async |mut admin| admin.place(question).await).await {
-            Ok(answer) => answer,
+        let response = match at.within(TIMEOUT, async |mut admin| admin.place(question).await).await {
+            Ok(response) => response,
             // The leader stopped. The first member will learn who the next leader is.
             Err(error) if at.node != node.node && is_safe_to_retry(&kind, &error) => {
                 at = node.clone();
@@ -471,17 +471,17 @@ pub(crate) async fn call_leader(node: &NodeArguments, kind: Kind) -> Result<Plac
             }
             Err(error) => return Err(error),
         };
-        if !answer.refused.is_empty() {
-            return Err(CtlError::NotPlaced(answer.refused));
+        if !response.refused.is_empty() {
+            return Err(CtlError::NotPlaced(response.refused));
         }
-        if !answer.not_leader {
-            return Ok(answer);
+        if !response.not_leader {
+            return Ok(response);
         }
-        if answer.leader_address.is_empty() {
+        if response.leader_address.is_empty() {
             // An election takes a second or two.
             sleep(POLL_INTERVAL).await;
         } else {
-            at.node = answer.leader_address;
+            at.node = response.leader_address;
         }
     }
     Err(CtlError::Leaderless)

@@ -216,7 +216,8 @@ pub fn run(arguments: Arguments) -> Result<(), CtlError> {
             if profiles.current() == Some(&name) {
                 return Ok(());
             }
-            print(format_args!("to make this profile the default, run: banyan profile use {name}\n")).map_err(CtlError::Print)
+            print(format_args!("to make this profile the default, run: banyan profile use {name}\n"))
+                .map_err(CtlError::Print)
         }
         Command::Use { name } => {
             profiles.choose(&name)?;

@@ -144,8 +144,8 @@ async fn survey(node: &NodeArguments) -> Result<(DirectoryState, Vec<NodeSurvey>
         questions.spawn(async move { ask(&member).await });
     }
     let mut surveys = Vec::new();
-    while let Some(answer) = questions.join_next().await {
-        surveys.extend(answer.ok().and_then(Result::ok));
+    while let Some(response) = questions.join_next().await {
+        surveys.extend(response.ok().and_then(Result::ok));
     }
     surveys.sort_by_key(id);
     let directories = surveys.iter().filter_map(|survey| survey.directory.as_ref());
@@ -154,7 +154,10 @@ async fn survey(node: &NodeArguments) -> Result<(DirectoryState, Vec<NodeSurvey>
 }
 
 async fn ask(node: &NodeArguments) -> Result<NodeSurvey, CtlError> {
-    node.call_with_timeout(TIMEOUT, async |channel| RecoveryClient::new(channel).survey(SurveyRequest {}).await).await
+    node.call_with_timeout(TIMEOUT, async |channel| {
+        RecoveryClient::new(channel).survey(SurveyRequest {}).await
+    })
+    .await
 }
 
 fn id(survey: &NodeSurvey) -> u64 {
@@ -315,7 +318,9 @@ impl Report {
 fn confirm(members: usize) -> Result<(), CtlError> {
     let stdin = io::stdin();
     if !stdin.is_terminal() {
-        return Err(CtlError::NotPlaced("cannot ask for confirmation without a terminal; pass --yes".to_owned()));
+        return Err(CtlError::NotPlaced(
+            "cannot ask for confirmation without a terminal; pass --yes".to_owned(),
+        ));
     }
     let word = format!("lose {members}");
     note(format_args!(
@@ -323,7 +328,11 @@ fn confirm(members: usize) -> Result<(), CtlError> {
     ));
     let mut typed = String::new();
     stdin.lock().read_line(&mut typed).map_err(CtlError::Print)?;
-    if typed.trim() == word { Ok(()) } else { Err(CtlError::NotPlaced("not confirmed; nothing was changed".to_owned())) }
+    if typed.trim() == word {
+        Ok(())
+    } else {
+        Err(CtlError::NotPlaced("not confirmed; nothing was changed".to_owned()))
+    }
 }
 
 async fn act(

@@ -17,9 +17,9 @@ pub(crate) async fn run(node: &NodeArguments, output: Output) -> Result<(), CtlE
     for member in members {
         let member = node.at(&member.address);
         match member.within(TIMEOUT, async |mut admin| admin.stored(StoredQuestion {}).await).await {
-            Ok(answer) => {
-                stored.extend(answer.stored);
-                more |= answer.more;
+            Ok(response) => {
+                stored.extend(response.stored);
+                more |= response.more;
             }
             Err(error) => {
                 note(error);

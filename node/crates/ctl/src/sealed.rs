@@ -89,8 +89,8 @@ pub(crate) fn transfer_key(text: &str) -> Result<Secret, FileError> {
     if let Some(key) = from_hex(text) {
         return Ok(key);
     }
-    let octets = Zeroizing::new(BASE64_STANDARD.decode(text).map_err(|_| FileError::TransferKey)?);
-    secret(&octets).ok_or(FileError::TransferKey)
+    let bytes = Zeroizing::new(BASE64_STANDARD.decode(text).map_err(|_| FileError::TransferKey)?);
+    secret(&bytes).ok_or(FileError::TransferKey)
 }
 
 /// Removes the byte order mark that Windows editors put at the start of a file.
@@ -98,9 +98,9 @@ fn without_byte_order_mark(text: &str) -> &str {
     text.trim_start_matches('\u{feff}')
 }
 
-fn secret(octets: &[u8]) -> Option<Secret> {
+fn secret(bytes: &[u8]) -> Option<Secret> {
     let mut secret = Secret::default();
-    (octets.len() == secret.len()).then(|| secret.copy_from_slice(octets))?;
+    (bytes.len() == secret.len()).then(|| secret.copy_from_slice(bytes))?;
     Some(secret)
 }
 
@@ -109,8 +109,8 @@ fn from_hex(text: &str) -> Option<Secret> {
     read_hex(text, key.as_mut()).then_some(key)
 }
 
-pub(crate) fn to_hex(octets: &[u8]) -> Zeroizing<String> {
-    Zeroizing::new(HEXLOWER.encode(octets))
+pub(crate) fn to_hex(bytes: &[u8]) -> Zeroizing<String> {
+    Zeroizing::new(HEXLOWER.encode(bytes))
 }
 
 fn cipher(key: &Secret) -> Option<LessSafeKey> {
@@ -243,8 +243,8 @@ mod tests {
         \"expires\":\"2030-01-01T00:00:00Z\",\"scl_id\":\"gw1\",\"alias\":[\"meter\"]}\n\n\
         {\"node\":\"ff0102030405060708090A0B0C0D0E0F\",\"scl_id\":\"gw2\"}\n";
 
-    fn key(octet: u8) -> Secret {
-        Secret::new([octet; KEY_OCTETS])
+    fn key(byte: u8) -> Secret {
+        Secret::new([byte; KEY_OCTETS])
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub struct Arguments {
 
 /// Parses a Kubernetes object name. Valid names need no escaping in a URL.
 fn name(text: &str) -> Result<String, &'static str> {
-    let takes = |octet: u8| octet.is_ascii_lowercase() || octet.is_ascii_digit() || b"-.".contains(&octet);
+    let takes = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
     if !text.is_empty() && !text.starts_with('.') && text.bytes().all(takes) {
         Ok(text.to_owned())
     } else {
@@ -97,9 +97,7 @@ pub enum SecretsError {
     #[error("failed to load the API server's CA certificate")]
     Trust(#[from] TlsError),
     /// The API server did not respond.
-    #[error(
-        "no response from the API server at {server}; check whether a network policy blocks this pod"
-    )]
+    #[error("no response from the API server at {server}; check whether a network policy blocks this pod")]
     Unreachable {
         /// The server's address.
         server: String,
@@ -242,9 +240,9 @@ fn key_encryption_key() -> Result<Entries, SecretsError> {
 
 /// Generates a key-encryption key, in hexadecimal.
 pub(crate) fn generate_key() -> Result<Zeroizing<String>, CtlError> {
-    let mut octets = Zeroizing::new([0; KEY_OCTETS]);
-    rand::fill(octets.as_mut()).map_err(|_| CtlError::Random)?;
-    Ok(to_hex(octets.as_ref()))
+    let mut bytes = Zeroizing::new([0; KEY_OCTETS]);
+    rand::fill(bytes.as_mut()).map_err(|_| CtlError::Random)?;
+    Ok(to_hex(bytes.as_ref()))
 }
 
 /// Creates a token for the sclBase entity, which has all permissions.

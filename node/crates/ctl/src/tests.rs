@@ -281,7 +281,7 @@ async fn sealed_keys_are_imported_in_batches_and_rejected_keys_are_reported() {
     });
     let sent: Vec<_> = sent.collect();
     assert_eq!(sent.iter().map(Vec::len).collect::<Vec<_>>(), [200, 200, 50]);
-    assert!(sent[0][0].kmr.iter().all(|octet| *octet == 0x2a));
+    assert!(sent[0][0].kmr.iter().all(|byte| *byte == 0x2a));
 
     let plain = bench.file("more", &[line(1), line(6), line(7)].concat());
     let sealed = bench.path("more-sealed").to_str().unwrap().to_owned();
@@ -368,12 +368,12 @@ async fn a_token_is_written_to_an_owner_only_file_and_the_node_gets_only_its_dig
 #[tokio::test]
 async fn a_backup_can_be_verified_and_is_never_overwritten() {
     let bench = Bench::start().await;
-    let folder = bench.path("backup");
-    let name = folder.to_str().unwrap();
+    let dir = bench.path("backup");
+    let name = dir.to_str().unwrap();
     assert!(matches!(bench.run(&["verify", name]).await, Err(CtlError::NoBackup(_))));
     bench.run(&["backup", name]).await.unwrap();
     bench.run(&["verify", name]).await.unwrap();
-    let file = folder.join("shard-1.snapshot");
+    let file = dir.join("shard-1.snapshot");
     assert_eq!(fs::read(&file).unwrap(), b"123456789");
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let again = bench.run(&["backup", name]).await;
@@ -395,8 +395,8 @@ async fn connecting_is_retried_until_the_node_is_reachable() {
         tokio::time::sleep(2 * crate::CONNECT_RETRY_DELAY).await;
         MockNode::at(TcpListener::bind(address).await.unwrap(), None)
     };
-    let (answer, _node) = tokio::join!(status("60"), node);
-    answer.unwrap();
+    let (response, _node) = tokio::join!(status("60"), node);
+    response.unwrap();
 }
 
 #[tokio::test]
@@ -412,18 +412,18 @@ async fn a_broken_connection_is_not_a_rejection() {
         }
     };
     let status = run(Program::parse_from(["ctl", "status", "--node", &address]).arguments);
-    let (answer, ()) = tokio::join!(status, breaking);
-    let error = answer.unwrap_err();
+    let (response, ()) = tokio::join!(status, breaking);
+    let error = response.unwrap_err();
     assert!(matches!(error, CtlError::Unanswered { .. }), "{error:?}");
     assert_eq!(error.exit_code(), 3);
 }
 
 #[tokio::test]
 async fn a_tls_mismatch_reports_which_options_to_add_or_omit() {
-    let folder = tempfile::tempdir().unwrap();
-    let made = ["certs", folder.path().to_str().unwrap()];
+    let dir = tempfile::tempdir().unwrap();
+    let made = ["certs", dir.path().to_str().unwrap()];
     certs::run(&Certs::parse_from(made).arguments).unwrap();
-    let at = |file: &str| folder.path().join(file);
+    let at = |file: &str| dir.path().join(file);
     let read = |file: &str| fs::read(at(file)).unwrap();
     let tls = ServerTlsConfig::new()
         .identity(Identity::from_pem(read("node.pem"), read("node.key")))

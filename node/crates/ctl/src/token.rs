@@ -186,11 +186,11 @@ pub(crate) async fn revoke(named: String, node: &NodeArguments) -> Result<Listed
 
 /// Generates a token.
 pub(crate) fn draw() -> Result<Zeroizing<String>, CtlError> {
-    let mut octets = Zeroizing::new([0; KEY_OCTETS]);
-    rand::fill(octets.as_mut()).map_err(|_| CtlError::Random)?;
+    let mut bytes = Zeroizing::new([0; KEY_OCTETS]);
+    rand::fill(bytes.as_mut()).map_err(|_| CtlError::Random)?;
     let mut token = Zeroizing::new(String::with_capacity(64));
     token.push_str(TOKEN_PREFIX);
-    BASE64_URL_SAFE_NO_PAD.encode_string(octets.as_ref(), &mut token);
+    BASE64_URL_SAFE_NO_PAD.encode_string(bytes.as_ref(), &mut token);
     Ok(token)
 }
 

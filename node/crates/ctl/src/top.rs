@@ -80,44 +80,48 @@ pub(crate) struct Top {
 
 fn every(text: &str) -> Result<Duration, String> {
     let every = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    every
-        .filter(|every| (EVERY_MIN..=EVERY_MAX).contains(every))
-        .ok_or_else(|| format!("must be between {} and {} seconds", EVERY_MIN.as_secs_f64(), EVERY_MAX.as_secs()))
+    every.filter(|every| (EVERY_MIN..=EVERY_MAX).contains(every)).ok_or_else(|| {
+        format!("must be between {} and {} seconds", EVERY_MIN.as_secs_f64(), EVERY_MAX.as_secs())
+    })
 }
 
 pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
     let Top { nodes, tls, every, once, all } = top;
-    let mut answers = ClusterResponses::new(nodes);
+    let mut responses = ClusterResponses::new(nodes);
     let mut asker = StatusPoller { tls, ..StatusPoller::default() };
     let is_dumb = env::var("TERM").map_or(true, |terminal| terminal.is_empty() || terminal == "dumb");
     if once || all || output == Output::Json || is_dumb || !io::stdout().is_terminal() {
-        poll_twice(&mut answers, &mut asker).await?;
-        let view = snapshot(&answers);
+        poll_twice(&mut responses, &mut asker).await?;
+        let view = snapshot(&responses);
         return output.print(view.json(), || frame::text(&view, if all { usize::MAX } else { ROWS_MAX }));
     }
-    watch(&mut answers, &mut asker, State::new(every)).await
+    watch(&mut responses, &mut asker, State::new(every)).await
 }
 
 /// # Errors
 /// No member responded.
-async fn poll_twice(answers: &mut ClusterResponses, asker: &mut StatusPoller) -> Result<(), CtlError> {
+async fn poll_twice(responses: &mut ClusterResponses, asker: &mut StatusPoller) -> Result<(), CtlError> {
     let mut failure = None;
     for pause in [Duration::ZERO, ONCE] {
         sleep(pause).await;
-        asker.ask(answers, answers.addresses_to_poll());
+        asker.ask(responses, responses.addresses_to_poll());
         while let Some(answer) = asker.answer().await {
-            failure = record(answers, answer).or(failure);
-            asker.ask(answers, answers.unpolled_addresses());
+            failure = record(responses, answer).or(failure);
+            asker.ask(responses, responses.unpolled_addresses());
         }
     }
     match failure {
-        Some(failure) if answers.voices().next().is_none() => Err(failure),
+        Some(failure) if responses.voices().next().is_none() => Err(failure),
         _ => Ok(()),
     }
 }
 
 /// Draws the view until a key press or a signal closes it.
-async fn watch(answers: &mut ClusterResponses, asker: &mut StatusPoller, mut state: State) -> Result<(), CtlError> {
+async fn watch(
+    responses: &mut ClusterResponses,
+    asker: &mut StatusPoller,
+    mut state: State,
+) -> Result<(), CtlError> {
     // Install the signal handlers before entering raw mode, because the default handlers would not restore the
     // terminal.
     let mut resized = signal(SignalKind::window_change()).map_err(CtlError::Terminal)?;
@@ -125,9 +129,9 @@ async fn watch(answers: &mut ClusterResponses, asker: &mut StatusPoller, mut sta
     let mut ends = ends.into_iter().map(signal).collect::<Result<Vec<_>, _>>().map_err(CtlError::Terminal)?;
     let mut screen = Screen::take().map_err(CtlError::Terminal)?;
     let mut keys = keys().map_err(CtlError::Terminal)?;
-    asker.ask(answers, answers.addresses_to_poll());
+    asker.ask(responses, responses.addresses_to_poll());
     let mut last_question = Instant::now();
-    let mut view = snapshot(answers);
+    let mut view = snapshot(responses);
     let mut next_snapshot = Instant::now();
     let mut is_outdated = false;
     let mut needs_drawing = true;
@@ -139,19 +143,19 @@ async fn watch(answers: &mut ClusterResponses, asker: &mut StatusPoller, mut sta
         tokio::select! {
             () = sleep_until((last_question + state.every).into()), if !state.is_paused => {
                 last_question = Instant::now();
-                asker.ask(answers, answers.addresses_to_poll());
+                asker.ask(responses, responses.addresses_to_poll());
                 is_outdated = true;
             }
             Some(answer) = asker.answer() => {
                 // A failure is shown in the list of problems, and the next poll retries.
-                record(answers, answer);
-                asker.ask(answers, answers.unpolled_addresses());
+                record(responses, answer);
+                asker.ask(responses, responses.unpolled_addresses());
                 is_outdated = true;
                 needs_drawing = false;
             }
             () = sleep_until(next_snapshot.into()), if is_outdated && !state.is_paused => {
                 let start = Instant::now();
-                view = snapshot(answers);
+                view = snapshot(responses);
                 next_snapshot = Instant::now() + start.elapsed() * SNAPSHOT_PAUSE;
                 is_outdated = false;
             }
@@ -167,23 +171,23 @@ async fn watch(answers: &mut ClusterResponses, asker: &mut StatusPoller, mut sta
     }
 }
 
-fn snapshot(answers: &ClusterResponses) -> Snapshot {
+fn snapshot(responses: &ClusterResponses) -> Snapshot {
     let now = Timestamp(clock::now_ms() / 1_000 * 1_000);
-    Snapshot::of(answers, Instant::now(), now)
+    Snapshot::of(responses, Instant::now(), now)
 }
 
 /// Records a response or a failure, and returns the failure.
 fn record(
-    answers: &mut ClusterResponses,
+    responses: &mut ClusterResponses,
     (address, answer): (String, Result<NodeStatus, CtlError>),
 ) -> Option<CtlError> {
     match answer {
         Ok(status) => {
-            answers.answered(address, Instant::now(), status);
+            responses.answered(address, Instant::now(), status);
             None
         }
         Err(error) => {
-            answers.failed(address, with_causes(&error));
+            responses.failed(address, with_causes(&error));
             Some(error)
         }
     }
@@ -216,8 +220,8 @@ type StatusResult = Result<(NodeStatus, Channel), CtlError>;
 
 impl StatusPoller {
     /// Queries the members, except those with a request in flight.
-    fn ask(&mut self, answers: &ClusterResponses, addresses: BTreeSet<String>) {
-        let request = status_after(answers.directory());
+    fn ask(&mut self, responses: &ClusterResponses, addresses: BTreeSet<String>) {
+        let request = status_after(responses.directory());
         for address in addresses {
             if !self.under_way.insert(address.clone()) {
                 continue;

@@ -33,21 +33,21 @@ impl Tree {
     ) -> Result<Option<ResponsePrimitive>, CtlError> {
         let mut request = RequestPrimitive::new(method, target.clone(), Entity(self.scl.base.clone()));
         request.body = body;
-        let answer = self.client.submit(request, self.deadline()).await;
-        let answer = answer.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
-        match answer.status {
+        let response = self.client.submit(request, self.deadline()).await;
+        let response = response.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
+        match response.status {
             StatusCode::NotFound => Ok(None),
             StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted => {
-                Ok(Some(answer))
+                Ok(Some(response))
             }
-            status => Err(CtlError::NotPlaced(format!("{status:?} {}", answer.info))),
+            status => Err(CtlError::NotPlaced(format!("{status:?} {}", response.info))),
         }
     }
 
     /// Retrieves a resource; `None` if it does not exist.
     pub(crate) async fn retrieve(&self, target: &Path) -> Result<Option<Representation>, CtlError> {
-        let answer = self.ask(Method::Retrieve, target, Body::None).await?;
-        Ok(answer.and_then(|answer| match answer.body {
+        let response = self.ask(Method::Retrieve, target, Body::None).await?;
+        Ok(response.and_then(|response| match response.body {
             Body::Representation(representation) => Some(representation),
             _ => None,
         }))

@@ -29,13 +29,16 @@ impl Address {
     pub(crate) fn parse(typed: &str) -> Result<Address, &'static str> {
         let kind = if typed.starts_with('/') {
             let (path, query) = typed.split_once('?').unwrap_or((typed, ""));
-            let path = Path::parse(path.trim_end_matches('/')).ok_or("must be a valid path without empty segments")?;
+            let path = Path::parse(path.trim_end_matches('/'))
+                .ok_or("must be a valid path without empty segments")?;
             Kind::Path { path, query: query.replace(' ', "%20") }
         } else {
             let topic = typed.strip_prefix(APPLICATIONS).unwrap_or(typed);
             let names: Vec<String> = topic.trim_end_matches('/').split('/').map(str::to_owned).collect();
             if names.iter().any(String::is_empty) {
-                return Err("must be an application and container, such as meter/power, or a path that starts with /");
+                return Err(
+                    "must be an application and container, such as meter/power, or a path that starts with /",
+                );
             }
             if names.iter().any(|name| matches!(name.as_str(), "+" | "#")) {
                 return Err("must name a single resource; the MQTT wildcards + and # are not supported");

@@ -39,9 +39,9 @@ impl Answer<'_> {
         if !progress.is_hidden() {
             progress.enable_steady_tick(TICK);
         }
-        let mut answer = Answer::without_progress(edge, body);
-        answer.progress = progress;
-        answer
+        let mut response = Answer::without_progress(edge, body);
+        response.progress = progress;
+        response
     }
 
     pub(crate) fn without_progress(edge: &Edge, body: AnswerBody) -> Answer<'_> {
@@ -69,13 +69,13 @@ impl Answer<'_> {
                 None => is_whole = true,
             }
         }
-        let complete = match self.rest.iter().rposition(|octet| *octet == b'\n') {
+        let complete = match self.rest.iter().rposition(|byte| *byte == b'\n') {
             _ if is_whole => self.rest.len(),
             Some(end) => end + 1,
             None => return Err(self.edge.unexpected("unterminated line")),
         };
         let lines = self.rest.split_to(complete);
-        let lines = lines[..].split(|octet| *octet == b'\n').filter(|line| !line.trim_ascii().is_empty());
+        let lines = lines[..].split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         let rows = lines.map(serde_json::from_slice).collect::<Result<Vec<Row>, _>>();
         let rows = rows.map_err(|error| self.edge.unexpected(error))?;
         Ok((!rows.is_empty()).then_some(rows))

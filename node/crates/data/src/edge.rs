@@ -128,7 +128,7 @@ impl Edge {
         accept: &str,
         content: Content,
     ) -> Result<Response<AnswerBody>, DataError> {
-        let (content_type, octets) = content;
+        let (content_type, bytes) = content;
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.origin))
@@ -146,16 +146,18 @@ impl Edge {
             value.set_sensitive(true);
             request = request.header(header::AUTHORIZATION, value);
         }
-        let request = request.body(octets);
-        let request = request.map_err(|error| DataError::Usage(format!("cannot build a valid request for {path}: {error}")))?;
-        let answer = self.client.open(request, RESPONSE_TIMEOUT).await.map_err(|source| self.silent(source))?;
-        if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(path, answer).await) }
+        let request = request.body(bytes);
+        let request = request
+            .map_err(|error| DataError::Usage(format!("cannot build a valid request for {path}: {error}")))?;
+        let response =
+            self.client.open(request, RESPONSE_TIMEOUT).await.map_err(|source| self.silent(source))?;
+        if response.status().is_success() { Ok(response) } else { Err(self.refusal(path, response).await) }
     }
 
     /// Sends a request and returns the whole response body.
     pub(crate) async fn ask(&self, method: Method, path: &str, content: Content) -> Result<Bytes, DataError> {
-        let answer = self.open(method, path, JSON, content).await?;
-        answer.into_body().collect().await.map_err(|source| self.silent(source))
+        let response = self.open(method, path, JSON, content).await?;
+        response.into_body().collect().await.map_err(|source| self.silent(source))
     }
 
     /// Retrieves a JSON document.
@@ -195,10 +197,10 @@ impl Edge {
     }
 
     /// Converts an unsuccessful response into an error.
-    async fn refusal(&self, path: &str, answer: Response<AnswerBody>) -> DataError {
+    async fn refusal(&self, path: &str, response: Response<AnswerBody>) -> DataError {
         let edge = self.origin.clone();
-        let status = answer.status();
-        let body = match answer.into_body().collect().await {
+        let status = response.status();
+        let body = match response.into_body().collect().await {
             Ok(body) => body,
             Err(source) => return self.silent(source),
         };

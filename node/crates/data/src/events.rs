@@ -20,8 +20,8 @@ pub(crate) struct EventReader {
 
 impl EventReader {
     /// Appends bytes, and returns the events that are now complete.
-    pub(crate) fn read(&mut self, octets: &[u8]) -> Vec<Event> {
-        self.rest.extend_from_slice(octets);
+    pub(crate) fn read(&mut self, bytes: &[u8]) -> Vec<Event> {
+        self.rest.extend_from_slice(bytes);
         let Some(end) = self.rest.windows(2).rposition(|pair| pair == b"\n\n") else { return Vec::new() };
         let complete: Vec<u8> = self.rest.drain(..end + 2).collect();
         let text = String::from_utf8_lossy(&complete);

@@ -51,25 +51,25 @@ impl Get {
             ("every", self.every.clone()),
         ];
         let path = edge.readings(&self.address, criteria);
-        let answer = match edge.open(Method::GET, &path, self.options.output.media_type(), NOTHING).await {
-            Ok(answer) => answer,
+        let response = match edge.open(Method::GET, &path, self.options.output.media_type(), NOTHING).await {
+            Ok(response) => response,
             Err(error) => return Err(edge.explained(&self.address, error).await),
         };
-        let mut answer = Answer::new(edge, answer.into_body());
+        let mut response = Answer::new(edge, response.into_body());
         match self.options.output {
             Output::Json | Output::Jsonl | Output::Csv => {
-                while let Some(part) = answer.next().await? {
+                while let Some(part) = response.next().await? {
                     print::write(&part)?;
                 }
             }
             Output::Table => {
                 let mut table = Table::default();
-                while let Some(rows) = answer.rows().await? {
+                while let Some(rows) = response.rows().await? {
                     print::write(table.page(&rows).as_bytes())?;
                 }
             }
             Output::Raw => {
-                while let Some(rows) = answer.rows().await? {
+                while let Some(rows) = response.rows().await? {
                     let values: String = rows.iter().map(print::value_line).collect();
                     print::write(values.as_bytes())?;
                 }
@@ -86,19 +86,19 @@ impl Get {
             return Err(DataError::Usage(why));
         }
         let path = self.address.path(&edge.base);
-        let answer = edge.open(Method::GET, &path, "application/json, */*;q=0.5", NOTHING).await?;
-        let media_type = answer.headers().get(header::CONTENT_TYPE);
+        let response = edge.open(Method::GET, &path, "application/json, */*;q=0.5", NOTHING).await?;
+        let media_type = response.headers().get(header::CONTENT_TYPE);
         let is_json = media_type.is_some_and(|media_type| media_type == JSON);
-        let mut answer = Answer::new(edge, answer.into_body());
+        let mut response = Answer::new(edge, response.into_body());
         if is_json && matches!(self.options.output, Output::Table | Output::Json) {
             let mut document = Vec::new();
-            while let Some(part) = answer.next().await? {
+            while let Some(part) = response.next().await? {
                 document.extend_from_slice(&part);
             }
             return print::write(&print::indented(&document));
         }
         let mut last = None;
-        while let Some(part) = answer.next().await? {
+        while let Some(part) = response.next().await? {
             print::write(&part)?;
             last = part.last().copied().or(last);
         }

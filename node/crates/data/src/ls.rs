@@ -45,7 +45,8 @@ impl Ls {
     pub(crate) async fn run(self) -> Result<(), DataError> {
         let edge = self.options.open()?;
         let entries = self.entries(&edge).await?;
-        let mut outcomes = stream::iter(&entries).map(|entry| self.details(&edge, entry)).buffered(CONCURRENT_REQUESTS);
+        let mut outcomes =
+            stream::iter(&entries).map(|entry| self.details(&edge, entry)).buffered(CONCURRENT_REQUESTS);
         let mut rows = Vec::with_capacity(entries.len());
         let mut failure = None;
         // An unreadable container is listed without details, and the command fails only after printing the list.

@@ -150,33 +150,33 @@ pub(crate) fn indented(document: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(2 * document.len());
     let mut depth = 0_usize;
     let mut is_in_text = false;
-    let mut octets = document.trim_ascii().iter().copied().peekable();
+    let mut bytes = document.trim_ascii().iter().copied().peekable();
     let line = |out: &mut Vec<u8>, depth: usize| {
         out.push(b'\n');
         out.resize(out.len() + 2 * depth, b' ');
     };
-    while let Some(octet) = octets.next() {
-        match octet {
+    while let Some(byte) = bytes.next() {
+        match byte {
             b'"' => is_in_text = !is_in_text,
             b'\\' if is_in_text => {
-                out.push(octet);
-                out.extend(octets.next());
+                out.push(byte);
+                out.extend(bytes.next());
                 continue;
             }
             _ if is_in_text => {}
-            octet if octet.is_ascii_whitespace() => continue,
+            byte if byte.is_ascii_whitespace() => continue,
             b'}' | b']' => {
                 depth = depth.saturating_sub(1);
                 line(&mut out, depth);
             }
             _ => {}
         }
-        out.push(octet);
-        match octet {
+        out.push(byte);
+        match byte {
             _ if is_in_text => {}
             b'{' | b'[' => {
-                while octets.next_if(u8::is_ascii_whitespace).is_some() {}
-                if let Some(end) = octets.next_if(|next| matches!(next, b'}' | b']')) {
+                while bytes.next_if(u8::is_ascii_whitespace).is_some() {}
+                if let Some(end) = bytes.next_if(|next| matches!(next, b'}' | b']')) {
                     out.push(end);
                 } else {
                     depth += 1;

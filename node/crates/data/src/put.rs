@@ -45,8 +45,10 @@ pub struct Put {
 impl Put {
     pub(crate) async fn run(self) -> Result<(), DataError> {
         if !self.address.is_container() {
-            let why =
-                format!("only containers store values, and {} is not a container; try a name such as {0}/power", self.address);
+            let why = format!(
+                "only containers store values, and {} is not a container; try a name such as {0}/power",
+                self.address
+            );
             return Err(DataError::Usage(why));
         }
         let edge = self.options.open()?;
@@ -92,10 +94,10 @@ fn standard_input() -> Result<Bytes, DataError> {
     if input.is_terminal() {
         note("enter the values, then press Ctrl-D");
     }
-    let mut octets = Vec::new();
-    let read = input.read_to_end(&mut octets);
+    let mut bytes = Vec::new();
+    let read = input.read_to_end(&mut bytes);
     read.map_err(|source| DataError::File { file: "standard input".into(), source })?;
-    Ok(octets.into())
+    Ok(bytes.into())
 }
 
 /// Creates the application and its containers if they are missing. Returns true if any was created.

@@ -44,12 +44,14 @@ impl Rm {
 fn is_confirmed(question: &str) -> Result<bool, DataError> {
     let mut input = io::stdin().lock();
     if !input.is_terminal() {
-        return Err(DataError::Usage("cannot ask for confirmation without a terminal; pass --yes".to_owned()));
+        return Err(DataError::Usage(
+            "cannot ask for confirmation without a terminal; pass --yes".to_owned(),
+        ));
     }
     let mut notes = io::stderr();
-    let mut answer = String::new();
+    let mut response = String::new();
     let asked = write!(notes, "{question} [y/N] ").and_then(|()| notes.flush());
-    let read = asked.and_then(|()| input.read_line(&mut answer));
+    let read = asked.and_then(|()| input.read_line(&mut response));
     read.map_err(|source| DataError::File { file: "the terminal".into(), source })?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    Ok(matches!(response.trim().to_lowercase().as_str(), "y" | "yes"))
 }

@@ -85,10 +85,10 @@ impl Tail {
             return Ok(Vec::new());
         }
         let path = edge.readings(&self.address, [("newest", Some(self.newest.to_string()))]);
-        let answer = edge.open(Method::GET, &path, JSON_LINES, NOTHING).await?;
-        let mut answer = Answer::new(edge, answer.into_body());
+        let response = edge.open(Method::GET, &path, JSON_LINES, NOTHING).await?;
+        let mut response = Answer::new(edge, response.into_body());
         let mut rows = Vec::new();
-        while let Some(page) = answer.rows().await? {
+        while let Some(page) = response.rows().await? {
             rows.extend(page);
         }
         rows.reverse();

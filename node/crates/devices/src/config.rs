@@ -131,8 +131,8 @@ fn read_table<T, E: std::error::Error + 'static>(
     file: &Path,
     parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, ConfigError> {
-    let octets = fs::read(file).map_err(|error| wrong_table(file, &error.to_string()))?;
-    let text = String::from_utf8(octets).map_err(|_| wrong_table(file, "the file is not valid UTF-8"))?;
+    let bytes = fs::read(file).map_err(|error| wrong_table(file, &error.to_string()))?;
+    let text = String::from_utf8(bytes).map_err(|_| wrong_table(file, "the file is not valid UTF-8"))?;
     parse(&text).map_err(|error| wrong_table(file, &with_causes(&error)))
 }
 
@@ -198,8 +198,7 @@ impl Devices {
             return wrong("devices.listen_tls", "requires the [tls] section");
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
-            let why =
-                "would serve plain HTTP on all interfaces; specify one address, or set plaintext_anywhere = true";
+            let why = "would serve plain HTTP on all interfaces; specify one address, or set plaintext_anywhere = true";
             return wrong("devices.listen", why);
         }
         if self.listen_udp.is_some() && !self.listens() {
@@ -227,8 +226,8 @@ mod tests {
 
     #[test]
     fn a_mapping_must_name_existing_types_and_attributes() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let file = folder.path().join("devices.csv");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("devices.csv");
         let read = |row: &str| {
             fs::write(&file, format!("type,attribute,parameter\n{row}\n"))
                 .expect("the directory is writable");

@@ -169,7 +169,11 @@ impl LwM2m {
             (Code::DELETE, ["rd", id]) => self.deregister(id, link, entity).await,
             (Code::POST, ["bs"]) => Ok(self.bootstrap(&request, link, entity)),
             (Code::POST, ["dp"]) => self.handle_send(&request, link, entity).await,
-            _ => Ok(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "method not allowed; use POST on /rd, /bs or /dp").into()),
+            _ => Ok(Message::diagnostic(
+                Code::METHOD_NOT_ALLOWED,
+                "method not allowed; use POST on /rd, /bs or /dp",
+            )
+            .into()),
         };
         // Drop the request on failure: many devices give up after an error response, but all of them retransmit.
         result

@@ -151,9 +151,9 @@ impl Devices {
             },
             names_max: memory.map(|memory| memory.names_max),
         };
-        let (session, answer) = Session::begin(envelope, inform, plan, now());
+        let (session, reply) = Session::begin(envelope, inform, plan, now());
         let mut new = NewSession { device: device.clone(), proof, session, state, describes, trace };
-        new.trace.add_sent(&answer);
+        new.trace.add_sent(&reply);
         // The response acknowledges the events, so their outcomes must be stored first.
         let outcomes = new.session.take_outcomes();
         if let Err(why) = self.results.store_outcomes(scl, &device, &mut new.state, outcomes).await {
@@ -166,7 +166,7 @@ impl Devices {
         };
         let events: Vec<&str> = inform.events.iter().map(|event| event.code.as_str()).collect();
         info!(%device, events = events.join(", "), "received an Inform from a device");
-        let mut response = message(answer);
+        let mut response = message(reply);
         if let Ok(cookie) = HeaderValue::try_from(cookie) {
             response.headers_mut().insert(header::SET_COOKIE, cookie);
         }
@@ -229,8 +229,7 @@ impl Devices {
             return Ok(open);
         }
         if let Some(id) = self.sessions.latest_on(peer.address) {
-            let why =
-                "the device sends neither the session cookie nor its credentials; set devices.direct if there is no proxy";
+            let why = "the device sends neither the session cookie nor its credentials; set devices.direct if there is no proxy";
             strangers.challenge(&id, "", peer.address, why);
         }
         Err(unknown())

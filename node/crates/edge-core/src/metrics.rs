@@ -259,18 +259,18 @@ impl Metrics {
             let labels = move |result| [("listener", listener.name), ("result", result)];
             listener.handshakes.all().map(move |(result, count)| (labels(result), count.get()))
         });
-        page.counters(
-            "edge_handshakes",
-            "Accepted connections, by handshake result.",
-            handshakes,
-        )?;
+        page.counters("edge_handshakes", "Accepted connections, by handshake result.", handshakes)?;
         page.counts(
             "edge_deliveries",
             "Deliveries to contacts, by result.",
             "result",
             self.deliveries.all(),
         )?;
-        page.gauge("edge_egress_streams", "Nodes from which this edge receives deliveries.", self.streams.get())?;
+        page.gauge(
+            "edge_egress_streams",
+            "Nodes from which this edge receives deliveries.",
+            self.streams.get(),
+        )?;
         self.protocols().iter().try_for_each(|protocol| protocol.write(page))?;
         self.mid(page)?;
         self.certificates.tell(page)
@@ -289,11 +289,7 @@ impl Metrics {
             let labels = move |method| [("reference_point", counters.point), ("method", method)];
             counters.times().map(move |(method, times)| (labels(method), times))
         });
-        page.histograms(
-            "edge_request_seconds",
-            "Request duration in seconds, excluding long polls.",
-            times,
-        )?;
+        page.histograms("edge_request_seconds", "Request duration in seconds, excluding long polls.", times)?;
         page.gauge("edge_requests_in_flight", "Requests in flight.", self.in_flight.get())?;
         page.gauge("edge_live_streams", "Open live streams.", self.live_streams.get())
     }
@@ -329,6 +325,10 @@ impl Metrics {
             page.gauge("edge_mid_closures_age_seconds", "Seconds since the last revocation update.", age)?;
         }
         let audit_lost = self.audit_lost.get();
-        page.counter("edge_audit_lost", "mId rejections dropped because the audit queue was full.", audit_lost)
+        page.counter(
+            "edge_audit_lost",
+            "mId rejections dropped because the audit queue was full.",
+            audit_lost,
+        )
     }
 }

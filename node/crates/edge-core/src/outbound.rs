@@ -65,7 +65,8 @@ impl Delivery {
 
     /// Returns the result of a job for a peer that this edge cannot reach.
     pub fn elsewhere(job: u64) -> Delivery {
-        let mut delivery = Delivery::failed(job, "no edge has had recent contact with the device".to_owned(), ELSEWHERE);
+        let mut delivery =
+            Delivery::failed(job, "no edge has had recent contact with the device".to_owned(), ELSEWHERE);
         delivery.result.is_elsewhere = true;
         delivery
     }

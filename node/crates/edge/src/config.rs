@@ -295,8 +295,7 @@ impl Config {
             );
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !self.plaintext_anywhere {
-            let why =
-                "plain HTTP on a wildcard address is insecure; use a specific address, or set plaintext_anywhere = true";
+            let why = "plain HTTP on a wildcard address is insecure; use a specific address, or set plaintext_anywhere = true";
             return wrong("listen", why);
         }
         if self.worker_threads > WORKER_THREADS_MAX {

@@ -141,7 +141,9 @@ impl Service for Admin {
         if banyan_console::is_at(request.uri().path()) {
             return match &self.console {
                 Some(console) => console.call(request, peer).await,
-                None => page(StatusCode::NOT_FOUND, "the console is disabled; set console.people to enable it\n"),
+                None => {
+                    page(StatusCode::NOT_FOUND, "the console is disabled; set console.people to enable it\n")
+                }
             };
         }
         if !matches!(*request.method(), http::Method::GET | http::Method::HEAD) {

@@ -314,7 +314,12 @@ async fn start_accepting_requests(startup: Startup) {
         Ok(identity) => identity,
         // The credentials were valid when the edge started. If they are not valid with the actual names, the edge never
         // becomes ready.
-        Err(failure) => return error!(error = &failure as &dyn std::error::Error, "the credentials are invalid for this cluster"),
+        Err(failure) => {
+            return error!(
+                error = &failure as &dyn std::error::Error,
+                "the credentials are invalid for this cluster"
+            );
+        }
     };
     tokio::spawn(
         edge.stop.clone().run_until_cancelled_owned(Arc::clone(guard).follow_credentials(scl.clone())),

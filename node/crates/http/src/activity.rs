@@ -18,17 +18,17 @@ tokio::task_local! {
     static CONNECTION: Arc<Activity>;
 }
 
-/// Resolves `patience` after the client of the current request has half-closed its connection; never resolves outside
+/// Resolves `timeout` after the client of the current request has half-closed its connection; never resolves outside
 /// of a [`crate::Server`].
 ///
 /// A client that has half-closed may still be reading (`nc -N`) or may be gone. The operating system reports both cases
 /// in the same way, and only a write reveals the difference. Every request therefore gets a response, but long polls
 /// should stop waiting for events on behalf of such a client.
-pub async fn sending_ended(patience: Duration) {
+pub async fn sending_ended(timeout: Duration) {
     match connection() {
         Some(connection) => {
             connection.sending_ended().await;
-            sleep(patience).await;
+            sleep(timeout).await;
         }
         None => std::future::pending().await,
     }

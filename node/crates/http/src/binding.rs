@@ -195,7 +195,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, held)).await)
             }
             Ok(ParsedRequest::Ours { request, body, readings }) => {
-                let answer = match readings {
+                let reply = match readings {
                     Some(readings) => {
                         Box::pin(self.handle_readings(request, readings, head, peer, context)).await
                     }
@@ -206,7 +206,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                     }
                     None => HandlerOutcome::Ours(self.handler.exchange(request, peer).await),
                 };
-                match answer {
+                match reply {
                     HandlerOutcome::Ours(Exchange {
                         response: ResponsePrimitive { retarget: Some(uri), .. },
                         ..
@@ -220,7 +220,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                             Err(refusal) => ResponsePrimitive::from(refusal).into(),
                         })
                     }
-                    answer => answer,
+                    reply => reply,
                 }
             }
         }
@@ -245,7 +245,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 Ok(watch) => {
                                     lines.rest = Some(LineStream::new(expiry::until_ended(rest, watch)))
                                 }
-                                Err(refusal) => return HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
+                                Err(refusal) => {
+                                    return HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into());
+                                }
                             }
                         }
                         HandlerOutcome::Whole(readings::response(lines, writer, &container, head, context))
@@ -264,7 +266,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 };
                 let interval = self.config.comment_interval;
                 match self.handler.watch(request, selection).await {
-                    Ok(events) => HandlerOutcome::Whole(events::response(events, requester, interval, context)),
+                    Ok(events) => {
+                        HandlerOutcome::Whole(events::response(events, requester, interval, context))
+                    }
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
@@ -280,7 +284,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     }
 
     /// Forwards a request to the address that the tree returned.
-    async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> HandlerOutcome {
+    async fn retarget(
+        &self,
+        uri: String,
+        head: &Parts,
+        body: Option<&BufferedBody>,
+        peer: &Peer,
+    ) -> HandlerOutcome {
         let next = async {
             let hop = if uri.starts_with('/') {
                 self.handler.route_with_alternatives(uri).await?
@@ -346,8 +356,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let answer_at = self.config.scl.address(&channel.child(channel::ANSWER));
         let id = self.handler.correlation_id();
         let message = relay.channel_request(hop, method, request, &answer_at, &id)?;
-        let answer = self.handler.through(channel.clone(), message, id).await?;
-        Ok(response_for_requester(channel_response(&answer)))
+        let response = self.handler.through(channel.clone(), message, id).await?;
+        Ok(response_for_requester(channel_response(&response)))
     }
 
     /// Converts the HTTP request to a primitive in three steps, or rejects it. The body is read only after the second
@@ -419,16 +429,20 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             challenge: self.identity.challenge(),
             ..ResponseContext::new(&head.method, &head.headers)
         };
-        let Exchange { response: mut answer, handed: on_sent, rest } =
+        let Exchange { response: mut reply, handed: on_sent, rest } =
             match self.answer(&head, body, peer, &mut context).await {
                 HandlerOutcome::Ours(exchange) => exchange,
                 HandlerOutcome::Whole(response) => return response,
             };
-        if answer.next.is_some() && rest.is_none() {
+        if reply.next.is_some() && rest.is_none() {
             // A truncated list must not look complete.
-            answer = Refusal::new(StatusCode::InternalServerError, "the remaining pages of the listing are missing").into();
+            reply = Refusal::new(
+                StatusCode::InternalServerError,
+                "the remaining pages of the listing are missing",
+            )
+            .into();
         }
-        let mut response = response::write(answer, rest, &context);
+        let mut response = response::write(reply, rest, &context);
         match on_sent {
             Some(on_sent) if response.status() == http::StatusCode::OK => {
                 response.body_mut().confirm(on_sent)

@@ -65,7 +65,8 @@ impl ListingRest {
             Some(Ok(page)) => {
                 // Empty if none of the entries belongs to this document.
                 let entries = document.entries(&page.list, &page.entries);
-                entries.ok_or_else(|| ListingError(format!("list {} appeared again after its end", page.list)))
+                entries
+                    .ok_or_else(|| ListingError(format!("list {} appeared again after its end", page.list)))
             }
             Some(Err(broken)) => Err(broken),
             None => Ok(self.document.take().map(OpenDocument::end).unwrap_or_default()),
@@ -228,28 +229,28 @@ mod tests {
 
     #[tokio::test]
     async fn the_callback_runs_with_the_last_bytes_and_not_before() {
-        let (mut answer, told) = body("notify");
-        assert_eq!(answer.size_hint().exact(), Some(6));
-        let first = answer.frame().await.expect("a frame").expect("no error");
+        let (mut response, told) = body("notify");
+        assert_eq!(response.size_hint().exact(), Some(6));
+        let first = response.frame().await.expect("a frame").expect("no error");
         assert_eq!(first.into_data().expect("data"), "noti");
         assert!(!told.load(Ordering::Relaxed));
-        let last = answer.frame().await.expect("a frame").expect("no error");
+        let last = response.frame().await.expect("a frame").expect("no error");
         assert_eq!(last.into_data().expect("data"), "fy");
-        assert!(told.load(Ordering::Relaxed) && answer.is_end_stream());
+        assert!(told.load(Ordering::Relaxed) && response.is_end_stream());
     }
 
     #[tokio::test]
     async fn a_dropped_body_does_not_run_the_callback() {
-        let (mut answer, told) = body("notify");
-        let _ = answer.frame().await;
-        drop(answer);
+        let (mut response, told) = body("notify");
+        let _ = response.frame().await;
+        drop(response);
         assert!(!told.load(Ordering::Relaxed));
     }
 
     #[tokio::test]
     async fn a_body_without_a_callback_is_one_frame() {
-        let mut answer = ResponseBody::from(Bytes::from_static(b"x"));
-        assert_eq!(answer.frame().await.expect("a frame").expect("ok").into_data().expect("data"), "x");
-        assert!(answer.frame().await.is_none());
+        let mut response = ResponseBody::from(Bytes::from_static(b"x"));
+        assert_eq!(response.frame().await.expect("a frame").expect("ok").into_data().expect("data"), "x");
+        assert!(response.frame().await.is_none());
     }
 }

@@ -97,8 +97,8 @@ fn trpdt(trpdt: Trpdt) -> Option<Value> {
 }
 
 /// Returns the HTTP response for a responseNotify.
-pub fn channel_response(answer: &Struct) -> Response<Bytes> {
-    let text = |name| match answer.get(name) {
+pub fn channel_response(reply: &Struct) -> Response<Bytes> {
+    let text = |name| match reply.get(name) {
         Some(Value::Text(text)) => Some(text.as_str()),
         _ => None,
     };
@@ -118,7 +118,7 @@ pub fn channel_response(answer: &Struct) -> Response<Bytes> {
     set(header::LOCATION, text("locationHeader"));
     set(header::ETAG, text("etagHeader"));
     set(header::LAST_MODIFIED, text("lastModifiedHeader"));
-    match answer.get("representation") {
+    match reply.get("representation") {
         Some(Value::Binary { content_type, bytes }) => {
             set(header::CONTENT_TYPE, Some(content_type.as_deref().unwrap_or("application/octet-stream")));
             *response.body_mut() = bytes.clone();

@@ -59,8 +59,12 @@ fn request(scl: &Scl, message: &Struct, limits: &Limits) -> Result<RequestPrimit
     }
     let method = message.text("method").ok_or_else(|| missing("method"))?;
     let method = METHODS.into_iter().find(|(name, _)| *name == method).map(|(_, method)| method);
-    let method =
-        method.ok_or_else(|| Refusal::new(StatusCode::BadRequest, "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY"))?;
+    let method = method.ok_or_else(|| {
+        Refusal::new(
+            StatusCode::BadRequest,
+            "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY",
+        )
+    })?;
     let headers = headers(message);
     let bytes = match message.get("representation") {
         Some(Value::Binary { bytes, .. }) => bytes.clone(),

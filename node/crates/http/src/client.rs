@@ -6,16 +6,15 @@
 //! Many peers are small devices that implement only part of HTTP, so the client writes headers in the form that they
 //! expect and parses their responses leniently.
 
-mod response_stream;
 mod connector;
 mod failover;
+mod response_stream;
 mod transport;
 mod uplink;
 
 pub use transport::Transport;
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
 
-use response_stream::BrokenHeader;
 use banyan_program::error_chain::with_causes;
 use bytes::{Bytes, BytesMut};
 use connector::Connector;
@@ -27,6 +26,7 @@ use hyper_util::{
     client::legacy,
     rt::{TokioExecutor, TokioTimer},
 };
+use response_stream::BrokenHeader;
 use rustls::ClientConfig as TlsConfig;
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -201,10 +201,10 @@ impl Client {
         request: Request<Bytes>,
         limit: Duration,
     ) -> Result<Response<AnswerBody>, SendError> {
-        let answer = timeout(limit, self.pool.request(checked(request)?.map(Full::new))).await;
-        let answer = answer.map_err(|_| SendError::Timeout { waited: limit })?;
+        let response = timeout(limit, self.pool.request(checked(request)?.map(Full::new))).await;
+        let response = response.map_err(|_| SendError::Timeout { waited: limit })?;
         let bytes_max = self.answer_bytes_max;
-        Ok(answer.map_err(SendError::Transport)?.map(|incoming| AnswerBody { incoming, bytes_max }))
+        Ok(response.map_err(SendError::Transport)?.map(|incoming| AnswerBody { incoming, bytes_max }))
     }
 
     /// Sends a request and returns only the response head. An invalid or truncated body is ignored.
@@ -220,9 +220,9 @@ impl Client {
             return Ok(Box::pin(self.send_by(transport, request, limit)).await?.map(drop));
         }
         let request = checked(request)?.map(Full::new);
-        let answer = timeout(limit, self.pool.request(request)).await;
-        let answer = answer.map_err(|_| SendError::Timeout { waited: limit })?;
-        let (head, body) = answer.map_err(SendError::Transport)?.into_parts();
+        let response = timeout(limit, self.pool.request(request)).await;
+        let response = response.map_err(|_| SendError::Timeout { waited: limit })?;
+        let (head, body) = response.map_err(SendError::Transport)?.into_parts();
         // The connection can be reused only if the body was read to its end.
         let rest = Limited::new(body, self.answer_bytes_max).collect();
         if !matches!(timeout(DRAIN_TIMEOUT, rest).await, Ok(Ok(_))) {

@@ -97,7 +97,10 @@ impl<I: Identity> Requester<I> {
         if entity == self.entity {
             Ok(())
         } else {
-            Err(Refusal::new(StatusCode::PermissionDenied, "the credentials now belong to a different entity"))
+            Err(Refusal::new(
+                StatusCode::PermissionDenied,
+                "the credentials now belong to a different entity",
+            ))
         }
     }
 }
@@ -194,7 +197,7 @@ fn written(event: LiveEvent, edition: Edition) -> Bytes {
         }
         None => Bytes::new(),
     };
-    for line in data.split(|octet| *octet == b'\n').filter(|line| !line.is_empty()) {
+    for line in data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         out.extend_from_slice(b"data: ");
         out.extend_from_slice(line);
         out.push(b'\n');

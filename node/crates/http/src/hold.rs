@@ -47,7 +47,8 @@ impl HeldConnections {
         peer: &Peer,
     ) -> Exchange {
         let Some(_permit) = self.0.take(&request.requesting_entity.0, 1) else {
-            let why = "X-etsi-trpdt: too many requests are waiting; send the request with an X-etsi-correlationID";
+            let why =
+                "X-etsi-trpdt: too many requests are waiting; send the request with an X-etsi-correlationID";
             return ResponsePrimitive::from(Refusal::new(StatusCode::ServiceUnavailable, why)).into();
         };
         let now = now();
@@ -60,10 +61,10 @@ impl HeldConnections {
         let mut pause = POLL_INTERVAL_MIN;
         let mut may_be_gone = pin!(sending_ended(HALF_CLOSED_TIMEOUT));
         loop {
-            let answer = handler.exchange(request.clone(), peer).await;
-            is_stored |= answer.response.is_pending();
-            if !(is_stored && may_change(&answer.response)) {
-                return answer;
+            let response = handler.exchange(request.clone(), peer).await;
+            is_stored |= response.response.is_pending();
+            if !(is_stored && may_change(&response.response)) {
+                return response;
             }
             let is_over = Instant::now() + pause >= end
                 || tokio::select! {
@@ -81,9 +82,10 @@ impl HeldConnections {
 
 /// True if a later poll for a stored request may return something else: the response is not available yet, or the shard
 /// is unavailable.
-fn may_change(answer: &ResponsePrimitive) -> bool {
-    let is_unavailable = matches!(answer.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout);
-    answer.is_pending() || is_unavailable
+fn may_change(response: &ResponsePrimitive) -> bool {
+    let is_unavailable =
+        matches!(response.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout);
+    response.is_pending() || is_unavailable
 }
 
 fn now() -> Timestamp {
@@ -124,12 +126,12 @@ mod tests {
 
     /// Returns the status, the requests and the elapsed time.
     async fn play(said: &[StatusCode], ms: u64) -> (StatusCode, Vec<RequestPrimitive>, Duration) {
-        let answers = Answers(Mutex::new(said.iter().copied().collect()), Mutex::default());
+        let responses = Answers(Mutex::new(said.iter().copied().collect()), Mutex::default());
         let target = Path::scl_base().child("applications");
         let request = RequestPrimitive::new(Method::Retrieve, target, Entity("/m2m/a".to_owned()));
         let began = Instant::now();
-        let answer = HeldConnections::default().answer(&answers, request, delay(ms), &peer()).await;
-        (answer.response.status, answers.1.into_inner(), began.elapsed())
+        let response = HeldConnections::default().answer(&responses, request, delay(ms), &peer()).await;
+        (response.response.status, responses.1.into_inner(), began.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
@@ -175,8 +177,8 @@ mod tests {
         let request = RequestPrimitive::new(Method::Execute, Path::default(), Entity(String::new()));
         let began = Instant::now();
         let held = HeldConnections::default();
-        let answer = held.answer(&Started, request, delay(60_000), &peer()).await;
-        assert_eq!(answer.response.resource_uri.as_deref(), Some("/m2m/command"));
+        let response = held.answer(&Started, request, delay(60_000), &peer()).await;
+        assert_eq!(response.response.resource_uri.as_deref(), Some("/m2m/command"));
         assert!(began.elapsed() < POLL_INTERVAL_MIN, "it is not executed again");
     }
 }

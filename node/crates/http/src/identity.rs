@@ -205,8 +205,9 @@ fn authorization<'a>(claims: &Claims<'a>) -> Result<Option<Authorization<'a>>, R
     if !scheme.eq_ignore_ascii_case("basic") {
         return Ok(Some(Authorization::Other));
     }
-    let text = BASE64_STANDARD.decode(rest.trim()).ok().and_then(|octets| String::from_utf8(octets).ok());
-    let text = text.ok_or_else(|| bad("Authorization: the Basic credentials are not Base64-encoded UTF-8"))?;
+    let text = BASE64_STANDARD.decode(rest.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let text =
+        text.ok_or_else(|| bad("Authorization: the Basic credentials are not Base64-encoded UTF-8"))?;
     // OM2M sends `admin/admin` without a colon: then the whole text is the user.
     let (user, password) = text.split_once(':').unwrap_or((&text, ""));
     Ok(Some(Authorization::Basic { user: user.to_owned(), password: password.to_owned() }))

@@ -145,7 +145,7 @@ pub(super) fn typed_format(headers: &HeaderMap, bytes: &Bytes) -> Option<Format>
 
 /// Returns the format of a document, judged by its first character.
 fn document_format(bytes: &Bytes) -> Option<Format> {
-    match bytes.iter().find(|octet| !octet.is_ascii_whitespace())? {
+    match bytes.iter().find(|byte| !byte.is_ascii_whitespace())? {
         b'{' => Some(Format::Json),
         b'<' => Some(Format::Xml),
         _ => None,
@@ -234,8 +234,9 @@ pub(super) fn decode(
         return match decode_content(content_type, bytes, limits, Expect::Any) {
             Body::Malformed(refusal) if is_secured(bytes) => Body::Malformed(Refusal {
                 status: StatusCode::NotImplemented,
-                info: "the body is signed or encrypted (XML security); this is not supported, use TLS instead"
-                    .to_owned(),
+                info:
+                    "the body is signed or encrypted (XML security); this is not supported, use TLS instead"
+                        .to_owned(),
                 ..refusal
             }),
             Body::Malformed(_) if takes_content && JsonKind::of(bytes) == JsonKind::Value => {

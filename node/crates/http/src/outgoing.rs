@@ -90,8 +90,8 @@ impl Caller {
 
 /// Parses a response. The `info` of an error is empty if the response has no errorInfo. Such a response may be a
 /// proxy's error page rather than come from the other SCL.
-pub fn response(answer: Response<Bytes>, limits: &Limits) -> ResponsePrimitive {
-    let (head, bytes) = answer.into_parts();
+pub fn response(response: Response<Bytes>, limits: &Limits) -> ResponsePrimitive {
+    let (head, bytes) = response.into_parts();
     let text = |name| head.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let mut primitive = ResponsePrimitive {
         resource_uri: text(header::LOCATION).map(str::to_owned),
@@ -239,8 +239,8 @@ mod tests {
             ("application/json", page(r#"{"message": "Not Found"}"#), ""),
             ("text/plain", Bytes::new(), ""),
         ] {
-            let answer = Response::builder().status(404).header(header::CONTENT_TYPE, media).body(body);
-            let read = response(answer.unwrap(), &Limits::default());
+            let reply = Response::builder().status(404).header(header::CONTENT_TYPE, media).body(body);
+            let read = response(reply.unwrap(), &Limits::default());
             assert_eq!((read.status, read.info.as_str()), (StatusCode::NotFound, expected), "{media}");
         }
     }

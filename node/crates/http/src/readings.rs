@@ -165,13 +165,13 @@ fn next_query(query: &str, next: NextLines) -> String {
 }
 
 /// Replaces the response to a stored batch with a receipt that summarizes the batch. Other responses are unchanged.
-pub(super) fn receipt(answer: ResponsePrimitive, batch: &NewBatch) -> ResponsePrimitive {
-    let Body::Representation(instance) = &answer.body else { return answer };
+pub(super) fn receipt(response: ResponsePrimitive, batch: &NewBatch) -> ResponsePrimitive {
+    let Body::Representation(instance) = &response.body else { return response };
     if instance.resource_type != ResourceType::ContentInstance {
-        return answer;
+        return response;
     }
     let span = batch.span.or_else(|| instance.datetime("creationTime").map(MeasuredSpan::at));
-    let mut receipt = json!({ "address": answer.resource_uri, "readings": batch.count });
+    let mut receipt = json!({ "address": response.resource_uri, "readings": batch.count });
     if let Some(span) = span.filter(|_| batch.count > 0) {
         receipt["first"] = span.first.to_string().into();
         receipt["last"] = span.last.to_string().into();
@@ -180,6 +180,6 @@ pub(super) fn receipt(answer: ResponsePrimitive, batch: &NewBatch) -> ResponsePr
         body: Body::Raw { content_type: "application/json".to_owned(), bytes: format!("{receipt}\n").into() },
         etag: None,
         last_modified: None,
-        ..answer
+        ..response
     }
 }

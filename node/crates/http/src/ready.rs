@@ -36,10 +36,10 @@ pub async fn ask(admin: Option<SocketAddr>) -> Result<(), NotReady> {
     // Linux connects to the loopback address if the unspecified address is given.
     let request = Request::get(format!("http://{admin}/readyz")).body(Bytes::new());
     let request = request.expect("an address and a path form a valid URI");
-    let answer = Client::new(ClientConfig::default()).send(request, REQUEST_TIMEOUT).await;
-    let answer = answer.map_err(|source| NotReady::Silent { admin, source })?;
-    match answer.status() {
+    let response = Client::new(ClientConfig::default()).send(request, REQUEST_TIMEOUT).await;
+    let response = response.map_err(|source| NotReady::Silent { admin, source })?;
+    match response.status() {
         StatusCode::OK => Ok(()),
-        _ => Err(NotReady::Says(String::from_utf8_lossy(answer.body()).trim().to_owned())),
+        _ => Err(NotReady::Says(String::from_utf8_lossy(response.body()).trim().to_owned())),
     }
 }

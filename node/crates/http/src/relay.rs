@@ -88,10 +88,13 @@ impl Relay {
         original: RelayRequest<'_>,
     ) -> Result<Response, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
-            return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many requests are being forwarded; retry later"));
+            return Err(Refusal::new(
+                StatusCode::ServiceUnavailable,
+                "too many requests are being forwarded; retry later",
+            ));
         };
         let request = self.request(hop, original)?;
-        let answer =
+        let response =
             self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
                 let status = match &failure {
                     SendError::Timeout { .. } => StatusCode::GatewayTimeout,
@@ -99,7 +102,7 @@ impl Relay {
                 };
                 Refusal::new(status, failure.to_string())
             })?;
-        Ok(response_for_requester(answer))
+        Ok(response_for_requester(response))
     }
 
     /// Returns the requestNotify for a request that is sent through a channel. `answer_at` is the path to which the
@@ -150,8 +153,8 @@ impl Relay {
 }
 
 /// Converts the next hop's response to the response for the requester.
-pub(super) fn response_for_requester(answer: http::Response<Bytes>) -> Response {
-    let (head, bytes) = answer.into_parts();
+pub(super) fn response_for_requester(reply: http::Response<Bytes>) -> Response {
+    let (head, bytes) = reply.into_parts();
     let mut response = Response::new(bytes.into());
     *response.status_mut() = head.status;
     copy(&FORWARDED_RESPONSE_HEADERS, &head.headers, response.headers_mut());

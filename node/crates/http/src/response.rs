@@ -112,35 +112,35 @@ pub fn http_status(status: StatusCode) -> http::StatusCode {
 }
 
 /// Writes a response; `rest` has the remaining pages of its lists.
-pub(super) fn write(answer: ResponsePrimitive, rest: Option<Pages>, context: &ResponseContext) -> Response {
-    let answer = match unacceptable(&answer, context) {
+pub(super) fn write(reply: ResponsePrimitive, rest: Option<Pages>, context: &ResponseContext) -> Response {
+    let reply = match unacceptable(&reply, context) {
         Some(refused) => refused,
-        None => answer,
+        None => reply,
     };
     let style = Style { format: context.format, edition: context.edition };
-    let pages = rest.filter(|_| answer.status == StatusCode::Ok && answer.next.is_some());
-    let listing = pages.and_then(|pages| Some((OpenDocument::begin(style, &answer.body)?, pages)));
+    let pages = rest.filter(|_| reply.status == StatusCode::Ok && reply.next.is_some());
+    let listing = pages.and_then(|pages| Some((OpenDocument::begin(style, &reply.body)?, pages)));
     let body = match listing {
         Some(((document, first), pages)) => {
             let content_type = HeaderValue::from_static(style.format.media_type());
             Some((content_type, ResponseBody::listing(first, document, pages)))
         }
-        None => document(&answer, style).map(|(content_type, bytes)| (content_type, bytes.into())),
+        None => document(&reply, style).map(|(content_type, bytes)| (content_type, bytes.into())),
     };
-    let status = match (answer.status, &body) {
+    let status = match (reply.status, &body) {
         (StatusCode::Ok, None) => http::StatusCode::NO_CONTENT,
         (StatusCode::ServiceUnavailable, _) if context.is_over_rate => http::StatusCode::TOO_MANY_REQUESTS,
         (status, _) => http_status(status),
     };
     let mut response = Response::default();
     *response.status_mut() = status;
-    headers(&answer, context, status, response.headers_mut());
+    headers(&reply, context, status, response.headers_mut());
     if let Some((content_type, body)) = body {
         response.headers_mut().insert(header::CONTENT_TYPE, content_type);
         *response.body_mut() = body;
     }
-    if !answer.info.is_empty() {
-        response.extensions_mut().insert(ErrorText(answer.info));
+    if !reply.info.is_empty() {
+        response.extensions_mut().insert(ErrorText(reply.info));
     }
     response
 }
@@ -150,7 +150,7 @@ pub(super) fn write(answer: ResponsePrimitive, rest: Option<Pages>, context: &Re
 pub fn response_notify(
     style: impl Into<Style>,
     public_uri: &str,
-    answer: &ResponsePrimitive,
+    response: &ResponsePrimitive,
 ) -> ResponseNotify {
     let text = |(content_type, bytes): (HeaderValue, Bytes)| {
         let content_type = content_type.to_str().unwrap_or("application/octet-stream").to_owned();
@@ -159,26 +159,26 @@ pub fn response_notify(
     let absolute =
         |uri: &String| if uri.starts_with('/') { format!("{public_uri}{uri}") } else { uri.clone() };
     ResponseNotify {
-        status: answer.status,
-        body: document(answer, style.into()).map(text),
-        location: answer.resource_uri.as_ref().map(absolute),
-        etag: answer.etag.as_ref().map(|etag| format!("\"{etag}\"")),
-        last_modified: answer.last_modified.and_then(http_date),
+        status: response.status,
+        body: document(response, style.into()).map(text),
+        location: response.resource_uri.as_ref().map(absolute),
+        etag: response.etag.as_ref().map(|etag| format!("\"{etag}\"")),
+        last_modified: response.last_modified.and_then(http_date),
     }
 }
 
 /// Returns a 406 for a response to a GET whose media type is not acceptable. Content can be checked only here, once its
 /// type is known; the same holds for a document whose path looked like content. Completed writes are never rejected.
-fn unacceptable(answer: &ResponsePrimitive, context: &ResponseContext) -> Option<ResponsePrimitive> {
+fn unacceptable(response: &ResponsePrimitive, context: &ResponseContext) -> Option<ResponsePrimitive> {
     if !context.is_retrieve {
         return None;
     }
-    let info = match &answer.body {
+    let info = match &response.body {
         Body::Raw { content_type, .. } if !context.accept.allows(content_type) => {
             format!("Accept: must allow {content_type}, the media type of the content")
         }
         Body::Representation(_) | Body::Attribute { .. } | Body::Message(_)
-            if !context.is_acceptable && answer.status == StatusCode::Ok =>
+            if !context.is_acceptable && response.status == StatusCode::Ok =>
         {
             "Accept: must allow application/xml or application/json".to_owned()
         }
@@ -188,47 +188,47 @@ fn unacceptable(answer: &ResponsePrimitive, context: &ResponseContext) -> Option
 }
 
 /// Returns the body with its Content-Type: the resource, the content, or an errorInfo for errors.
-fn document(answer: &ResponsePrimitive, style: Style) -> Option<(HeaderValue, Bytes)> {
+fn document(response: &ResponsePrimitive, style: Style) -> Option<(HeaderValue, Bytes)> {
     let ours = || HeaderValue::from_static(style.format.media_type());
-    if let Body::Raw { content_type, bytes } = &answer.body {
+    if let Body::Raw { content_type, bytes } = &response.body {
         let stored = HeaderValue::from_str(content_type);
         // A stored type that was sent in XML may not be a valid header value.
         let content_type = stored.unwrap_or(HeaderValue::from_static("application/octet-stream"));
         return Some((content_type, bytes.clone()));
     }
-    if let Some(bytes) = encode_body(style, &answer.body) {
+    if let Some(bytes) = encode_body(style, &response.body) {
         return Some((ours(), bytes));
     }
-    match answer.status {
+    match response.status {
         StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::NotModified => None,
-        status => Some((ours(), error_info(style, status, &answer.info))),
+        status => Some((ours(), error_info(style, status, &response.info))),
     }
 }
 
 fn headers(
-    answer: &ResponsePrimitive,
+    response: &ResponsePrimitive,
     context: &ResponseContext,
     status: http::StatusCode,
     headers: &mut HeaderMap,
 ) {
-    if let Some(uri) = &answer.resource_uri {
+    if let Some(uri) = &response.resource_uri {
         set(headers, header::LOCATION, absolute(uri, context));
     }
-    if let Some(etag) = &answer.etag {
-        let is_raw = context.is_content || matches!(answer.body, Body::Raw { .. });
+    if let Some(etag) = &response.etag {
+        let is_raw = context.is_content || matches!(response.body, Body::Raw { .. });
         set(headers, header::ETAG, entity_tag(etag, (!is_raw).then_some(context.format)));
     }
-    if let Some(date) = answer.last_modified.and_then(http_date) {
+    if let Some(date) = response.last_modified.and_then(http_date) {
         set(headers, header::LAST_MODIFIED, date);
     }
-    if let Some(failed) = failed_members(&answer.body) {
+    if let Some(failed) = failed_members(&response.body) {
         set(headers, names::MEMBERS_FAILED, failed);
     }
     if status == http::StatusCode::METHOD_NOT_ALLOWED {
-        set(headers, header::ALLOW, allow(&answer.allow));
+        set(headers, header::ALLOW, allow(&response.allow));
     }
     let is_unavailable = status == http::StatusCode::SERVICE_UNAVAILABLE;
-    if let Some(millis) = answer.retry_after_ms.or(is_unavailable.then_some(RETRY_AFTER_MS)) {
+    if let Some(millis) = response.retry_after_ms.or(is_unavailable.then_some(RETRY_AFTER_MS)) {
         set(headers, header::RETRY_AFTER, millis.div_ceil(1000).max(1).to_string());
     }
     if status == http::StatusCode::UNAUTHORIZED {
@@ -241,7 +241,7 @@ fn headers(
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     }
     // An XML document can have stored elements of any namespace, including XHTML's `script`.
-    if matches!(answer.body, Body::Raw { .. }) || context.is_navigation {
+    if matches!(response.body, Body::Raw { .. }) || context.is_navigation {
         sandbox(headers);
     }
 }

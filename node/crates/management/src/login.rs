@@ -48,8 +48,8 @@ impl Nonces {
 
     /// Returns the state of a nonce.
     pub fn check(&self, nonce: &str, now: u64) -> Nonce {
-        let Ok(octets) = BASE64_URL_SAFE_NO_PAD.decode(nonce) else { return Nonce::Unknown };
-        let Some((time, mac)) = octets.split_first_chunk::<8>() else { return Nonce::Unknown };
+        let Ok(bytes) = BASE64_URL_SAFE_NO_PAD.decode(nonce) else { return Nonce::Unknown };
+        let Some((time, mac)) = bytes.split_first_chunk::<8>() else { return Nonce::Unknown };
         let expected = hmac::sign(&self.0, time);
         if mac.len() != MAC_BYTES || !bool::from(expected.as_ref()[..MAC_BYTES].ct_eq(mac)) {
             return Nonce::Unknown;

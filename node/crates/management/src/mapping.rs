@@ -57,7 +57,7 @@ impl Row {
     fn instance<'a>(&self, name: &'a str) -> Option<&'a str> {
         let (before, after) = self.parameter.split_once(NUMBER)?;
         let number = name.strip_prefix(before)?.strip_suffix(after)?;
-        let is_number = !number.is_empty() && number.bytes().all(|octet| octet.is_ascii_digit());
+        let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
         is_number.then(|| &name[..before.len() + number.len()])
     }
 }
@@ -250,7 +250,7 @@ impl Mapping {
 /// Returns a name with `{i}` in place of its numbers.
 fn without_numbers(name: &str) -> String {
     let segment = |segment: &str| {
-        let is_number = !segment.is_empty() && segment.bytes().all(|octet| octet.is_ascii_digit());
+        let is_number = !segment.is_empty() && segment.bytes().all(|byte| byte.is_ascii_digit());
         if is_number { NUMBER.to_owned() } else { segment.to_owned() }
     };
     name.split('.').map(segment).collect::<Vec<_>>().join(".")
@@ -269,7 +269,7 @@ pub(crate) fn cells(line: &str, separator: u8) -> Result<Vec<String>, csv::Error
 
 /// Detects the separator of a CSV file from its first line.
 pub(crate) fn separator(first_line: &str) -> u8 {
-    let count = |separator: &u8| first_line.bytes().filter(|octet| octet == separator).count();
+    let count = |separator: &u8| first_line.bytes().filter(|byte| byte == separator).count();
     [b',', b';', b'\t'].into_iter().max_by_key(count).unwrap_or(b',')
 }
 
@@ -364,7 +364,10 @@ mod tests {
             ("", "line 1"),
             ("etsiBattery,standbyTime,X.Y\n", "line 1"),
             ("type,attribute,parameter\n\netsiBattery,,X.Y\n", "line 3: attribute is empty"),
-            ("type,attribute,parameter\netsiBattery,standbyTime,Device.X.Y\n", "line 2: Device.X.Y: expected a parameter"),
+            (
+                "type,attribute,parameter\netsiBattery,standbyTime,Device.X.Y\n",
+                "line 2: Device.X.Y: expected a parameter",
+            ),
             ("type,attribute,parameter\netsiBattery,standbyTime,X.\n", "line 2: X.: expected a parameter"),
         ] {
             let error = Mapping::default().with(text).unwrap_err().to_string();

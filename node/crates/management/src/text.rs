@@ -16,17 +16,17 @@ const WINDOWS: [char; 32] = [
 const DECLARATION_MAX: usize = 200;
 
 /// Decodes a message. The charset in the request's `content_type` overrides the XML declaration.
-pub fn decoded<'a>(content_type: &str, octets: &'a [u8]) -> Cow<'a, str> {
-    let beginning = String::from_utf8_lossy(&octets[..octets.len().min(DECLARATION_MAX)]);
+pub fn decoded<'a>(content_type: &str, bytes: &'a [u8]) -> Cow<'a, str> {
+    let beginning = String::from_utf8_lossy(&bytes[..bytes.len().min(DECLARATION_MAX)]);
     let declaration = beginning.trim_start().strip_prefix("<?xml").and_then(|rest| rest.split_once("?>"));
     let encoding = attribute_value(content_type, "charset")
         .or_else(|| declaration.and_then(|(declaration, _)| attribute_value(declaration, "encoding")));
-    match (encoding, std::str::from_utf8(octets)) {
-        (Some(name), _) if is_latin(&name) => latin(octets),
+    match (encoding, std::str::from_utf8(bytes)) {
+        (Some(name), _) if is_latin(&name) => latin(bytes),
         (_, Ok(text)) => Cow::Borrowed(text),
         // A truncated character must not change how the rest is decoded.
-        (Some(_), Err(_)) => String::from_utf8_lossy(octets),
-        (None, Err(_)) => latin(octets),
+        (Some(_), Err(_)) => String::from_utf8_lossy(bytes),
+        (None, Err(_)) => latin(bytes),
     }
 }
 
@@ -46,12 +46,12 @@ fn is_latin(name: &str) -> bool {
     )
 }
 
-fn latin(octets: &[u8]) -> Cow<'static, str> {
-    let character = |octet: &u8| match octet {
-        0x80..=0x9f => WINDOWS[usize::from(octet - 0x80)],
-        octet => char::from(*octet),
+fn latin(bytes: &[u8]) -> Cow<'static, str> {
+    let character = |byte: &u8| match byte {
+        0x80..=0x9f => WINDOWS[usize::from(byte - 0x80)],
+        byte => char::from(*byte),
     };
-    Cow::Owned(octets.iter().map(character).collect())
+    Cow::Owned(bytes.iter().map(character).collect())
 }
 
 #[cfg(test)]
@@ -63,7 +63,7 @@ mod tests {
         let latin = b"<a>Gr\xf6\xdfe</a>";
         let declared =
             |name: &str| [format!("<?xml version='1.0' encoding='{name}'?>").as_bytes(), latin].concat();
-        for (content_type, octets) in [
+        for (content_type, bytes) in [
             ("text/xml; charset=ISO-8859-1", latin.to_vec()),
             ("text/xml; charset=\"iso-8859-1\"", latin.to_vec()),
             ("text/xml", declared("ISO-8859-1")),
@@ -71,7 +71,7 @@ mod tests {
             ("text/xml; charset=utf-8", "<a>Größe</a>".as_bytes().to_vec()),
             ("", "<a>Größe</a>".as_bytes().to_vec()),
         ] {
-            let text = decoded(content_type, &octets);
+            let text = decoded(content_type, &bytes);
             assert!(text.ends_with("<a>Größe</a>"), "{content_type}: {text}");
         }
         assert_eq!(decoded("text/xml; charset=utf-8", b"\xc3\xb6\xc3"), "ö\u{fffd}", "one that was cut off");

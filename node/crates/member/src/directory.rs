@@ -596,7 +596,10 @@ impl Config {
             return refuse("shards", &format!("must be between 1 and 4096, not {}", self.founding.shards));
         }
         if self.founding.replication_factor == 0 || self.founding.replication_factor > 9 {
-            return refuse("replication_factor", &format!("must be between 1 and 9, not {}", self.founding.replication_factor));
+            return refuse(
+                "replication_factor",
+                &format!("must be between 1 and 9, not {}", self.founding.replication_factor),
+            );
         }
         if self.placement.moves_per_node_max == 0 {
             return refuse("moves_per_node_max", "must not be 0");
@@ -605,7 +608,10 @@ impl Config {
             return refuse("moves_max", "must not be 0");
         }
         if !self.founding.scl_base.starts_with('/') || self.founding.scl_base.ends_with('/') {
-            return refuse("scl_base", &format!("must start with a slash and not end with one, but is {:?}", self.founding.scl_base));
+            return refuse(
+                "scl_base",
+                &format!("must start with a slash and not end with one, but is {:?}", self.founding.scl_base),
+            );
         }
         if self.founding.scl_id.is_empty() {
             return refuse("scl_id", "must not be empty");

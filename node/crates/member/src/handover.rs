@@ -118,14 +118,19 @@ impl Service for Port {
             return refused(StatusCode::NOT_FOUND, &Refusal::of("unknown path: post keys to /keys"));
         }
         if request.method() != Method::POST {
-            let mut response = refused(StatusCode::METHOD_NOT_ALLOWED, &Refusal::of("method not allowed: use POST"));
+            let mut response =
+                refused(StatusCode::METHOD_NOT_ALLOWED, &Refusal::of("method not allowed: use POST"));
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
             return response;
         }
         let body = match timeout(BODY_TIMEOUT, body(request.into_body())).await {
             Ok(Ok(body)) => body,
-            Ok(Err(status)) => return refused(status, &Refusal::of("the body is unreadable or larger than 4 KiB")),
-            Err(_) => return refused(StatusCode::REQUEST_TIMEOUT, &Refusal::of("timed out reading the body")),
+            Ok(Err(status)) => {
+                return refused(status, &Refusal::of("the body is unreadable or larger than 4 KiB"));
+            }
+            Err(_) => {
+                return refused(StatusCode::REQUEST_TIMEOUT, &Refusal::of("timed out reading the body"));
+            }
         };
         match PostedKey::read(&body) {
             Ok(posted) => self.hand_over(posted, source(peer)).await,
@@ -139,11 +144,11 @@ impl Port {
         let node = posted.node;
         let index = posted.index;
         let key = posted.provisioned();
-        let octets = key.kmr.clone();
+        let bytes = key.kmr.clone();
         let imported = self.importer.import(v1::ImportKeys { keys: vec![key], source: source.clone() }).await;
         // Fails if another reference to the buffer exists.
-        if let Ok(mut octets) = octets.try_into_mut() {
-            octets.as_mut().zeroize();
+        if let Ok(mut bytes) = bytes.try_into_mut() {
+            bytes.as_mut().zeroize();
         }
         match imported.as_ref().map(|imported| imported.refused.as_slice()) {
             Ok([why]) if why.is_empty() => {
@@ -159,7 +164,7 @@ impl Port {
 
 /// Reads a body of at most [`BODY_MAX`] bytes into memory that is wiped and never moved.
 async fn body(mut body: Incoming) -> Result<Zeroizing<Vec<u8>>, StatusCode> {
-    let too_large = |octets: u64| octets > BODY_MAX as u64;
+    let too_large = |bytes: u64| bytes > BODY_MAX as u64;
     if too_large(body.size_hint().lower()) {
         return Err(StatusCode::PAYLOAD_TOO_LARGE);
     }

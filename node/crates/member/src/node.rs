@@ -357,7 +357,8 @@ impl Node {
             async move { match looks.await {} }
         });
         crate::task::spawn_in(&mut parts, {
-            let entering = links::backfill_index(shards.clone(), indexed, directory.clone(), draining.subscribe());
+            let entering =
+                links::backfill_index(shards.clone(), indexed, directory.clone(), draining.subscribe());
             async move {
                 entering.await;
                 std::future::pending().await
@@ -464,7 +465,10 @@ impl Node {
             0
         };
         if groups_led > 0 {
-            tracing::warn!(groups = groups_led, "failed to transfer leadership of some groups before shutdown");
+            tracing::warn!(
+                groups = groups_led,
+                "failed to transfer leadership of some groups before shutdown"
+            );
         }
         self.stopping.send_replace(true);
         let server_ended = async {

@@ -251,7 +251,10 @@ impl RequestRouter {
         };
         let Ok(permit) = self.inner.waking.clone().try_acquire_owned() else {
             self.inner.refused.requests.inc();
-            return answer(busy(self.inner.config.retry_after, "too many requests are waiting for sleeping shards"));
+            return answer(busy(
+                self.inner.config.retry_after,
+                "too many requests are waiting for sleeping shards",
+            ));
         };
         let router = self.clone();
         tokio::spawn(async move {
@@ -325,7 +328,9 @@ impl RequestRouter {
     ) {
         let Some(subtree) = request.subtree() else {
             // If the name were chosen here, every retry would create another child.
-            return answer(What::Refused("a child of a root collection must be named before it is submitted".to_owned()));
+            return answer(What::Refused(
+                "a child of a root collection must be named before it is submitted".to_owned(),
+            ));
         };
         let (responsible, shard) = match self.replica_of(&subtree, claimed) {
             Ok(replica) => replica,
@@ -401,10 +406,10 @@ impl RequestRouter {
         responsible: ResponsibleShard,
         slot: Slot,
         deadline: Instant,
-        answer: pending::Answer,
+        response: pending::Answer,
         read: impl FnOnce(&RequestRouter, pending::Answer) + Send + 'static,
     ) {
-        let Some(ticket) = self.register(slot, deadline, Kind::Read, answer) else { return };
+        let Some(ticket) = self.register(slot, deadline, Kind::Read, response) else { return };
         let router = self.clone();
         crate::task::spawn(async move {
             match shard.group().confirm_leadership().await {
@@ -438,7 +443,9 @@ impl RequestRouter {
             }
             let response = match shard.retrieve(&request, deadline).await {
                 Ok(response) => match collection {
-                    Some(collection) => Ok(router.with_members(response, collection, &request, deadline).await),
+                    Some(collection) => {
+                        Ok(router.with_members(response, collection, &request, deadline).await)
+                    }
                     None if discovers => Ok(router.with_discovered(response, &request, deadline).await),
                     None => Ok(response),
                 },

@@ -42,7 +42,11 @@ impl Program {
         let labels = [("program", self.name), ("version", env!("CARGO_PKG_VERSION"))];
         page.info("build", "Name and version of the binary; always 1.", &labels)?;
         let started = self.started.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        page.gauge("process_start_time_seconds", "Start time of the process in seconds since the Unix epoch.", started)?;
+        page.gauge(
+            "process_start_time_seconds",
+            "Start time of the process in seconds since the Unix epoch.",
+            started,
+        )?;
         let ProcessUsage { resident_bytes, cpu_seconds, disk_bytes } = ProcessUsage::now();
         if let Some(bytes) = resident_bytes {
             page.gauge("process_resident_bytes", "Resident memory of the process.", bytes)?;

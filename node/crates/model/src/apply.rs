@@ -108,8 +108,10 @@ pub fn apply<V: TreeView>(
         reply::ReplyLookup::Forgotten => {
             // Only a duplicate that its client no longer waits for gets here. The status implies nothing about the
             // outcome of the original request.
-            let refusal =
-                Refusal::new(StatusCode::RequestTimeout, "duplicate request; its response is no longer stored");
+            let refusal = Refusal::new(
+                StatusCode::RequestTimeout,
+                "duplicate request; its response is no longer stored",
+            );
             return Ok(unchanged(refusal.into()));
         }
     }

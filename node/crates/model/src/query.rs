@@ -88,9 +88,10 @@ pub fn retrieve<V: TreeView>(
         // Retargeted requests were handled above, and aPoCPaths are resolved before anything is read.
         Target::Apoc { .. } | Target::Retarget { .. } => Err(Refusal::not_found()),
         // membersContent is fanned out before it gets here; no single replica can serve it.
-        Target::MembersContent { .. } => {
-            Err(Refusal::new(StatusCode::InternalServerError, "membersContent: the request was not fanned out"))
-        }
+        Target::MembersContent { .. } => Err(Refusal::new(
+            StatusCode::InternalServerError,
+            "membersContent: the request was not fanned out",
+        )),
         Target::Readings { container } => match request.readings_query() {
             Some(query) => readings::retrieve(&tree, container, query)?,
             None => Err(Refusal::not_found()),
@@ -208,7 +209,10 @@ fn resource<V: TreeView>(
     if let Listing::From(place) = listing
         && !lists.iter().any(|(name, _)| *name == place.list)
     {
-        return Ok(Err(Refusal::attribute(&place.list, "is not a list of the requested resource or attribute")));
+        return Ok(Err(Refusal::attribute(
+            &place.list,
+            "is not a list of the requested resource or attribute",
+        )));
     }
     let (after, most) = match listing {
         Listing::Whole => (None, members::WHOLE),
@@ -325,7 +329,10 @@ fn raw(instance: &Instance, form: &[String]) -> Result<Body, Refusal> {
         [form] if form == "textContent" => {
             let text = *stored == ContentForm::Text || is_text(&content_type);
             if !text || std::str::from_utf8(bytes).is_err() {
-                return Err(Refusal::new(StatusCode::NotAcceptable, "content: is not UTF-8 text; request binaryContent instead"));
+                return Err(Refusal::new(
+                    StatusCode::NotAcceptable,
+                    "content: is not UTF-8 text; request binaryContent instead",
+                ));
             }
         }
         _ => return Err(Refusal::not_found()),

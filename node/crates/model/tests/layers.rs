@@ -122,8 +122,8 @@ fn read(file: &Path) -> String {
 }
 
 /// Collects the source files in a directory, recursively.
-fn sources(folder: &Path, into: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display())) {
+fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display())) {
         let path = entry.expect("readable").path();
         if path.is_dir() {
             sources(&path, into);

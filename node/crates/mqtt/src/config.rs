@@ -108,8 +108,7 @@ impl Mqtt {
             return wrong("mqtt.listen_tls", "requires a [tls] section");
         }
         if self.listen.is_some_and(|address| address.ip().is_unspecified()) && !config.plaintext_anywhere {
-            let why =
-                "plain MQTT would listen on all interfaces; specify one address, or set plaintext_anywhere = true";
+            let why = "plain MQTT would listen on all interfaces; specify one address, or set plaintext_anywhere = true";
             return wrong("mqtt.listen", why);
         }
         if self.listen.is_some() && !config.open && !config.plaintext_credentials {

@@ -39,7 +39,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use writer::{Outcome, Sender, MessageWriter};
+use writer::{MessageWriter, Outcome, Sender};
 
 /// How long one message is retried under the same request id, which deduplicates it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

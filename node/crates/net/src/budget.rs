@@ -27,9 +27,9 @@ impl Budget {
     pub fn grow(&self, share: &mut Share, length: usize) -> Result<(), Refusal> {
         let permits = share.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let more = u32::try_from(length.div_ceil(KIB).saturating_sub(permits)).unwrap_or(u32::MAX);
-        let granted = Arc::clone(&self.0)
-            .try_acquire_many_owned(more)
-            .map_err(|_| Refusal::new(StatusCode::ServiceUnavailable, "too many concurrent request bodies"))?;
+        let granted = Arc::clone(&self.0).try_acquire_many_owned(more).map_err(|_| {
+            Refusal::new(StatusCode::ServiceUnavailable, "too many concurrent request bodies")
+        })?;
         match &mut share.0 {
             Some(share) => share.merge(granted),
             None => share.0 = Some(granted),

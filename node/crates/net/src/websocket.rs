@@ -63,7 +63,9 @@ impl<S: Stream> WebSocket<S> {
 /// Appends a frame.
 fn frame(opcode: OpCode, payload: &[u8], output: &mut BytesMut) {
     let header = FrameHeader { opcode, ..FrameHeader::default() };
-    header.format(payload.len() as u64, &mut output.writer()).expect("writing to a memory buffer cannot fail");
+    header
+        .format(payload.len() as u64, &mut output.writer())
+        .expect("writing to a memory buffer cannot fail");
     output.extend_from_slice(payload);
 }
 
@@ -102,13 +104,13 @@ impl<S: Stream> AsyncRead for WebSocket<S> {
 }
 
 impl<S: Stream> AsyncWrite for WebSocket<S> {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, octets: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         ready!(this.poll_send(context))?;
         if this.is_closed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let payload = &octets[..octets.len().min(PAYLOAD_MAX)];
+        let payload = &bytes[..bytes.len().min(PAYLOAD_MAX)];
         frame(OpCode::Data(Data::Binary), payload, &mut this.output);
         // Unsent bytes go out with the next write or flush.
         if let Poll::Ready(Err(failure)) = this.poll_send(context) {
@@ -140,7 +142,7 @@ mod tests {
     async fn bytes_flow_in_both_directions_through_a_small_buffer() {
         let (mut peer, stream) = duplex(100);
         let mut socket = WebSocket::new(stream);
-        let sent: Vec<u8> = (0..PAYLOAD_MAX + 10).map(|octet| octet as u8).collect();
+        let sent: Vec<u8> = (0..PAYLOAD_MAX + 10).map(|byte| byte as u8).collect();
         let reading = async {
             let mut received = Vec::new();
             while received.len() < sent.len() {
@@ -175,8 +177,8 @@ mod tests {
         socket.read_to_string(&mut value).await.unwrap();
         assert_eq!(value, "abc");
         socket.shutdown().await.unwrap();
-        let mut answers = Vec::new();
-        peer.read_to_end(&mut answers).await.unwrap();
-        assert_eq!(answers, [0x8a, 1, 7, 0x88, 2, 0x03, 0xe8]);
+        let mut responses = Vec::new();
+        peer.read_to_end(&mut responses).await.unwrap();
+        assert_eq!(responses, [0x8a, 1, 7, 0x88, 2, 0x03, 0xe8]);
     }
 }

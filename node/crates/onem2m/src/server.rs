@@ -8,9 +8,9 @@ mod answer;
 mod api;
 mod descendants;
 mod head;
-mod non_blocking;
 mod members;
 mod names;
+mod non_blocking;
 mod notify;
 mod originator;
 mod parameters;
@@ -24,7 +24,7 @@ pub use api::OneM2mApi;
 
 use crate::{config, metrics::OneM2mCounters};
 use address::Address;
-use answer::{OneM2mResponse, Code};
+use answer::{Code, OneM2mResponse};
 use banyan_codec::onem2m::Dialect;
 use banyan_edge_core::{
     cluster::Forwarder,
@@ -120,9 +120,9 @@ impl Cse {
         peer: &Peer,
     ) -> Response {
         let (parts, body) = request.into_parts();
-        let answer = self.answer(binding, &parts, body, peer).await.unwrap_or_else(|refusal| refusal);
-        self.counters.count(answer.code.number);
-        answer.into_response(&parts.headers)
+        let response = self.answer(binding, &parts, body, peer).await.unwrap_or_else(|refusal| refusal);
+        self.counters.count(response.code.number);
+        response.into_response(&parts.headers)
     }
 
     async fn answer(
@@ -150,7 +150,9 @@ impl Cse {
         // The body counts toward the limit on all request bodies until the response is ready.
         let body = match parameters.head.operation {
             Operation::Retrieve | Operation::Delete => None,
-            _ => Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?),
+            _ => {
+                Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?)
+            }
         };
         let bytes = body.as_ref().map(|body| body.bytes.clone()).unwrap_or_default();
         Call { cse: Arc::clone(self), parameters, originator, body: bytes }.answer(address).await
@@ -162,7 +164,9 @@ impl Cse {
         if map.borrow().as_ref().is_some_and(|map| Feature::OneM2m.is_in(&map.features)) {
             return Ok(());
         }
-        Err(OneM2mResponse::busy("oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)"))
+        Err(OneM2mResponse::busy(
+            "oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)",
+        ))
     }
 
     fn address(&self, text: &str) -> Result<Address, OneM2mResponse> {

@@ -30,7 +30,9 @@ pub fn print_always(failure: &(dyn Error + 'static)) {
 /// Returns an error with its deduplicated causes and any known remedy, separated by colons.
 pub fn sentence(failure: &(dyn Error + 'static)) -> String {
     let mut texts = vec![failure.to_string()];
-    for text in causes(failure).map(ToString::to_string).filter(|text| !REDUNDANT_CAUSES.contains(&text.as_str())) {
+    for text in
+        causes(failure).map(ToString::to_string).filter(|text| !REDUNDANT_CAUSES.contains(&text.as_str()))
+    {
         // Some errors repeat their causes.
         if !texts.iter().any(|earlier| earlier.contains(&text)) {
             texts.push(text);

@@ -25,8 +25,8 @@ pub fn stderr() -> Lines<io::Stderr> {
     Lines(io::stderr())
 }
 
-fn is_plain(octet: u8) -> bool {
-    !octet.is_ascii_control() || octet == b'\t'
+fn is_plain(byte: u8) -> bool {
+    !byte.is_ascii_control() || byte == b'\t'
 }
 
 impl<W: Write> Write for Lines<W> {
@@ -63,9 +63,9 @@ mod tests {
     struct Kept(Arc<Mutex<Vec<u8>>>);
 
     impl Write for Kept {
-        fn write(&mut self, octets: &[u8]) -> io::Result<usize> {
-            self.0.lock().extend_from_slice(octets);
-            Ok(octets.len())
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().extend_from_slice(bytes);
+            Ok(bytes.len())
         }
 
         fn flush(&mut self) -> io::Result<()> {

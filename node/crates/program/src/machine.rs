@@ -48,8 +48,8 @@ mod tests {
     fn no_binary_reads_proc_files_that_are_hidden_from_a_service() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         let sources = fs::read_dir(crates).unwrap().map(|entry| entry.unwrap().path().join("src"));
-        let sources = sources.filter(|folder| folder.is_dir()).chain([crates.with_file_name("src")]);
-        let found: Vec<String> = sources.flat_map(|folder| hidden_files(&folder)).collect();
+        let sources = sources.filter(|dir| dir.is_dir()).chain([crates.with_file_name("src")]);
+        let found: Vec<String> = sources.flat_map(|dir| hidden_files(&dir)).collect();
         assert!(found.is_empty(), "{found:#?}");
     }
 }

@@ -28,8 +28,8 @@ pub fn note(line: impl Display) {
 pub struct LenientWriter<W>(pub W);
 
 impl<W: Write> Write for LenientWriter<W> {
-    fn write(&mut self, octets: &[u8]) -> io::Result<usize> {
-        unless_closed(self.0.write(octets), octets.len())
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        unless_closed(self.0.write(bytes), bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -34,7 +34,7 @@ pub fn hint(error: &toml::de::Error) -> String {
 
 /// Returns the number of the line that contains the byte offset `at`.
 pub(crate) fn line(text: &str, at: usize) -> usize {
-    text.bytes().take(at).filter(|octet| *octet == b'\n').count() + 1
+    text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }
 
 /// Describes a setting's error without Rust type names.

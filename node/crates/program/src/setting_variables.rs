@@ -33,7 +33,11 @@ pub(crate) fn override_file<T: DeserializeOwned>(text: &str, prefix: &str) -> Re
     let EffectiveSettings { settings, unknown } = merge(text, prefix, variables)?;
     LOGGED.call_once(|| {
         for UnknownVariable { name, meant } in unknown {
-            tracing::warn!(variable = name, did_you_mean = meant, "ignored an environment variable that matches no setting");
+            tracing::warn!(
+                variable = name,
+                did_you_mean = meant,
+                "ignored an environment variable that matches no setting"
+            );
         }
     });
     Ok(Some(settings))
@@ -244,11 +248,7 @@ mod tests {
                 "long",
                 r#"BANYAN_EDGE_MID__IDLE_MS: idle_ms must be a number of milliseconds, such as 30000 or "30 s""#,
             ),
-            (
-                "MID",
-                "{ colour = 1 }",
-                r#"BANYAN_EDGE_MID: unknown setting "colour"; expected one of links"#,
-            ),
+            ("MID", "{ colour = 1 }", r#"BANYAN_EDGE_MID: unknown setting "colour"; expected one of links"#),
         ] {
             let refusal =
                 merged("open = true", &[("NODES", "[]"), ("IMAGE", "x"), (name, value)]).unwrap_err();

@@ -49,7 +49,10 @@ mod tests {
                 "free_bytes_min = -1",
                 r#"1: free_bytes_min must be a number of bytes, such as 1073741824 or "1 GiB""#,
             ),
-            ("timeout_ms = 1.5", r#"1: timeout_ms must be a number of milliseconds, such as 30000 or "30 s""#),
+            (
+                "timeout_ms = 1.5",
+                r#"1: timeout_ms must be a number of milliseconds, such as 30000 or "30 s""#,
+            ),
             (
                 "free_bytes_min = \"1 GiB\"\ntimeout_ms = \"30 s\"\nshards = \"many\"",
                 r#"3: invalid type: string "many", expected a whole number"#,

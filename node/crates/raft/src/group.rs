@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
 use crate::hibernation::{Hibernation, WakeReason};
-use crate::machine::{StateMachine, Snapshot};
+use crate::machine::{Snapshot, StateMachine};
 use crate::proposal::{ProposalResponder, outcome};
 use crate::renamed::node_ids;
 use crate::serve::Server;
@@ -205,12 +205,16 @@ impl Group {
 
     /// Proposes a command without waiting. The callback is called exactly once, from any thread and possibly before
     /// this returns, and must not block.
-    pub fn propose(&self, command: Bytes, answer: impl FnOnce(Result<Bytes, ProposeError>) + Send + 'static) {
+    pub fn propose(
+        &self,
+        command: Bytes,
+        response: impl FnOnce(Result<Bytes, ProposeError>) + Send + 'static,
+    ) {
         self.inner.shared.has_commands.store(true, Ordering::Relaxed);
         self.inner.hibernation.used();
         #[cfg(debug_assertions)]
         let command = banyan_proto::release::next::written(self.id().0, command, &self.features());
-        self.submit(command.len(), Command::Given(command), answer);
+        self.submit(command.len(), Command::Given(command), response);
     }
 
     /// Returns the features that entries and records of this group may use, as far as this replica has applied its log.
@@ -380,7 +384,9 @@ impl Group {
                 let leader = metrics.current_leader;
                 match metrics.last_quorum_acked.filter(|_| is_me) {
                     // After stepping down, the last quorum acknowledgment counts as the last leader contact.
-                    None => acked.take().into_iter().for_each(|at| shared.record_leader_contact(at.elapsed())),
+                    None => {
+                        acked.take().into_iter().for_each(|at| shared.record_leader_contact(at.elapsed()))
+                    }
                     last => acked = last,
                 }
                 // The metrics change with every entry, but the membership rarely does.

@@ -158,7 +158,10 @@ impl Groups {
         let mut config = self.config.to_openraft(group)?;
         let dir = self.store.snapshot_dir();
         if let Err(error) = self.emptied.get_or_init(|| empty(&dir)) {
-            return Err(storage(format!("cannot create or empty the snapshot directory {}: {error}", dir.display())));
+            return Err(storage(format!(
+                "cannot create or empty the snapshot directory {}: {error}",
+                dir.display()
+            )));
         }
 
         let (store_guard, handles) = mpsc::channel(1);
@@ -381,15 +384,19 @@ impl Groups {
                 look_at = Instant::now() + look_every;
                 let idle = this.running().into_iter().filter(|group| group.inner.hibernation.is_idle());
                 let idle: Vec<Group> = idle.filter(|group| group.leadership().borrow().ready).collect();
-                task::spawn(stream::iter(idle).for_each_concurrent(SLEEP_ATTEMPTS_CONCURRENT_MAX, |group| async move {
-                    group.doze().await;
-                }));
+                task::spawn(stream::iter(idle).for_each_concurrent(
+                    SLEEP_ATTEMPTS_CONCURRENT_MAX,
+                    |group| async move {
+                        group.doze().await;
+                    },
+                ));
             }
         }
     }
 
     fn check_peers(self: &Arc<Self>, silence_max: Duration) {
-        let monitored_peers = self.running().into_iter().filter_map(|group| group.inner.hibernation.monitored_peers());
+        let monitored_peers =
+            self.running().into_iter().filter_map(|group| group.inner.hibernation.monitored_peers());
         let peers: BTreeSet<NodeId> = monitored_peers.flat_map(|peers| peers.to_vec()).collect();
         for peer in peers {
             match self.links.get(peer) {
@@ -447,7 +454,11 @@ impl Groups {
         let campaigns = [(rested_groups, lease_left, Duration::ZERO), (awake_groups, lease, lease)];
         for (groups, wait, repeat_for) in campaigns {
             if !groups.is_empty() {
-                tracing::info!(peer = peer.0, groups = groups.len(), "lost the leader of raft groups, scheduling elections");
+                tracing::info!(
+                    peer = peer.0,
+                    groups = groups.len(),
+                    "lost the leader of raft groups, scheduling elections"
+                );
                 let campaign = Groups::campaign(self.me.clone(), peer, heard, groups, wait, repeat_for);
                 task::spawn_on(&self.runtime, campaign);
             }
@@ -501,7 +512,8 @@ fn my_turn(group: &Group, lost_peer: NodeId) -> Option<(usize, usize)> {
         metrics.borrow_watched().membership_config.membership().voter_ids().collect();
     let remaining_voters: Vec<NodeId> = voters.into_iter().filter(|voter| *voter != lost_peer).collect();
     let me = remaining_voters.iter().position(|voter| *voter == group.inner.shared.node)?;
-    let first = usize::try_from(group.id().0 % remaining_voters.len() as u64).expect("a remainder of a length fits in usize");
+    let first = usize::try_from(group.id().0 % remaining_voters.len() as u64)
+        .expect("a remainder of a length fits in usize");
     Some(((me + remaining_voters.len() - first) % remaining_voters.len(), remaining_voters.len()))
 }
 
@@ -517,8 +529,8 @@ fn empty(dir: &Path) -> io::Result<()> {
 impl RequestHandler for Groups {
     fn request(&self, connection: &Arc<Connection>, group: GroupId, correlation: u64, body: Body) {
         if let Body::Sleeping(question) = body {
-            let answer = self.sleeping_under(connection.peer, question);
-            return connection.reply(group, correlation, Body::Sleeping(answer));
+            let response = self.sleeping_under(connection.peer, question);
+            return connection.reply(group, correlation, Body::Sleeping(response));
         }
         match self.get(group) {
             Some(group) => group.inner.server.request(connection, correlation, body),

@@ -371,13 +371,13 @@ impl Group {
         let Some(attempt) = hibernation.begin() else { return false };
         let requests = peers.iter().map(|peer| async {
             let connection = hibernation.links.get(*peer)?;
-            let answer = connection.request(self.id(), Body::Sleep(sleep))?;
-            let answer =
-                tokio::time::timeout(self.inner.config.election_timeout_min, answer).await.ok()??;
-            matches!(answer, Body::Rest(rest) if rest == i32::from(v1::Rest::Sleeps)).then_some(())
+            let response = connection.request(self.id(), Body::Sleep(sleep))?;
+            let response =
+                tokio::time::timeout(self.inner.config.election_timeout_min, response).await.ok()??;
+            matches!(response, Body::Rest(rest) if rest == i32::from(v1::Rest::Sleeps)).then_some(())
         });
         let all_agree =
-            futures_util::future::join_all(requests).await.into_iter().all(|answer| answer.is_some());
+            futures_util::future::join_all(requests).await.into_iter().all(|response| response.is_some());
         let sleeps = all_agree && hibernation.finish(attempt, peers.into());
         if sleeps {
             tracing::debug!(group = self.id().0, "group fell asleep");

@@ -438,9 +438,9 @@ impl Future for PendingReply {
 
     /// Resolves to `None` if the link has closed.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Body>> {
-        let answer = Pin::new(&mut self.receiver).poll(cx).map(Result::ok);
-        self.answered |= answer.is_ready();
-        answer
+        let response = Pin::new(&mut self.receiver).poll(cx).map(Result::ok);
+        self.answered |= response.is_ready();
+        response
     }
 }
 

@@ -137,7 +137,8 @@ pub fn first_state(
     voters: BTreeSet<impl Into<NodeId>>,
     batch: &mut Batch,
 ) -> io::Result<()> {
-    initial_applied_state(node_ids(voters), AppliedState::read(of.into(), state)?.features).write(group.into(), batch);
+    initial_applied_state(node_ids(voters), AppliedState::read(of.into(), state)?.features)
+        .write(group.into(), batch);
     Ok(())
 }
 

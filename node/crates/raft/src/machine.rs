@@ -235,7 +235,11 @@ impl StateMachine {
         let reason = match applied {
             Ok(Ok(replies)) if replies.len() == pending.commands.len() => return Ok(replies),
             Ok(Ok(replies)) => {
-                format!("apply returned {} replies for {} commands {range}", replies.len(), pending.commands.len())
+                format!(
+                    "apply returned {} replies for {} commands {range}",
+                    replies.len(),
+                    pending.commands.len()
+                )
             }
             Ok(Err(stop)) => match stop.command.and_then(|command| indices.get(command)) {
                 Some(index) => format!("apply stopped at entry {index}: {stop}"),

@@ -58,13 +58,13 @@ impl Groups {
         let requests = questions.into_iter().filter_map(|(peer, question)| {
             self.links.get(peer)?.request(GroupId(0), Body::Sleeping(question))
         });
-        let mut answers: FuturesUnordered<_> = requests.collect();
+        let mut responses: FuturesUnordered<_> = requests.collect();
         let deadline = tokio::time::Instant::now() + self.config.election_timeout_min;
         while answers_missing.values().any(|count| *count > 0)
-            && let Ok(Some(answer)) = tokio::time::timeout_at(deadline, answers.next()).await
+            && let Ok(Some(response)) = tokio::time::timeout_at(deadline, responses.next()).await
         {
-            let Some(Body::Sleeping(answer)) = answer else { continue };
-            for entry in answer.groups {
+            let Some(Body::Sleeping(response)) = response else { continue };
+            for entry in response.groups {
                 answers_missing
                     .entry(GroupId(entry.group))
                     .and_modify(|count| *count = count.saturating_sub(1));

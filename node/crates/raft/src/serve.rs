@@ -66,7 +66,11 @@ impl Server {
             Body::Vote(vote) => {
                 self.hibernation.wake(WakeReason::Used);
                 if self.shared.is_silent() && !vote.transfer {
-                    self.refuse(connection, correlation, "the replica has just started or woken, and an earlier lease may still be valid");
+                    self.refuse(
+                        connection,
+                        correlation,
+                        "the replica has just started or woken, and an earlier lease may still be valid",
+                    );
                     return;
                 }
                 let last = self.raft.metrics().borrow_watched().last_log_index;
@@ -180,8 +184,8 @@ impl Server {
                     Some((request, receiver))
                 }
             });
-            let mut answers = std::pin::pin!(raft.stream_append(input));
-            while let Some(answer) = answers.next().await {
+            let mut responses = std::pin::pin!(raft.stream_append(input));
+            while let Some(answer) = responses.next().await {
                 let correlation = correlations.lock().pop_front();
                 let Some(correlation) = correlation else { break };
                 let body = match answer {

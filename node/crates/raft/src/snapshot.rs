@@ -206,7 +206,10 @@ pub(crate) async fn send(
         ask(shared, connection, chunk(&copy, vote, 0, Bytes::new()), CHUNK_TIMEOUT).await?.received;
     loop {
         if offset > copy.len {
-            return Err(TransferError::Broken(format!("the receiver reports {offset} of {} bytes", copy.len)));
+            return Err(TransferError::Broken(format!(
+                "the receiver reports {offset} of {} bytes",
+                copy.len
+            )));
         }
         shared.sent.arrived.store(offset, Ordering::Relaxed);
         let data = read(&copy, offset).await.map_err(|error| error.to_string())?;
@@ -264,7 +267,9 @@ pub(crate) fn offered(shared: &ReplicaContext, source: &Source, applied: Meta) -
     match last_copy.as_ref() {
         // A snapshot that is much older than the applied state may end before the first retained log entry, and another
         // snapshot would then be needed.
-        Some(copy) if reach(&copy.meta) + shared.copy_age_max >= reach(&applied) && source.has_same_ranges(copy) => {
+        Some(copy)
+            if reach(&copy.meta) + shared.copy_age_max >= reach(&applied) && source.has_same_ranges(copy) =>
+        {
             copy.meta.clone()
         }
         _ => applied,
@@ -328,8 +333,8 @@ async fn ask(
     chunk: v1::SnapshotChunk,
     limit: Duration,
 ) -> Result<v1::SnapshotReply, String> {
-    let answer = connection.request(shared.group, Body::Snapshot(chunk)).ok_or("link closed")?;
-    match tokio::time::timeout(limit, answer).await.map_err(|_| "snapshot chunk timed out")? {
+    let response = connection.request(shared.group, Body::Snapshot(chunk)).ok_or("link closed")?;
+    match tokio::time::timeout(limit, response).await.map_err(|_| "snapshot chunk timed out")? {
         Some(Body::SnapshotReply(reply)) if reply.refused.is_empty() => Ok(reply),
         Some(Body::SnapshotReply(v1::SnapshotReply { refused, .. }) | Body::Refused(refused)) => Err(refused),
         Some(_) => Err("unexpected response type".to_owned()),

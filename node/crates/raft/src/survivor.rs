@@ -186,8 +186,9 @@ impl Group {
             Vote { leader_id: LeaderId::new(0, self.candidate_id()), committed: false },
             None,
         );
-        let answers = join_all(survivors.iter().map(|node| self.ask(*node, request.clone(), true))).await;
-        let terms = answers.into_iter().map(|answer| answer.map(|answer| answer.vote.leader_id.term()));
+        let responses = join_all(survivors.iter().map(|node| self.ask(*node, request.clone(), true))).await;
+        let terms =
+            responses.into_iter().map(|response| response.map(|response| response.vote.leader_id.term()));
         terms.collect::<Result<Vec<_>, _>>().map(|terms| terms.into_iter().fold(mine, u64::max))
     }
 

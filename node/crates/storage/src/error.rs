@@ -8,7 +8,8 @@ use std::sync::Arc;
 use crate::ConfigError;
 
 /// The remedy for a full disk.
-const DISK_FULL: &str = "the disk is full; free up space or move the data directory to a larger disk, then restart";
+const DISK_FULL: &str =
+    "the disk is full; free up space or move the data directory to a larger disk, then restart";
 
 /// Storage has failed and no longer guarantees its contents. Nothing can be retried: the process must exit, and the
 /// next start finds out what is on the disk.

@@ -29,7 +29,11 @@ impl FailureLatch {
         if !self.is_set() {
             return Ok(());
         }
-        Err(self.fatal.borrow().clone().unwrap_or_else(|| Fatal::new("continue", "an earlier operation failed")))
+        Err(self
+            .fatal
+            .borrow()
+            .clone()
+            .unwrap_or_else(|| Fatal::new("continue", "an earlier operation failed")))
     }
 
     pub(crate) fn is_set(&self) -> bool {

@@ -58,7 +58,8 @@ impl EngineProgress {
         let (rounds, batches_recorded) = match state.get(KEY)? {
             None => (0, 0),
             Some(value) => {
-                let (rounds, batches) = value.split_at_checked(8).ok_or("the progress record is too short")?;
+                let (rounds, batches) =
+                    value.split_at_checked(8).ok_or("the progress record is too short")?;
                 (number(rounds)?, number(batches)?)
             }
         };

@@ -29,7 +29,7 @@ use crate::header::{self, Header, corrupt, io};
 use crate::log::{self, GroupIndex, LogQueue};
 use crate::progress::EngineProgress;
 use crate::snapshot::{self, Permits};
-use crate::state::{self, OverlayBudget, Overlay};
+use crate::state::{self, Overlay, OverlayBudget};
 use crate::{
     Config, DiskHealth, DiskReserve, Fatal, GroupId, GroupLog, GroupState, Histograms, OpenError, Stats,
 };
@@ -127,7 +127,9 @@ impl Store {
         let threads = &store.threads;
         threads.start("log-writer", |shared| {
             let StoreContext { log_queue, log_engine, progress, budget, config, .. } = shared;
-            log::run(log_queue, &**log_engine, progress, config.log_cache_bytes_max, &|| budget.schedule_round());
+            log::run(log_queue, &**log_engine, progress, config.log_cache_bytes_max, &|| {
+                budget.schedule_round()
+            });
         })?;
         threads.start("state-writer", |shared| {
             state::run(&shared.budget, &*shared.state_engine, &shared.progress, &|| shared.overlays());

@@ -55,8 +55,8 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 
 /// Appends entries and waits until they are on disk.
 fn append(log: &GroupLog, entries: Vec<(u64, Bytes)>) -> Result<(), Fatal> {
-    let (answer, answered) = std::sync::mpsc::channel();
-    log.append(entries, move |written| answer.send(written).unwrap());
+    let (response, answered) = std::sync::mpsc::channel();
+    log.append(entries, move |written| response.send(written).unwrap());
     answered.recv().unwrap()
 }
 

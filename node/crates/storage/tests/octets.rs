@@ -23,14 +23,14 @@ const WRITTEN_MAX: u64 = 2_400;
 fn written() -> u64 {
     let counts = fs::read_to_string("/proc/self/io").expect("Linux counts what a process writes");
     let written = counts.lines().find_map(|line| line.strip_prefix("wchar: "));
-    written.and_then(|octets| octets.parse().ok()).expect("a number")
+    written.and_then(|bytes| bytes.parse().ok()).expect("a number")
 }
 
 #[test]
 fn a_create_writes_no_more_bytes_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let config = Config { write_behind: Duration::from_secs(60), ..Config::default() };
-    let store = Store::open(&folder.path().join("store"), config).expect("a store");
+    let store = Store::open(&dir.path().join("store"), config).expect("a store");
     let state = store.state(GroupId(1));
     let mut random = StdRng::seed_from_u64(1);
     let key = |container: u8, number: u64| {

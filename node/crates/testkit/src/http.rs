@@ -289,9 +289,9 @@ mod tests {
     async fn reads_a_body_of_known_length_and_stays_open() {
         let mut connection =
             answer_with(b"HTTP/1.1 201 Created\r\nlocation: /m2m/x\r\nContent-Length: 3\r\n\r\nabc").await;
-        let answer = connection.send(b"POST / HTTP/1.1\r\n\r\n", false).await.unwrap();
+        let response = connection.send(b"POST / HTTP/1.1\r\n\r\n", false).await.unwrap();
         assert_eq!(
-            (answer.status, answer.body, answer.header("Location")),
+            (response.status, response.body, response.header("Location")),
             (201, &b"abc"[..], Some("/m2m/x"))
         );
         assert!(connection.is_open());

@@ -90,7 +90,9 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
         return settings;
     };
     if !exporter.split(',').any(|one| one.trim() == "otlp") {
-        settings.ignored.push(format!("{EXPORTER} is {exporter:?}, but only otlp is supported; tracing is disabled"));
+        settings
+            .ignored
+            .push(format!("{EXPORTER} is {exporter:?}, but only otlp is supported; tracing is disabled"));
         return settings;
     }
     if !endpoint.starts_with("http://") {
@@ -99,7 +101,9 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
     }
     let protocol = PROTOCOL.into_iter().find_map(variable).unwrap_or_else(|| "grpc".to_owned());
     if protocol != "grpc" {
-        settings.ignored.push(format!("{} is {protocol:?}, but only grpc is supported; using grpc", PROTOCOL[1]));
+        settings
+            .ignored
+            .push(format!("{} is {protocol:?}, but only grpc is supported; using grpc", PROTOCOL[1]));
     }
     // Collectors accept OTLP over HTTP on the first port, and over gRPC on the second.
     let by_http = endpoint.trim_end_matches('/').strip_suffix(":4318");
@@ -113,7 +117,9 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
         "always_on" => {}
         kind => {
             if kind != "traceidratio" {
-                settings.ignored.push(format!("{SAMPLER} is {sampler:?}, which is not supported; sampling by the ratio in {SHARE}"));
+                settings.ignored.push(format!(
+                    "{SAMPLER} is {sampler:?}, which is not supported; sampling by the ratio in {SHARE}"
+                ));
             }
             let share = variable(SHARE);
             let read = share.as_deref().map(|text| text.trim().parse().ok());

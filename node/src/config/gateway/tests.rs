@@ -57,9 +57,9 @@ fn a_point_of_contact_requires_open_mode() {
 
 #[test]
 fn exactly_one_method_secures_mid() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| {
-        let file = folder.path().join(name);
+        let file = dir.path().join(name);
         fs::write(&file, text).expect("a file");
         file.display().to_string()
     };

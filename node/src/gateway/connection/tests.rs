@@ -76,14 +76,14 @@ impl Handshake for Arc<MockHandshake> {
 
 /// Starts an edge that responds to each `POST` with the next of these parameter sets. Returns its address and the
 /// number of responses.
-async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
+async fn edge(responses: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let count = Arc::new(AtomicUsize::new(0));
     let answered = Arc::clone(&count);
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
-            let answers = answers.clone();
+            let responses = responses.clone();
             let answered = Arc::clone(&answered);
             tokio::spawn(async move {
                 let mut seen = vec![0; 4096];
@@ -92,7 +92,7 @@ async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
                     return;
                 }
                 let at = answered.fetch_add(1, Ordering::SeqCst);
-                let body = encode_message(Format::Xml, &answers[at]).expect("a message");
+                let body = encode_message(Format::Xml, &responses[at]).expect("a message");
                 let head = format!(
                     "HTTP/1.1 200 OK\r\ncontent-type: application/xml\r\ncontent-length: {}\r\n\r\n",
                     body.len()

@@ -3,8 +3,8 @@
 //! The controller is simulated here, with only the RPCs that the update needs.
 
 use super::{
-    Parties, DemoError, Timeouts, body, id,
-    step::{JSON, StepRunner, Request, TEXT, XML},
+    DemoError, Parties, Timeouts, body, id,
+    step::{JSON, Request, StepRunner, TEXT, XML},
 };
 use banyan_http::{Client, ClientConfig, SendError};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ pub(super) async fn play(
     player: &mut StepRunner,
     cast: &Parties,
     edge: SocketAddr,
-    patience: Timeouts,
+    timeout: Timeouts,
 ) -> Result<(), DemoError> {
     let scl = format!("{}/scls/controller-{}", cast.base, cast.suffix);
     let mgmt_objs = format!("{scl}/mgmtObjs");
@@ -34,10 +34,13 @@ pub(super) async fn play(
     let scls = format!("{}/scls", cast.base);
     player.expect(&[201], Request::post(&scl, &scls, XML, body::scl(id(&scl)))).await?;
 
-    player.begin("The controller contacts the edge", "The edge queries its device information and stores that below its scl.")?;
+    player.begin(
+        "The controller contacts the edge",
+        "The edge queries its device information and stores that below its scl.",
+    )?;
     controller.talk(player, &["0 BOOTSTRAP", "1 BOOT"], None).await?;
     let described = format!("{mgmt_objs}/deviceInfo");
-    player.until(200, Request::get(&scl, &described), patience.notification).await?;
+    player.until(200, Request::get(&scl, &described), timeout.notification).await?;
 
     player.begin(
         "New firmware is uploaded",
@@ -76,8 +79,8 @@ pub(super) async fn play(
     let ended = player.expect(&[200], Request::get(&scl, &instance)).await?;
     player.contains(&ended, "FINISHED")?;
     player.begin("The tree shows the new version", "The edge queried the device again after the restart.")?;
-    let answer = player.expect(&[200], Request::get(&scl, &described)).await?;
-    player.contains(&answer, &format!("firmwareVersion>{NEW}<"))?;
+    let response = player.expect(&[200], Request::get(&scl, &described)).await?;
+    player.contains(&response, &format!("firmwareVersion>{NEW}<"))?;
     player.begin("The controller is removed", "Its management objects are deleted with its scl.")?;
     player.expect(&[200, 204], Request::delete(&scl, &scl)).await?;
     Ok(())
@@ -128,8 +131,8 @@ impl Controller {
         let mut question = self.post(String::new()).await?;
         while let Some(name) = between(&question, "<soap-env:Body><cwmp:", ">") {
             messages.push(name.to_owned());
-            let answer = self.answer(name, &question);
-            question = self.post(answer).await?;
+            let response = self.answer(name, &question);
+            question = self.post(response).await?;
         }
         Ok(messages)
     }
@@ -141,11 +144,11 @@ impl Controller {
         if let Some(cookie) = &self.cookie {
             request.headers_mut().insert(header::COOKIE, cookie.clone());
         }
-        let answer = self.client.send(request, RESPONSE_TIMEOUT).await?;
-        if let Some(cookie) = answer.headers().get(header::SET_COOKIE) {
+        let response = self.client.send(request, RESPONSE_TIMEOUT).await?;
+        if let Some(cookie) = response.headers().get(header::SET_COOKIE) {
             self.cookie = Some(cookie.clone());
         }
-        Ok(String::from_utf8_lossy(answer.body()).into_owned())
+        Ok(String::from_utf8_lossy(response.body()).into_owned())
     }
 
     fn parameters(&self) -> [(String, &str); 5] {

@@ -2,8 +2,8 @@
 //! application talks only to the gateway (dIa); all others talk to the SCL in the network (mIa).
 
 use super::{
-    Parties, DemoError, Timeouts, body, id,
-    step::{StepRunner, Request, TEXT, XML},
+    DemoError, Parties, Timeouts, body, id,
+    step::{Request, StepRunner, TEXT, XML},
 };
 
 /// A gateway that takes part in the demo.
@@ -31,7 +31,7 @@ pub(super) async fn play(
     player: &mut StepRunner,
     cast: &Parties,
     gateway: &Participant,
-    patience: Timeouts,
+    timeout: Timeouts,
 ) -> Result<(), DemoError> {
     let network = player.origin().to_owned();
     let meter = format!("{}/applications/meter-{}", gateway.base, cast.suffix);
@@ -46,13 +46,13 @@ pub(super) async fn play(
             gateway.service_connection
         ),
     )?;
-    player.until(200, Request::get(&scl, &scl), patience.right).await?;
+    player.until(200, Request::get(&scl, &scl), timeout.right).await?;
     player.begin(
         "The gateway is reachable",
         "This is its scl, and link is its own sclBase. It accepts no inbound connections, so its m2mPoc is a \
          communicationChannel that it polls, which makes it ONLINE.",
     )?;
-    player.until(200, Request::get(&scl, &scl), patience.right).await?;
+    player.until(200, Request::get(&scl, &scl), timeout.right).await?;
     player.begin(
         "The gateway maintains the reverse resource",
         "The local scl that represents this SCL, in the gateway's own tree.",
@@ -94,8 +94,8 @@ pub(super) async fn play(
     )?;
     let below = readings.strip_prefix(&gateway.base).unwrap_or(&readings);
     let latest = format!("/{}{below}/latest/content", gateway.id);
-    let answer = player.until(200, Request::get(&reader, &latest), patience.notification).await?;
-    player.compare(&answer, MEASURED)?;
+    let response = player.until(200, Request::get(&reader, &latest), timeout.notification).await?;
+    player.compare(&response, MEASURED)?;
 
     player.begin(
         "The network application creates an inbox",
@@ -118,8 +118,8 @@ pub(super) async fn play(
     player.expect(&[201], Request::post(&meter, &onward, TEXT, SENT.to_owned())).await?;
     player.switch_scl(&network);
     player.begin("The network application reads the message", "From its own container.")?;
-    let answer = player.expect(&[200], Request::get(&reader, &format!("{inbox}/latest/content"))).await?;
-    player.compare(&answer, SENT)?;
+    let response = player.expect(&[200], Request::get(&reader, &format!("{inbox}/latest/content"))).await?;
+    player.compare(&response, SENT)?;
 
     player.begin("Both applications deregister", "The gateway stays registered until it is stopped.")?;
     player.expect(&[200, 204], Request::delete(&reader, &reader)).await?;

@@ -107,16 +107,16 @@ impl Printer {
         self.body(&request.body)
     }
 
-    pub(super) fn answer(&mut self, answer: &ReceivedResponse, right: bool) -> io::Result<()> {
+    pub(super) fn answer(&mut self, response: &ReceivedResponse, right: bool) -> io::Result<()> {
         let style = if right { Style::Right } else { Style::Wrong };
-        let reason = StatusCode::from_u16(answer.status).ok().and_then(|status| status.canonical_reason());
-        self.line(style, 3, format!("< {} {}", answer.status, reason.unwrap_or_default()).trim_end())?;
+        let reason = StatusCode::from_u16(response.status).ok().and_then(|status| status.canonical_reason());
+        self.line(style, 3, format!("< {} {}", response.status, reason.unwrap_or_default()).trim_end())?;
         for name in &SHOWN {
-            if let Some(value) = text(&answer.headers, name) {
+            if let Some(value) = text(&response.headers, name) {
                 self.line(style, 3, &format!("< {}: {value}", title(name.as_str())))?;
             }
         }
-        self.body(&answer.text())
+        self.body(&response.text())
     }
 
     pub(super) fn notification(&mut self, notification: &Notification) -> io::Result<()> {

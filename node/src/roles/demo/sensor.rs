@@ -3,8 +3,8 @@
 //! The sensor is simulated here, with the Device and Temperature objects.
 
 use super::{
-    Parties, DemoError, Timeouts, id,
-    step::{JSON, StepRunner, Request},
+    DemoError, Parties, Timeouts, id,
+    step::{JSON, Request, StepRunner},
 };
 use banyan_coap::protocol::{Code, Kind, Message, TEXT, option};
 use bytes::Bytes;
@@ -27,11 +27,11 @@ pub(super) async fn play(
     player: &mut StepRunner,
     cast: &Parties,
     edge: SocketAddr,
-    patience: Timeouts,
+    timeout: Timeouts,
 ) -> Result<(), DemoError> {
     let scl = format!("{}/scls/sensor-{}", cast.base, cast.suffix);
     let container = format!("{scl}/containers/temperature");
-    let mut sensor = Sensor::new(edge, patience.notification).await?;
+    let mut sensor = Sensor::new(edge, timeout.notification).await?;
 
     player.begin(
         "A room sensor registers over LwM2M",
@@ -42,21 +42,23 @@ pub(super) async fn play(
     sensor.observation =
         sensor.serve_until(player, "an observation", |message| path(message) == TEMPERATURE).await?.token;
     let description = Request::get(&scl, &format!("{scl}/mgmtObjs/deviceInfo"));
-    let answer = player.until(200, description, patience.notification).await?;
-    player.contains(&answer, "Room sensor")?;
+    let response = player.until(200, description, timeout.notification).await?;
+    player.contains(&response, "Room sensor")?;
 
-    player
-        .begin("The temperature is stored in a container", "The response to the Observe is the first instance.")?;
+    player.begin(
+        "The temperature is stored in a container",
+        "The response to the Observe is the first instance.",
+    )?;
     let latest = Request::get(&scl, &format!("{container}/contentInstances/latest"));
-    player.until(200, latest, patience.notification).await?;
+    player.until(200, latest, timeout.notification).await?;
 
     player.begin("The temperature rises", "The sensor notifies the edge, which acknowledges once the reading is stored, with its time and unit.")?;
     let notification = sensor.notify(SECOND).await?;
     let is_acknowledgement =
         |message: &Message| message.kind == Kind::Acknowledgement && message.id == notification;
     sensor.serve_until(player, "an acknowledgement", is_acknowledgement).await?;
-    let answer = player.expect(&[200], Request::get(&scl, &format!("{container}/readings"))).await?;
-    player.contains(&answer, SECOND)?;
+    let response = player.expect(&[200], Request::get(&scl, &format!("{container}/readings"))).await?;
+    player.contains(&response, SECOND)?;
 
     player.begin(
         "The sensor is restarted",

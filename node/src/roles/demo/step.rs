@@ -133,13 +133,17 @@ impl StepRunner {
     }
 
     /// Sends a request and checks that the response has one of these statuses.
-    pub(super) async fn expect(&mut self, statuses: &[u16], request: Request) -> Result<ReceivedResponse, DemoError> {
+    pub(super) async fn expect(
+        &mut self,
+        statuses: &[u16],
+        request: Request,
+    ) -> Result<ReceivedResponse, DemoError> {
         self.await_reader().await?;
         self.printer.request(&request)?;
-        let answer = self.send(&request).await?;
-        let right = statuses.contains(&answer.status);
-        self.printer.answer(&answer, right)?;
-        if right { Ok(answer) } else { Err(self.unexpected(statuses, &answer)) }
+        let response = self.send(&request).await?;
+        let right = statuses.contains(&response.status);
+        self.printer.answer(&response, right)?;
+        if right { Ok(response) } else { Err(self.unexpected(statuses, &response)) }
     }
 
     /// Repeats a request until the response has this status; prints only the last response.
@@ -153,23 +157,23 @@ impl StepRunner {
         self.printer.request(&request)?;
         let began = Instant::now();
         let mut attempts = 1;
-        let answer = loop {
-            let answer = self.send(&request).await?;
-            if answer.status == status || began.elapsed() >= within {
-                break answer;
+        let response = loop {
+            let response = self.send(&request).await?;
+            if response.status == status || began.elapsed() >= within {
+                break response;
             }
             attempts += 1;
             sleep(PAUSE).await;
         };
-        let right = answer.status == status;
-        self.printer.answer(&answer, right)?;
+        let right = response.status == status;
+        self.printer.answer(&response, right)?;
         if !right {
-            return Err(self.unexpected(&[status], &answer));
+            return Err(self.unexpected(&[status], &response));
         }
         if attempts > 1 {
             self.say(&format!("Succeeded after {attempts} attempts in {} ms.", began.elapsed().as_millis()))?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Checks that the body of a response equals `text`.
@@ -244,22 +248,22 @@ impl StepRunner {
         let request = builder
             .body(Bytes::from(request.body.clone()))
             .map_err(|_| DemoError::Address { given: uri.clone() })?;
-        let answer: Response<Bytes> =
+        let response: Response<Bytes> =
             self.client.send(request, RESPONSE_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
-        let (head, body) = answer.into_parts();
+        let (head, body) = response.into_parts();
         Ok(ReceivedResponse { status: head.status.as_u16(), headers: head.headers, body })
     }
 
-    fn unexpected(&self, statuses: &[u16], answer: &ReceivedResponse) -> DemoError {
+    fn unexpected(&self, statuses: &[u16], response: &ReceivedResponse) -> DemoError {
         let statuses: Vec<String> = statuses.iter().map(u16::to_string).collect();
         DemoError::Unexpected {
             step: self.step.clone(),
             expected: statuses.join(" or "),
-            answer: describe(answer),
+            answer: describe(response),
         }
     }
 }
 
-fn describe(answer: &ReceivedResponse) -> String {
-    format!("{} {}", answer.status, answer.text()).trim_end().to_owned()
+fn describe(response: &ReceivedResponse) -> String {
+    format!("{} {}", response.status, response.text()).trim_end().to_owned()
 }

@@ -142,8 +142,8 @@ impl MockScl {
         };
         for contact in contact.iter().cycle().take(contact.iter().len() * times) {
             let request = Request::post(contact).body(notify_of(&content)).expect("a contact");
-            let answer = self.client.send(request, Duration::from_secs(5)).await.expect("the demo listens");
-            assert_eq!(answer.status(), 204);
+            let response = self.client.send(request, Duration::from_secs(5)).await.expect("the demo listens");
+            assert_eq!(response.status(), 204);
         }
         (201, body)
     }
@@ -200,10 +200,10 @@ async fn play(fault: Fault, colour: bool) -> Play {
     let server: JoinHandle<()> =
         tokio::spawn(Server::default().serve(listener, Arc::clone(&pretender), future::pending()));
     let paper = CapturedOutput::default();
-    let patience = Timeouts { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
+    let timeout = Timeouts { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
     let printer = Printer::new(Box::new(paper.clone()), colour);
     let result =
-        perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, patience).await;
+        perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, timeout).await;
     server.abort();
     let printed = String::from_utf8(paper.0.lock().clone()).expect("text");
     let deleted = pretender.state.lock().deleted.clone();

@@ -53,7 +53,10 @@ impl fmt::Display for Greeting<'_> {
         ] {
             writeln!(f, "    curl -H 'From: meter'{body} {uri}")?;
         }
-        writeln!(f, "\nAnyone who can reach these ports has full access: do not expose them to the network.")?;
+        writeln!(
+            f,
+            "\nAnyone who can reach these ports has full access: do not expose them to the network."
+        )?;
         match data {
             Some(data) => write!(f, "The data is kept in {}.", data.display())?,
             None => write!(f, "The data is deleted on exit.")?,

@@ -24,8 +24,8 @@ pub(super) struct SecretFiles {
 
 impl SecretFiles {
     /// Creates the files that are missing.
-    pub(super) fn new(folder: &Path) -> Result<SecretFiles, DevError> {
-        Ok(SecretFiles { kek: secret(folder, "kek.hex")?, kmr: secret(folder, "gateway-kmr.hex")? })
+    pub(super) fn new(dir: &Path) -> Result<SecretFiles, DevError> {
+        Ok(SecretFiles { kek: secret(dir, "kek.hex")?, kmr: secret(dir, "gateway-kmr.hex")? })
     }
 
     /// Imports the gateway's root key into the cluster. The import is idempotent.
@@ -52,8 +52,8 @@ impl SecretFiles {
 }
 
 /// Writes the file of console users, with a new password at each start.
-pub(super) fn people(folder: &Path) -> Result<(PathBuf, String), DevError> {
-    let path = folder.join("people.toml");
+pub(super) fn people(dir: &Path) -> Result<(PathBuf, String), DevError> {
+    let path = dir.join("people.toml");
     let password = format!("{:016x}", rand::random::<u64>());
     let text = format!("[[people]]\nname = \"{PERSON}\"\npassword = \"{password}\"\n");
     let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
@@ -85,7 +85,7 @@ async fn ask(keys: &[Keys], kind: keys_question::Kind) -> Result<Option<keys_ans
         let mut last = KeysError::NotLeader { leader: None };
         for one in keys {
             match one.answer(v1::KeysQuestion { kind: Some(kind.clone()) }, until).await {
-                Ok(answer) => return Ok(answer.kind),
+                Ok(response) => return Ok(response.kind),
                 Err(error @ (KeysError::Refused(_) | KeysError::Unable(_))) => {
                     return Err(DevError::Keys(error));
                 }
@@ -104,16 +104,16 @@ fn refused(why: impl ToString) -> KeysError {
 }
 
 /// Creates a file with 32 random bytes in hexadecimal, readable only by its owner.
-fn secret(folder: &Path, name: &str) -> Result<PathBuf, DevError> {
-    let path = folder.join(name);
+fn secret(dir: &Path, name: &str) -> Result<PathBuf, DevError> {
+    let path = dir.join(name);
     let failed = |source| DevError::Folder { action: "write", path: path.clone(), source };
     let mut file = match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(path),
         Err(error) => return Err(failed(error)),
     };
-    let octets: Zeroizing<[u8; 32]> = Zeroizing::new(rand::random());
-    let text = Zeroizing::new(HEXLOWER.encode(octets.as_ref()));
+    let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(rand::random());
+    let text = Zeroizing::new(HEXLOWER.encode(bytes.as_ref()));
     file.write_all(text.as_bytes()).map_err(failed)?;
     Ok(path)
 }

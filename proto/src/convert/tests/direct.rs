@@ -64,9 +64,9 @@ proptest! {
     ) {
         for original in [created(response).0, usual().1, usual().2] {
             let mut bytes = original.to_vec();
-            for (at, octet) in &changes {
+            for (at, byte) in &changes {
                 let at = at.index(bytes.len());
-                bytes[at] = *octet;
+                bytes[at] = *byte;
             }
             check(&bytes.clone().into());
             bytes.truncate(cut.index(bytes.len()));
@@ -97,13 +97,13 @@ fn created(response: ResponsePrimitive) -> (Bytes, Representation) {
 
 /// Returns the encoded response, request and command of a typical create.
 fn usual() -> (Bytes, Bytes, Bytes) {
-    let answer = ResponsePrimitive {
+    let response = ResponsePrimitive {
         resource_uri: Some("/m2m/containers/c/contentInstances/ci-1".to_owned()),
         etag: Some("1".to_owned()),
         last_modified: Some(Timestamp(1_370_001_720_123)),
         ..ResponsePrimitive::status(StatusCode::Created)
     };
-    let (answer, body) = created(answer);
+    let (response, body) = created(response);
     let entity = Entity("/m2m/applications/meter".to_owned());
     let container = Path::parse("containers/c").expect("a path");
     let request = RequestPrimitive {
@@ -120,7 +120,7 @@ fn usual() -> (Bytes, Bytes, Bytes) {
         trace: None,
     };
     let request = v1::RequestPrimitive::from(request).encode_to_vec().into();
-    (answer, request, v1::Command::from(command).encode_to_vec().into())
+    (response, request, v1::Command::from(command).encode_to_vec().into())
 }
 
 #[test]

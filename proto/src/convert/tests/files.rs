@@ -27,10 +27,7 @@ fn asked_to(what: &str) -> bool {
 pub(super) fn check(name: &str, text: &str) {
     let file = golden().join(THIS).join(name);
     if asked_to("rewrite") {
-        assert!(
-            !released().contains_key(THIS),
-            "{THIS} has been released: bump the workspace version"
-        );
+        assert!(!released().contains_key(THIS), "{THIS} has been released: bump the workspace version");
         fs::create_dir_all(golden().join(THIS)).expect("the golden directory is writable");
         fs::write(&file, text).expect("the golden directory is writable");
     }
@@ -47,13 +44,13 @@ pub(super) fn check(name: &str, text: &str) {
 /// Returns the files of each release by name.
 pub(super) fn of_all_releases() -> BTreeMap<String, BTreeMap<String, String>> {
     let name = |path: &Path| path.file_name().expect("an entry has a name").to_string_lossy().into_owned();
-    let entries = |folder: &Path| {
-        let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    let entries = |dir: &Path| {
+        let entries = fs::read_dir(dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display()));
         entries.map(|entry| entry.expect("readable").path()).collect::<Vec<_>>()
     };
     let read = |path: PathBuf| (name(&path), fs::read_to_string(&path).expect("golden files are text"));
-    let folders = entries(&golden()).into_iter().filter(|path| path.is_dir());
-    folders.map(|folder| (name(&folder), entries(&folder).into_iter().map(read).collect())).collect()
+    let dirs = entries(&golden()).into_iter().filter(|path| path.is_dir());
+    dirs.map(|dir| (name(&dir), entries(&dir).into_iter().map(read).collect())).collect()
 }
 
 fn digest(files: &BTreeMap<String, String>) -> String {
@@ -75,30 +72,30 @@ fn released() -> BTreeMap<String, String> {
 /// Returns the changes in files of published releases.
 fn changed(
     released: &BTreeMap<String, String>,
-    folders: &BTreeMap<String, BTreeMap<String, String>>,
+    dirs: &BTreeMap<String, BTreeMap<String, String>>,
     this: &str,
 ) -> Vec<String> {
-    let went_out = released.iter().filter_map(|(release, expected)| match folders.get(release) {
+    let went_out = released.iter().filter_map(|(release, expected)| match dirs.get(release) {
         None => Some(format!("the files of {release} are gone")),
         Some(files) if digest(files) != *expected => Some(format!("the files of {release} have changed")),
         Some(_) => None,
     });
-    let unknown = folders.keys().filter(|release| *release != this && !released.contains_key(*release));
+    let unknown = dirs.keys().filter(|release| *release != this && !released.contains_key(*release));
     went_out.chain(unknown.map(|release| format!("{release} has not been released"))).collect()
 }
 
 #[test]
 fn golden_files_of_published_releases_are_unchanged() {
-    let folders = of_all_releases();
+    let dirs = of_all_releases();
     let mut released = released();
     if asked_to("release") && !released.contains_key(THIS) {
-        released.insert(THIS.to_owned(), digest(&folders[THIS]));
+        released.insert(THIS.to_owned(), digest(&dirs[THIS]));
         let path = golden().join("released.txt");
         let text = fs::read_to_string(&path).expect("just read");
         fs::write(&path, format!("{text}{THIS} {}\n", released[THIS]))
             .expect("the golden directory is writable");
     }
-    assert_eq!(changed(&released, &folders, THIS), Vec::<String>::new());
+    assert_eq!(changed(&released, &dirs, THIS), Vec::<String>::new());
 }
 
 #[test]

@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_64;
 fn generated_code_is_current() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = BTreeMap::new();
-    for folder in ["banyan/v1", "src/generated"] {
-        for file in fs::read_dir(package.join(folder)).expect("the directory exists") {
-            let name = format!("{folder}/{}", file.expect("readable").file_name().to_string_lossy());
+    for dir in ["banyan/v1", "src/generated"] {
+        for file in fs::read_dir(package.join(dir)).expect("the directory exists") {
+            let name = format!("{dir}/{}", file.expect("readable").file_name().to_string_lossy());
             let digest = xxh3_64(&fs::read(package.join(&name)).expect("readable"));
             found.insert(name, format!("{digest:016x}"));
         }

@@ -136,13 +136,13 @@ impl Attack {
 /// Holds a socket open for as long as the server allows.
 async fn slow(mut stream: TcpStream, begin: &[u8], trickle: bool, tally: &Tally) -> io::Result<String> {
     stream.write_all(begin).await?;
-    let mut answer = [0; 64];
+    let mut response = [0; 64];
     for second in 0_u64.. {
         if second == 1 {
             *tally.lock().entry("held for a second or longer".to_owned()).or_default() += 1;
         }
-        match timeout(Duration::from_secs(1), stream.read(&mut answer)).await {
-            Ok(read) => return Ok(summary(&answer[..read?])),
+        match timeout(Duration::from_secs(1), stream.read(&mut response)).await {
+            Ok(read) => return Ok(summary(&response[..read?])),
             Err(_) if trickle => stream.write_all(b"x").await?,
             Err(_) => {}
         }
@@ -153,21 +153,21 @@ async fn slow(mut stream: TcpStream, begin: &[u8], trickle: bool, tally: &Tally)
 /// Sends a request and returns the response, read to the end of the connection.
 async fn send_request(mut stream: TcpStream, request: &[u8]) -> io::Result<String> {
     stream.write_all(request).await?;
-    let mut answer = Vec::new();
-    let result = timeout(RESPONSE_TIMEOUT, stream.read_to_end(&mut answer)).await;
+    let mut response = Vec::new();
+    let result = timeout(RESPONSE_TIMEOUT, stream.read_to_end(&mut response)).await;
     let end = match result {
         Ok(Ok(_)) => "closed",
         Ok(Err(_)) => "reset",
         Err(_) => "left open",
     };
-    Ok(format!("{}, {end}", summary(&answer)))
+    Ok(format!("{}, {end}", summary(&response)))
 }
 
-fn summary(answer: &[u8]) -> String {
-    match answer.strip_prefix(b"HTTP/1.1 ") {
+fn summary(response: &[u8]) -> String {
+    match response.strip_prefix(b"HTTP/1.1 ") {
         Some(rest) => String::from_utf8_lossy(&rest[..rest.len().min(3)]).into_owned(),
-        None if answer.first() == Some(&21) => "alert".to_owned(),
-        None if answer.is_empty() => "closed without a response".to_owned(),
+        None if response.first() == Some(&21) => "alert".to_owned(),
+        None if response.is_empty() => "closed without a response".to_owned(),
         None => "unrecognized response".to_owned(),
     }
 }

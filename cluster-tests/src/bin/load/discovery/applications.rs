@@ -25,19 +25,16 @@ const READY_WITHIN: Duration = Duration::from_secs(1_800);
 ///
 /// # Errors
 /// An application cannot be created, or a response is unexpected.
-pub(crate) async fn run(
-    folder: &Path,
-    sizes: &[u64],
-    copied: Option<u64>,
-    shards: u64,
-) -> Result<(), String> {
+pub(crate) async fn run(dir: &Path, sizes: &[u64], copied: Option<u64>, shards: u64) -> Result<(), String> {
     if !sizes.is_sorted() || sizes.first().is_none_or(|first| *first < HITS) {
         return Err(format!("--applications: expected ascending numbers of at least {HITS}, got {sizes:?}"));
     }
     if copied.is_some_and(|size| sizes.last().is_some_and(|last| *last <= HITS || size < *last)) {
-        return Err(format!("--copied must be at least the last number in --applications, which must exceed {HITS}"));
+        return Err(format!(
+            "--copied must be at least the last number in --applications, which must exceed {HITS}"
+        ));
     }
-    let mut cluster = prepare(folder.join("applications"), shards, None);
+    let mut cluster = prepare(dir.join("applications"), shards, None);
     start(&mut cluster).await?;
     let edge = cluster.edges().swap_remove(0);
     create_owner(&edge).await?;
@@ -60,18 +57,18 @@ pub(crate) async fn run(
         println!("discovery of {HITS}: median {:.2?}", median_discovery(&edge).await?);
         println!("{}", listing::measure(&cluster, &edge, "/m2m/applications").await?);
 
-        let backup = folder.join(format!("backup-{size}"));
+        let backup = dir.join(format!("backup-{size}"));
         restart_and_back_up(&mut cluster, size, &backup).await?;
-        restore_cluster(folder.join(format!("restored-{size}")), shards, backup, size).await?;
+        restore_cluster(dir.join(format!("restored-{size}")), shards, backup, size).await?;
     }
     drop(cluster);
     let Some(size) = copied else { return Ok(()) };
 
     println!("\n{size} applications, most of them copied, in {shards} shards on one node");
-    let backup = folder.join("copies");
-    let original = folder.join(format!("backup-{filled}"));
+    let backup = dir.join("copies");
+    let original = dir.join(format!("backup-{filled}"));
     copies::write(&original, &backup, filled - 1, filled..size).await.map_err(|error| error.to_string())?;
-    let mut cluster = restore_cluster(folder.join("copied"), shards, backup.clone(), size).await?;
+    let mut cluster = restore_cluster(dir.join("copied"), shards, backup.clone(), size).await?;
     // Free the disk space for the next backup.
     std::fs::remove_dir_all(&backup).map_err(text)?;
     let memory = resident_bytes(cluster.node_pids()[0]).map_err(text)?;
@@ -80,10 +77,9 @@ pub(crate) async fn run(
     restart_and_back_up(&mut cluster, size, &backup).await
 }
 
-fn prepare(folder: PathBuf, shards: u64, restore: Option<PathBuf>) -> Cluster {
+fn prepare(dir: PathBuf, shards: u64, restore: Option<PathBuf>) -> Cluster {
     let log = "warn".to_owned();
-    let config =
-        Config { nodes: 1, edges: 1, shards, folder: Some(folder), restore, log, ..Config::default() };
+    let config = Config { nodes: 1, edges: 1, shards, folder: Some(dir), restore, log, ..Config::default() };
     Cluster::prepare(binaries::build(), config)
 }
 
@@ -98,8 +94,8 @@ async fn restart_and_back_up(cluster: &mut Cluster, size: u64, backup: &Path) ->
     Ok(())
 }
 
-async fn restore_cluster(folder: PathBuf, shards: u64, backup: PathBuf, size: u64) -> Result<Cluster, String> {
-    let mut cluster = prepare(folder, shards, Some(backup));
+async fn restore_cluster(dir: PathBuf, shards: u64, backup: PathBuf, size: u64) -> Result<Cluster, String> {
+    let mut cluster = prepare(dir, shards, Some(backup));
     println!("restore from the backup: {:.2?}", start(&mut cluster).await?);
     check(&cluster.edges()[0], size).await?;
     Ok(cluster)

@@ -36,8 +36,11 @@ pub(super) async fn write(
         part.slots.is_some_and(|slots| (slots.first_slot..=slots.last_slot).contains(&slot))
     };
     let original = Application::numbered(original);
-    let home =
-        manifest.parts.iter().find(|part| owns(part, original.slot)).ok_or("no shard contains the application to copy")?;
+    let home = manifest
+        .parts
+        .iter()
+        .find(|part| owns(part, original.slot))
+        .ok_or("no shard contains the application to copy")?;
     let mut records = records_of(&std::fs::read(from.join(&home.file))?)?;
     records.retain(|(key, _)| position(key, original.name.as_bytes()).is_some());
     let slots: Vec<(u64, u64)> = numbers.map(|number| (Application::numbered(number).slot, number)).collect();

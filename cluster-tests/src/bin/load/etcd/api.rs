@@ -61,7 +61,7 @@ impl Client {
     {
         self.0.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let path = PathAndQuery::from_static(path);
-        let answer = self.0.unary(Request::new(request), path, ProstCodec::default()).await?;
-        Ok(answer.into_inner())
+        let response = self.0.unary(Request::new(request), path, ProstCodec::default()).await?;
+        Ok(response.into_inner())
     }
 }

@@ -294,7 +294,10 @@ async fn send_until(stream: &mut TcpStream, bytes: &[u8], expected: &[u8]) -> io
     let mut response = Vec::new();
     while find(&response, expected).is_none() {
         if stream.read_buf(&mut response).await? == 0 {
-            return Err(io::Error::other(format!("connection closed after receiving {}", response.escape_ascii())));
+            return Err(io::Error::other(format!(
+                "connection closed after receiving {}",
+                response.escape_ascii()
+            )));
         }
     }
     Ok(())

@@ -34,9 +34,9 @@ impl Client {
         let shards = || self.map().borrow().as_ref().map_or_else(Vec::new, |map| map.shards.extents());
         loop {
             let extents = shards();
-            let answer = ask(extents.clone()).await;
+            let response = ask(extents.clone()).await;
             if shards() == extents {
-                return answer;
+                return response;
             }
         }
     }
@@ -48,7 +48,12 @@ impl Client {
         deadline: Instant,
     ) -> Result<Vec<answer::What>, RequestError> {
         let ask = |shards: Vec<Extent>| {
-            self.ask_shards(question, shards.into_iter().map(Into::into).collect(), FAN_OUT_CONCURRENCY_MAX, deadline)
+            self.ask_shards(
+                question,
+                shards.into_iter().map(Into::into).collect(),
+                FAN_OUT_CONCURRENCY_MAX,
+                deadline,
+            )
         };
         Ok(self.of_all(ask).await?.into_iter().map(|(_, answer)| answer).collect())
     }
@@ -184,9 +189,9 @@ impl Client {
             return joined(self.ask_all_shards(&question, deadline).await?);
         };
         let places: BTreeSet<Slot> = entries.iter().map(|entry| scl_path(&entry.id).slot()).collect();
-        let answers = stream::iter(places)
+        let responses = stream::iter(places)
             .map(|place| self.internal(RequestTarget::Slot(place), question.clone(), deadline));
-        joined(answers.buffer_unordered(FAN_OUT_CONCURRENCY_MAX).try_collect().await?)
+        joined(responses.buffer_unordered(FAN_OUT_CONCURRENCY_MAX).try_collect().await?)
     }
 
     /// Returns the first `limit` registered SCLs of each shard, sorted by id.
@@ -204,9 +209,9 @@ impl Client {
 }
 
 /// Merges the SCLs from all responses and removes duplicates.
-fn joined(answers: Vec<answer::What>) -> Result<Vec<NamedReference>, RequestError> {
+fn joined(responses: Vec<answer::What>) -> Result<Vec<NamedReference>, RequestError> {
     let mut scls: Vec<NamedReference> = Vec::new();
-    for answer in answers {
+    for answer in responses {
         match answer {
             answer::What::Members(members) => {
                 scls.extend(convert::members(members)?.into_iter().map(|(_, scl)| scl));

@@ -44,8 +44,8 @@ impl Client {
     pub async fn taken(&self, channel: &Path, sequence: u64, deadline: Instant) -> Result<(), RequestError> {
         let target = RequestTarget::Slot(channel.slot());
         let confirmation = v1::Taken { channel: Some(channel.into()), sequence };
-        let answer = self.internal(target, v1::internal::Kind::Taken(confirmation), deadline).await?;
-        response(answer).map(drop)
+        let reply = self.internal(target, v1::internal::Kind::Taken(confirmation), deadline).await?;
+        response(reply).map(drop)
     }
 
     /// Sends a requestNotify through a communicationChannel and waits for the channel's owner. Returns a response whose
@@ -69,8 +69,8 @@ impl Client {
         let kind = v1::internal::Kind::Through(through);
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
         // The request waits for a poll, so only a broken stream triggers a retry at the next leader.
-        let patience = deadline.saturating_duration_since(Instant::now());
+        let timeout = deadline.saturating_duration_since(Instant::now());
         let target = RequestTarget::Slot(channel.slot());
-        response(self.ask_with_timeout(target, what, bytes, RequestIdSource::Own, deadline, patience).await?)
+        response(self.ask_with_timeout(target, what, bytes, RequestIdSource::Own, deadline, timeout).await?)
     }
 }

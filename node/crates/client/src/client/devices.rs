@@ -53,8 +53,8 @@ impl Client {
     ) -> Result<(), RequestError> {
         let target = RequestTarget::Slot(mgmt_objs.slot());
         let report = v1::ParametersChanged { device: Some(mgmt_objs.into()), number, fault, messages };
-        let answer = self.internal(target, v1::internal::Kind::ParametersChanged(report), deadline).await?;
-        response(answer).map(drop)
+        let reply = self.internal(target, v1::internal::Kind::ParametersChanged(report), deadline).await?;
+        response(reply).map(drop)
     }
 
     /// Returns the resources with store-and-forward policies below a mgmtObjs collection.

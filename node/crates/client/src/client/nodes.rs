@@ -55,7 +55,7 @@ impl Client {
         nodes_at_once: usize,
         deadline: Instant,
     ) -> Result<Vec<(Extent, What)>, RequestError> {
-        let mut answers = Vec::with_capacity(places.len());
+        let mut responses = Vec::with_capacity(places.len());
         for _ in 0..ROUNDS {
             let map = self.inner.shared.map().filter(|map| Feature::NodeQuestions.is_in(&map.features));
             let Some(map) = map else { break };
@@ -66,7 +66,7 @@ impl Client {
             while let Some(outcome) = outcomes.try_next().await? {
                 for (place, answer) in outcome {
                     match answer {
-                        Some(answer) => answers.push((place.shard, answer)),
+                        Some(answer) => responses.push((place.shard, answer)),
                         None => places.push(place),
                     }
                 }
@@ -74,8 +74,8 @@ impl Client {
         }
         let singles = stream::iter(places).map(|place| self.ask_shard(question, place, deadline));
         let singles: Vec<_> = singles.buffer_unordered(SINGLE_SHARD_CONCURRENCY_MAX).try_collect().await?;
-        answers.extend(singles);
-        Ok(answers)
+        responses.extend(singles);
+        Ok(responses)
     }
 
     /// Groups shards by their presumed leader. Shards without a reachable replica stay in `places`.
@@ -115,15 +115,17 @@ impl Client {
         let what =
             submission::What::Internal(v1::Internal { kind: Some(Kind::NodeQuestion(Box::new(question))) });
         let trace = banyan_trace::current();
-        let question = OutboundRequest { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
+        let question =
+            OutboundRequest { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
         let answer = async { shared.link(node)?.send(question)?.await };
-        let answers = match tokio::time::timeout_at(deadline.min(Instant::now() + ATTEMPT_TIMEOUT), answer).await {
-            Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
-            other => {
-                tracing::debug!(%node, answer = ?other, "batched shard query failed");
-                return Ok(places.into_iter().map(|place| (place, None)).collect());
-            }
-        };
+        let answers =
+            match tokio::time::timeout_at(deadline.min(Instant::now() + ATTEMPT_TIMEOUT), answer).await {
+                Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
+                other => {
+                    tracing::debug!(%node, answer = ?other, "batched shard query failed");
+                    return Ok(places.into_iter().map(|place| (place, None)).collect());
+                }
+            };
         let outcome_of = |(place, answer): (ShardPlace, v1::Answer)| match answer.what {
             Some(What::NotLeader(hint)) => {
                 match hint.leader {

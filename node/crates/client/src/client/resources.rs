@@ -75,8 +75,8 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<Representation>, RequestError> {
         let target = RequestTarget::Slot(path.slot());
-        let answer = self.internal(target, v1::internal::Kind::AccessRight(path.into()), deadline).await?;
-        let response = response(answer)?;
+        let reply = self.internal(target, v1::internal::Kind::AccessRight(path.into()), deadline).await?;
+        let response = response(reply)?;
         match (response.status, response.body) {
             (StatusCode::Ok, Body::Representation(representation)) => Ok(Some(representation)),
             (StatusCode::NotFound, _) => Ok(None),

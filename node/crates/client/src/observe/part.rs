@@ -1,6 +1,6 @@
 //! The part of a watch that follows one shard across leader changes.
 
-use super::{Arrival, Observation, BACKOFF_MAX, progress::Progress};
+use super::{Arrival, BACKOFF_MAX, Observation, progress::Progress};
 use crate::{Client, RequestError, request::ATTEMPT_TIMEOUT, target::RequestTarget};
 use banyan_model::{
     Path, Timestamp,

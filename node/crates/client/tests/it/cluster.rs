@@ -196,9 +196,9 @@ impl submit_server::Submit for Node {
         &self,
         request: Request<Streaming<v1::SubmitFrame>>,
     ) -> Result<Response<Answers>, Status> {
-        let (answers, outgoing) = mpsc::channel(1_024);
+        let (responses, outgoing) = mpsc::channel(1_024);
         let node = self.clone();
-        tokio::spawn(node.serve(request.into_inner(), answers));
+        tokio::spawn(node.serve(request.into_inner(), responses));
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }
 }
@@ -208,7 +208,7 @@ impl Node {
     async fn serve(
         self,
         mut frames: Streaming<v1::SubmitFrame>,
-        answers: mpsc::Sender<Result<v1::AnswerFrame, Status>>,
+        responses: mpsc::Sender<Result<v1::AnswerFrame, Status>>,
     ) {
         // An unresponsive node keeps the stream open.
         while let Ok(Some(frame)) = frames.message().await {
@@ -219,7 +219,7 @@ impl Node {
                 let Some(what) = self.act(act, &name) else { return };
                 let Some(what) = what else { continue };
                 let answers_of_one = vec![v1::Answer { correlation, what: what.0 }];
-                if answers.send(Ok(v1::AnswerFrame { answers: answers_of_one })).await.is_err() {
+                if responses.send(Ok(v1::AnswerFrame { answers: answers_of_one })).await.is_err() {
                     return;
                 }
             }

@@ -145,8 +145,8 @@ async fn requests_at_a_frozen_leader_go_to_the_next_one_soon_after_its_election(
     assert!(checks() < 2 * REQUESTS, "one request checks the leader on behalf of all waiting requests");
     cluster.state().leader = 3;
     let elected = Instant::now();
-    for answer in join_all(waiting).await {
-        assert_eq!(answer.expect("no panic"), "created by node 3");
+    for response in join_all(waiting).await {
+        assert_eq!(response.expect("no panic"), "created by node 3");
     }
     assert!(elected.elapsed() < Duration::from_millis(600), "{:?}", elected.elapsed());
 }
@@ -197,7 +197,8 @@ async fn check(first: Vec<Act>, then: Act, method: Method, expected: &str) {
     cluster.state().chooser = Some(Box::new(move |_, times| first.get(times).unwrap_or(&then).clone()));
     // Cases that finish before the deadline get a generous one, because a write that is still pending at the deadline
     // has an unknown outcome.
-    let ends_by_deadline = expected == "outcome unknown" || expected.ends_with("timed out waiting for a response");
+    let ends_by_deadline =
+        expected == "outcome unknown" || expected.ends_with("timed out waiting for a response");
     let millis = if ends_by_deadline { 2_500 } else { 60_000 };
     let began = Instant::now();
     let result = client.submit(request("w", method), within(millis)).await;
@@ -269,7 +270,9 @@ async fn nothing_is_misreported_whatever_the_nodes_do() {
             match result {
                 Ok(_) => assert!(done.contains(name), "seed {seed}: {name} was reported as executed"),
                 Err(RequestError::OutcomeUnknown { .. }) => {}
-                Err(error) => assert!(!done.contains(name), "seed {seed}: {name} was executed but reported as {error}"),
+                Err(error) => {
+                    assert!(!done.contains(name), "seed {seed}: {name} was executed but reported as {error}")
+                }
             }
         }
         let ids: BTreeSet<_> = cluster.state().seen.iter().map(|seen| seen.id).collect();

@@ -48,18 +48,21 @@ impl Block {
     }
 
     /// Returns this block of a response. `has_more` is ignored.
-    pub fn cut(mut self, answer: &Message) -> Message {
-        self.size = fitting_size(self.size, answer);
-        let length = answer.payload.len();
+    pub fn cut(mut self, response: &Message) -> Message {
+        self.size = fitting_size(self.size, response);
+        let length = response.payload.len();
         if self.offset == 0 && length <= self.size {
-            return answer.clone();
+            return response.clone();
         }
         if self.offset >= length {
-            return Message::diagnostic(Code::BAD_OPTION, "Block2: the block is past the end of the response");
+            return Message::diagnostic(
+                Code::BAD_OPTION,
+                "Block2: the block is past the end of the response",
+            );
         }
         let end = length.min(self.offset + self.size);
-        let mut part = answer.clone();
-        part.payload = answer.payload.slice(self.offset..end);
+        let mut part = response.clone();
+        part.payload = response.payload.slice(self.offset..end);
         Block { has_more: end < length, ..self }.write(option::BLOCK2, &mut part);
         if self.offset == 0 {
             part.set_number(option::SIZE2, u32::try_from(length).unwrap_or(u32::MAX));
@@ -111,7 +114,10 @@ impl Blocks {
             }
             // Only a GET is safe to execute again.
             if request.code != Code::GET {
-                return Step::Reply(Message::diagnostic(Code::INCOMPLETE, "Block2: the response is not cached on this edge"));
+                return Step::Reply(Message::diagnostic(
+                    Code::INCOMPLETE,
+                    "Block2: the response is not cached on this edge",
+                ));
             }
         }
         match Block::of(request, option::BLOCK1) {
@@ -122,19 +128,19 @@ impl Blocks {
     }
 
     /// Returns the first or the requested block of a response, and caches the response for later blocks.
-    pub fn answer(&self, key: u64, request: &Message, mut answer: Message, size: usize) -> Message {
+    pub fn answer(&self, key: u64, request: &Message, mut response: Message, size: usize) -> Message {
         let block = wanted_block(request, size).unwrap_or(Block { offset: 0, size, has_more: false });
-        if answer.payload.len() > fitting_size(block.size, &answer) && answer.code.is_success() {
-            if answer.value(option::ETAG).is_none() {
-                answer.add(option::ETAG, entity_tag(&answer.payload));
+        if response.payload.len() > fitting_size(block.size, &response) && response.code.is_success() {
+            if response.value(option::ETAG).is_none() {
+                response.add(option::ETAG, entity_tag(&response.payload));
             }
             let mut share = Share::default();
-            if let Err(refusal) = self.budget.grow(&mut share, answer.payload.len()) {
+            if let Err(refusal) = self.budget.grow(&mut share, response.payload.len()) {
                 return Message::diagnostic(Code::SERVICE_UNAVAILABLE, refusal.info);
             }
-            keep(&self.answers, key, answer.clone(), share);
+            keep(&self.answers, key, response.clone(), share);
         }
-        let mut reply = if answer.code.is_success() { block.cut(&answer) } else { answer };
+        let mut reply = if response.code.is_success() { block.cut(&response) } else { response };
         if let Some(last) = Block::of(request, option::BLOCK1).filter(|_| reply.code.is_success()) {
             last.write(option::BLOCK1, &mut reply);
         }
@@ -264,10 +270,10 @@ mod tests {
     fn a_block_leaves_room_for_long_options() {
         for (location_bytes, length, size) in [(10, 2_000, 1_024), (100, 2_000, 512), (100, 1_000, 512)] {
             let blocks = Blocks::new(Budget::new(1 << 20), 64);
-            let mut answer = Message::diagnostic(Code::CREATED, "x".repeat(length));
-            answer.add(option::LOCATION_PATH, "y".repeat(location_bytes));
+            let mut response = Message::diagnostic(Code::CREATED, "x".repeat(length));
+            response.add(option::LOCATION_PATH, "y".repeat(location_bytes));
             let mut request = Message::new(Code::POST);
-            assert_eq!(blocks.answer(1, &request, answer, 1_024).payload.len(), size);
+            assert_eq!(blocks.answer(1, &request, response, 1_024).payload.len(), size);
             Block { offset: size, size, has_more: false }.write(option::BLOCK2, &mut request);
             assert!(
                 matches!(blocks.receive(1, &request, 1_024), Step::Reply(reply) if reply.code == Code::CREATED)

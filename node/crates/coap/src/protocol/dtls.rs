@@ -271,8 +271,9 @@ impl DtlsListener {
     ) {
         let address = path.peer;
         let handshake = async { Handshake::new(&self, path, prelude)?.finish(&mut datagrams).await };
-        let result =
-            timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
+        let result = timeout(HANDSHAKE_TIMEOUT, handshake)
+            .await
+            .unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
         drop(datagrams);
         let mut peers = self.peers.lock();
         if peers.handshakes.get(&address).is_some_and(|(_, sender)| sender.is_closed()) {

@@ -284,13 +284,13 @@ impl Link {
         first_pause: Duration,
         transmissions: usize,
     ) -> Result<Message, LinkError> {
-        let (_guard, mut answer) = wait_for(&self.endpoint.acknowledgements, (self.id(), message.id));
+        let (_guard, mut response) = wait_for(&self.endpoint.acknowledgements, (self.id(), message.id));
         let datagram = message.to_datagram();
         let mut pause = first_pause.mul_f64(rand::random_range(1.0..1.5));
         for _ in 0..transmissions {
             self.send_datagram(&datagram)?;
-            if let Ok(answer) = timeout(pause, &mut answer).await {
-                return answer.map_err(|_| LinkError::Silent);
+            if let Ok(response) = timeout(pause, &mut response).await {
+                return response.map_err(|_| LinkError::Silent);
             }
             pause *= 2;
         }

@@ -88,7 +88,10 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
         Code::PUT => Method::PUT,
         Code::DELETE => Method::DELETE,
         _ => {
-            return Err(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "method must be GET, POST, PUT or DELETE"));
+            return Err(Message::diagnostic(
+                Code::METHOD_NOT_ALLOWED,
+                "method must be GET, POST, PUT or DELETE",
+            ));
         }
     };
     let mut fields = fields_of(message);
@@ -132,7 +135,8 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
     *request.uri_mut() = Uri::try_from(target).map_err(|error| bad(format!("targetID: {error}")))?;
     for (name, value) in fields {
         let field = HeaderName::try_from(&name).ok().zip(HeaderValue::try_from(value).ok());
-        let (name, value) = field.ok_or_else(|| bad(format!("{name}: must not contain control characters")))?;
+        let (name, value) =
+            field.ok_or_else(|| bad(format!("{name}: must not contain control characters")))?;
         request.headers_mut().append(name, value);
     }
     Ok(request)

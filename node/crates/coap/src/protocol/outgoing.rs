@@ -130,7 +130,7 @@ fn to_coap(request: &Request<Bytes>) -> Result<Message, Message> {
     let hops: usize = headers
         .get_all(header::VIA)
         .iter()
-        .map(|via| via.as_bytes().split(|octet| *octet == b',').count())
+        .map(|via| via.as_bytes().split(|byte| *byte == b',').count())
         .sum();
     if hops >= HOPS_MAX {
         return Err(Message::diagnostic(Code::HOP_LIMIT_REACHED, "Hop-Limit: forwarding loop detected"));
@@ -184,8 +184,8 @@ fn add_conditions(request: &Request<Bytes>, message: &mut Message) -> Result<(),
     }
     for tag in text(headers, "if-match").into_iter().flat_map(|tags| tags.split(',')).map(str::trim) {
         let hex = if tag == "*" { "" } else { tag.trim_matches('"') };
-        let octets = HEXLOWER.decode(hex.as_bytes()).ok().filter(|octets| octets.len() <= 8);
-        message.add(option::IF_MATCH, octets.ok_or_else(failed)?);
+        let bytes = HEXLOWER.decode(hex.as_bytes()).ok().filter(|bytes| bytes.len() <= 8);
+        message.add(option::IF_MATCH, bytes.ok_or_else(failed)?);
     }
     match text(headers, "if-none-match") {
         Some("*") => message.add(option::IF_NONE_MATCH, Bytes::new()),

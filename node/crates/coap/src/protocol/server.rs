@@ -206,9 +206,8 @@ impl Server {
             if message.code.is_response() {
                 server.service.notified(message, &link).await;
             } else {
-                let answer = if is_admitted { server.answer(&link, &message, None).await } else { None };
-                let Answer { message: mut response, on_sent } =
-                    answer.unwrap_or_else(|| unavailable().into());
+                let reply = if is_admitted { server.answer(&link, &message, None).await } else { None };
+                let Answer { message: mut response, on_sent } = reply.unwrap_or_else(|| unavailable().into());
                 response.token = message.token;
                 if link.send(&response).is_ok() {
                     on_sent.into_iter().for_each(|on_sent| on_sent());
@@ -247,24 +246,24 @@ impl Server {
         let is_confirmable = request.kind == Kind::Confirmable;
         let may_reach_others = link.session().is_none() && is_confirmable && request.code != Code::GET;
         let number = may_reach_others.then(|| number_of(link, datagram));
-        let mut answer = pin!(async {
+        let mut response = pin!(async {
             let Answer { message, on_sent } = self.answer(link, &request, number).await?;
             Some(self.limit_amplification(link, &request, message, on_sent).await)
         });
         let mut is_separate = false;
-        let answer = match timeout(SEPARATE_AFTER, &mut answer).await {
-            Ok(answer) => answer,
+        let response = match timeout(SEPARATE_AFTER, &mut response).await {
+            Ok(response) => response,
             Err(_) => {
                 // A separate response is retransmitted, which an unverified source must not be able to trigger.
                 is_separate = is_confirmable && link.is_proved() && !self.service.needs_silence(&request);
                 if is_separate {
                     self.acknowledge(link, &request, hash);
                 }
-                answer.await
+                response.await
             }
         };
         let Some(Answer { mut message, on_sent }) =
-            answer.or_else(|| is_separate.then(|| unavailable().into()))
+            response.or_else(|| is_separate.then(|| unavailable().into()))
         else {
             self.counters.dropped.inc();
             return self.replies.forget(hash);
@@ -297,8 +296,8 @@ impl Server {
         match self.blocks.receive(key, request, size) {
             Step::Reply(reply) => Some(reply.into()),
             Step::CarryOut(message) => {
-                let answer = self.service.call(Request { message, number }, link).await?;
-                Some(Answer { message: self.blocks.answer(key, request, answer.message, size), ..answer })
+                let response = self.service.call(Request { message, number }, link).await?;
+                Some(Answer { message: self.blocks.answer(key, request, response.message, size), ..response })
             }
         }
     }

@@ -98,7 +98,8 @@ impl Link {
             {
                 return Err(LinkError::Blocks("the response changed during the block-wise transfer"));
             }
-            block = Block::of(&next, option::BLOCK2).ok_or(LinkError::Blocks("a response block has no Block2 option"))?;
+            block = Block::of(&next, option::BLOCK2)
+                .ok_or(LinkError::Blocks("a response block has no Block2 option"))?;
             part = next.payload;
         }
     }

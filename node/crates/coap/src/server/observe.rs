@@ -121,8 +121,8 @@ impl Observers {
             }
             None => Body::None,
         };
-        let mut answer = self.tree.handle_unmetered(request.clone(), link, proved.as_ref()).await;
-        let response = &mut answer.message;
+        let mut reply = self.tree.handle_unmetered(request.clone(), link, proved.as_ref()).await;
+        let response = &mut reply.message;
         if request.number(option::OBSERVE) != Some(0) {
             let cancelled = self.observations.lock().pop(&(entity.clone(), contact.name()));
             cancelled.into_iter().for_each(|observation| observation.stop.cancel());
@@ -130,11 +130,11 @@ impl Observers {
                 self.ask(Method::Delete, collection.child(contact.name()), &entity, Body::None)
             })
             .await;
-            return answer;
+            return reply;
         }
         let is_empty = instances.is_some() && response.code == Code::NOT_FOUND;
         let link = link.proved().await.ok().filter(|_| response.code.is_success() || is_empty);
-        let Some(link) = link else { return answer };
+        let Some(link) = link else { return reply };
         let responded = CancellationToken::new();
         let responding = responded.clone().drop_guard();
         let observation = self.insert(Observation {
@@ -155,12 +155,12 @@ impl Observers {
         } else {
             self.remove(&observation);
         }
-        let on_sent = answer.on_sent.take();
-        answer.on_sent = Some(Box::new(move || {
+        let on_sent = reply.on_sent.take();
+        reply.on_sent = Some(Box::new(move || {
             drop(responding);
             on_sent.into_iter().for_each(|on_sent| on_sent());
         }));
-        answer
+        reply
     }
 
     /// Identifies the sender of a request, and counts the request before it causes any work in the cluster.
@@ -270,9 +270,9 @@ impl Observers {
             std::iter::successors(Some(instances.unwrap_or_else(|| target.clone())), Path::parent);
         for resource in resources.take(1 + depth) {
             let collection = resource.child("subscriptions");
-            let answer = ask(collection.clone()).await;
-            let status = answer.status;
-            debug!(%resource, ?status, answer.info, "sent a subscription request for a CoAP observer");
+            let response = ask(collection.clone()).await;
+            let status = response.status;
+            debug!(%resource, ?status, response.info, "sent a subscription request for a CoAP observer");
             if !matches!(status, StatusCode::NotFound | StatusCode::MethodNotAllowed | StatusCode::BadRequest)
             {
                 return Some((collection, status));

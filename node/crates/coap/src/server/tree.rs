@@ -157,8 +157,8 @@ impl Tree {
             }
         }
         let response = banyan_client::as_one_request(number, self.respond(translation, link, proved)).await;
-        let mut answer = mapping::from_http(&message, response).await;
-        let response = &mut answer.message;
+        let mut reply = mapping::from_http(&message, response).await;
+        let response = &mut reply.message;
         if response.code == Code::CONTENT
             && message.values(option::ETAG).any(|tag| Some(tag) == response.value(option::ETAG))
         {
@@ -173,7 +173,7 @@ impl Tree {
         {
             response.code = Code::PROXYING_NOT_SUPPORTED;
         }
-        answer
+        reply
     }
 
     /// Returns the target's current HTTP ETag if If-Match contains its hash. That ETag becomes the write's
@@ -204,7 +204,8 @@ impl Tree {
                 return Ok(tag.clone());
             }
         }
-        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: does not match the resource's ETag").into())
+        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: does not match the resource's ETag")
+            .into())
     }
 
     async fn respond(

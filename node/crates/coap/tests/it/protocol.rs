@@ -10,8 +10,8 @@ fn a_message_may_be_truncated_or_corrupted_anywhere() {
     assert!(banyan_coap::protocol::Message::from_datagram(whole[..].into()).is_ok());
     for position in 0..whole.len() {
         readers::message(&whole[..position]);
-        for octet in u8::MIN..=u8::MAX {
-            readers::message(&[&whole[..position], &[octet], &whole[position + 1..]].concat());
+        for byte in u8::MIN..=u8::MAX {
+            readers::message(&[&whole[..position], &[byte], &whole[position + 1..]].concat());
         }
     }
 }

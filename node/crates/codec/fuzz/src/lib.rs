@@ -9,9 +9,9 @@ use banyan_codec::{
 use banyan_model::{Body, Timestamp};
 
 /// Decodes the input as a body in `format`. Panics if the result does not survive a round trip.
-pub fn read(format: Format, octets: &[u8]) {
+pub fn read(format: Format, bytes: &[u8]) {
     let limits = Limits::default();
-    let body = decode(format, octets, &limits, Expect::Any);
+    let body = decode(format, bytes, &limits, Expect::Any);
     if matches!(body, Body::None | Body::Malformed(_)) {
         return;
     }
@@ -31,13 +31,13 @@ pub fn read(format: Format, octets: &[u8]) {
 }
 
 fn exceeds(limits: &Limits, written: &[u8]) -> bool {
-    let opened = written.iter().filter(|octet| matches!(octet, b'<' | b'{' | b'[' | b',')).count();
+    let opened = written.iter().filter(|byte| matches!(byte, b'<' | b'{' | b'[' | b',')).count();
     written.len() > limits.bytes_max || opened > limits.depth_max
 }
 
 /// Parses the input as a batch of readings; the first byte selects the media type. Panics if the stored batch differs,
 /// or if its readings do not survive a round trip.
-pub fn readings(octets: &[u8]) {
+pub fn readings(bytes: &[u8]) {
     const MEDIA_TYPES: [Option<&str>; 6] = [
         None,
         Some("text/plain"),
@@ -46,7 +46,7 @@ pub fn readings(octets: &[u8]) {
         Some("application/x-ndjson"),
         Some("text/csv"),
     ];
-    let Some((choice, content)) = octets.split_first() else { return };
+    let Some((choice, content)) = bytes.split_first() else { return };
     let media_type = MEDIA_TYPES[usize::from(*choice) % MEDIA_TYPES.len()];
     let arrival = Arrival { at: Timestamp(1_798_027_200_000), time: None, zone: None };
     let Ok(batch) = NewBatch::read(media_type, content, arrival) else { return };

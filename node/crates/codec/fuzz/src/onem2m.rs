@@ -14,9 +14,9 @@ use banyan_model::{
 
 /// Parses the input: the first byte selects the dialect, the rest of the first line is a query, and the remainder is a
 /// body. Panics if a parsed resource cannot be serialized, or if a resource id does not round-trip.
-pub fn read(octets: &[u8]) {
-    let Some((choice, rest)) = octets.split_first() else { return };
-    let (query, body) = rest.split_at(rest.iter().position(|octet| *octet == b'\n').unwrap_or(0));
+pub fn read(bytes: &[u8]) {
+    let Some((choice, rest)) = bytes.split_first() else { return };
+    let (query, body) = rest.split_at(rest.iter().position(|byte| *byte == b'\n').unwrap_or(0));
     let query = String::from_utf8_lossy(query);
     let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
     let scl = Scl { base: "/m2m".to_owned(), id: "nscl".to_owned(), authorities: Vec::new(), founded_at: Default::default() };

@@ -27,8 +27,12 @@ type Members<'a> = Vec<(Cow<'a, str>, Node<'a>)>;
 
 /// Reads a whole document.
 pub(crate) fn document(text: &str, limits: &Limits, expect: Expect) -> Result<DocumentContent, Refusal> {
-    let one_member =
-        || Refusal::new(StatusCode::BadRequest, "expected a JSON object with a single member named after the type");
+    let one_member = || {
+        Refusal::new(
+            StatusCode::BadRequest,
+            "expected a JSON object with a single member named after the type",
+        )
+    };
     let Node::Object(members) = reader::read(text, limits)? else { return Err(one_member()) };
     let [(name, node)] = <[_; 1]>::try_from(members).map_err(|_| one_member())?;
     let Some(root) = schema::root(&name) else {
@@ -118,7 +122,9 @@ fn repeated_nodes<'a>(name: &str, node: Node<'a>, field: &FieldDef) -> Result<Ve
     match node {
         Node::Array(items) if field.max != Some(1) => Ok(items),
         // A wrapper must be an object, so its own parser rejects the array.
-        Node::Array(_) if !is_object(field.shape) => Err(reject(name, "expected a single value, found an array")),
+        Node::Array(_) if !is_object(field.shape) => {
+            Err(reject(name, "expected a single value, found an array"))
+        }
         one => Ok(vec![one]),
     }
 }
@@ -191,7 +197,9 @@ fn simple(name: &str, node: Node<'_>, field: &FieldDef) -> Result<Value, Refusal
         Node::Integer(_) | Node::Float(_) => return Err(reject(name, "expected a string, found a number")),
         Node::Bool(_) => return Err(reject(name, "must not be a boolean")),
         Node::Null => return Err(reject(name, "must not be null; omit it instead")),
-        Node::Array(_) | Node::Object(_) => return Err(reject(name, "expected a scalar value, found an array or object")),
+        Node::Array(_) | Node::Object(_) => {
+            return Err(reject(name, "expected a scalar value, found an array or object"));
+        }
     };
     lexical::read(field, &text).map_err(|why| reject(name, why))
 }
@@ -393,7 +401,11 @@ fn string<'a>(name: &str, node: Node<'a>) -> Result<Cow<'a, str>, Refusal> {
 
 /// Checks that XML can represent a string, because stored values are served in both formats.
 fn xml_text<'a>(name: &str, text: Cow<'a, str>) -> Result<Cow<'a, str>, Refusal> {
-    if is_xml_text(&text) { Ok(text) } else { Err(reject(name, "contains a character that XML does not allow")) }
+    if is_xml_text(&text) {
+        Ok(text)
+    } else {
+        Err(reject(name, "contains a character that XML does not allow"))
+    }
 }
 
 fn reject(name: &str, why: impl std::fmt::Display) -> Refusal {

@@ -125,7 +125,10 @@ fn integers_must_be_within_the_range_of_their_type() {
             ("9223372036854775807", "9223372036854775807"),
             ("-9223372036854775808", "-9223372036854775808"),
             (" +7 ", "7"),
-            ("9223372036854775808", "error: 9223372036854775808 is out of range (-9223372036854775808 to 9223372036854775807)"),
+            (
+                "9223372036854775808",
+                "error: 9223372036854775808 is out of range (-9223372036854775808 to 9223372036854775807)",
+            ),
             ("1.0", "error: not a valid integer"),
             ("1e3", "error: not a valid integer"),
             ("0x10", "error: not a valid integer"),
@@ -141,7 +144,11 @@ fn integers_must_be_within_the_range_of_their_type() {
     );
     check(
         field(Shape::Long, "m2m:BatteryLevel", "min=0;max=100"),
-        &[("100", "100"), ("101", "error: violates the constraint max=100"), ("-1", "error: violates the constraint min=0")],
+        &[
+            ("100", "100"),
+            ("101", "error: violates the constraint max=100"),
+            ("-1", "error: violates the constraint min=0"),
+        ],
     );
 }
 
@@ -151,7 +158,9 @@ fn binaries_are_read_with_white_space_and_without_padding() {
         field(Shape::Base64, "xs:base64Binary", ""),
         &[("PHQ+MjEuNTwvdD4=", "PHQ+MjEuNTwvdD4="), ("PHQ+\r\n  MjEuNTwvdD4", "PHQ+MjEuNTwvdD4="), ("", "")],
     );
-    assert!(through(&field(Shape::Base64, "xs:base64Binary", ""), "a-_b").starts_with("error: not valid base64"));
+    assert!(
+        through(&field(Shape::Base64, "xs:base64Binary", ""), "a-_b").starts_with("error: not valid base64")
+    );
     check(
         field(Shape::Hex, "xs:hexBinary", "length=2"),
         &[
@@ -194,7 +203,11 @@ fn names_and_short_strings_are_checked_against_their_facets() {
     );
     check(
         field(Shape::Bool, "xs:boolean", ""),
-        &[("1", "true"), ("false", "false"), ("TRUE", "error: not a valid xs:boolean; expected true, false, 1 or 0")],
+        &[
+            ("1", "true"),
+            ("false", "false"),
+            ("TRUE", "error: not a valid xs:boolean; expected true, false, 1 or 0"),
+        ],
     );
     check(
         field(Shape::Time, "xs:time", ""),

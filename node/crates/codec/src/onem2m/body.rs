@@ -114,7 +114,12 @@ impl Dialect<'_> {
                 return Err(Refusal::new(StatusCode::MethodNotAllowed, why));
             }
             Some(resource_type) => resource_type,
-            None => return Err(not_implemented(&format!("m2m:{}: updating this resource type through oneM2M", of.name))),
+            None => {
+                return Err(not_implemented(&format!(
+                    "m2m:{}: updating this resource type through oneM2M",
+                    of.name
+                )));
+            }
         };
         if attributes.contains_key(extra::POLICIES) && attributes.len() > 1 {
             return Err(Refusal::attribute(extra::POLICIES, "must be the only attribute in the UPDATE"));
@@ -153,16 +158,18 @@ impl Dialect<'_> {
             Shape::Time => match parse_time(text(name, value)?) {
                 Some(time) if time.0 >= NEVER.0 - 365 * 86_400_000 => return Ok(None),
                 Some(time) => Value::Datetime(time),
-                None => return Err(Refusal::attribute(name, "invalid time; expected a time such as 20261223T130122")),
+                None => {
+                    return Err(Refusal::attribute(
+                        name,
+                        "invalid time; expected a time such as 20261223T130122",
+                    ));
+                }
             },
             Shape::List | Shape::References => return self.list(attribute, value),
             Shape::Json if value.is_null() => return Err(Refusal::attribute(name, "must not be null")),
             Shape::Json => Value::Text(raw.get().to_owned()),
             Shape::Creator => {
-                return Err(Refusal::attribute(
-                    name,
-                    "must be null; the server sets it to the originator",
-                ));
+                return Err(Refusal::attribute(name, "must be null; the server sets it to the originator"));
             }
             Shape::Content | Shape::Unsupported => return Err(not_implemented(name)),
         }))
@@ -210,8 +217,7 @@ impl Dialect<'_> {
             number::GROUP if is_new => {
                 let strategy = resource.remove("csy").unwrap_or(Value::Long(1));
                 let strategy = STRATEGIES.iter().find(|(_, number)| Value::Long(*number) == strategy);
-                let (strategy, _) =
-                    strategy.ok_or_else(|| Refusal::attribute("csy", "must be 1, 2 or 3"))?;
+                let (strategy, _) = strategy.ok_or_else(|| Refusal::attribute("csy", "must be 1, 2 or 3"))?;
                 resource.set("consistencyStrategy", Value::Text((*strategy).to_owned()));
                 set_member_type(resource, resource.long("mt").unwrap_or(0));
                 Ok(())
@@ -220,9 +226,10 @@ impl Dialect<'_> {
                 resource.set("channelType", Value::Text("LONG_POLLING".to_owned()));
                 Ok(())
             }
-            number::MGMT_OBJ if resource.long(extra::DEFINITION) != of.definition => {
-                Err(Refusal::attribute(extra::DEFINITION, format_args!("does not match the type m2m:{}", of.name)))
-            }
+            number::MGMT_OBJ if resource.long(extra::DEFINITION) != of.definition => Err(Refusal::attribute(
+                extra::DEFINITION,
+                format_args!("does not match the type m2m:{}", of.name),
+            )),
             _ => Ok(()),
         }
     }
@@ -290,12 +297,12 @@ fn attributes(body: &[u8]) -> Result<(&'static Type, Attributes<'_>), Refusal> {
             if body.is_empty() {
                 Refusal::attribute("body", "is missing")
             } else if error.is_eof() {
+                Refusal::attribute("body", "truncated JSON; Content-Length must count bytes, not characters")
+            } else {
                 Refusal::attribute(
                     "body",
-                    "truncated JSON; Content-Length must count bytes, not characters",
+                    format_args!(r#"expected JSON such as {{"m2m:cnt": {{}}}}: {error}"#),
                 )
-            } else {
-                Refusal::attribute("body", format_args!(r#"expected JSON such as {{"m2m:cnt": {{}}}}: {error}"#))
             }
         })?;
     let (Some((name, attributes)), true) = (types.pop_first(), types.is_empty()) else {

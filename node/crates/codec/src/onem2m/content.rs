@@ -37,7 +37,10 @@ impl Dialect<'_> {
             .next()
             .filter(|name| name.contains('/') && name.chars().all(|c| matches!(c, ' '..='~')));
         if media_type.is_none() && !format.is_empty() && !self.is_old {
-            return Err(Refusal::attribute("cnf", "expected a media type and an encoding, such as text/plain:0"));
+            return Err(Refusal::attribute(
+                "cnf",
+                "expected a media type and an encoding, such as text/plain:0",
+            ));
         }
         let value = parsed("con", raw)?;
         let default = if value.is_object() || value.is_array() { "application/json" } else { "text/plain" };

@@ -36,7 +36,10 @@ impl Dialect<'_> {
             let rules = rules.map_or(Ok(&[][..]), |rules| self.items("acr", rules))?;
             let rules: Vec<Rule> = rules.iter().map(|rule| self.rule(rule)).collect::<Result<_, _>>()?;
             if name == "pvs" && rules.is_empty() {
-                return Err(Refusal::attribute(name, "needs at least one rule, because it controls who may change the policy"));
+                return Err(Refusal::attribute(
+                    name,
+                    "needs at least one rule, because it controls who may change the policy",
+                ));
             }
             policy.set(extra, policy::stored(&rules));
             policy.set(permissions, policy::permissions(self.scl, &rules));
@@ -46,11 +49,15 @@ impl Dialect<'_> {
 
     fn rule(&self, rule: &Json) -> Result<Rule, Refusal> {
         let rule = members("acr", rule, &["acor", "acop", "acco", "acod", "acaf"], &["aca"])?;
-        let needed = |name| rule.get(name).ok_or_else(|| Refusal::attribute(name, "is required in every rule"));
+        let needed =
+            |name| rule.get(name).ok_or_else(|| Refusal::attribute(name, "is required in every rule"));
         let listed = |name| rule.get(name).map_or(Ok(&[][..]), |items| self.items(name, items));
         let operations = self.number("acop", needed("acop")?)?;
         if !(1..=EVERYTHING).contains(&operations) {
-            return Err(Refusal::attribute("acop", format_args!("invalid value {operations}; expected a bitmask from 1 to 63")));
+            return Err(Refusal::attribute(
+                "acop",
+                format_args!("invalid value {operations}; expected a bitmask from 1 to 63"),
+            ));
         }
         let mut child_types = Vec::new();
         for details in listed("acod")? {
@@ -58,7 +65,8 @@ impl Dialect<'_> {
             let parent = details.get("ty").map(|parent| self.number("ty", parent)).transpose()?;
             let children = details.get("chty").map(|children| self.numbers("chty", children)).transpose()?;
             let children = children.filter(|children| !children.is_empty());
-            let children = children.ok_or_else(|| Refusal::attribute("acod", "must list at least one resource type in chty"))?;
+            let children = children
+                .ok_or_else(|| Refusal::attribute("acod", "must list at least one resource type in chty"))?;
             child_types.extend(
                 children
                     .iter()
@@ -93,7 +101,9 @@ impl Dialect<'_> {
         if let Some(window) = windows.iter().find(|window| !policy::is_window(window)) {
             return Err(Refusal::attribute(
                 "actw",
-                format_args!("invalid time window {window:?}; expected a pattern such as * 0-30 8-18 * * * *"),
+                format_args!(
+                    "invalid time window {window:?}; expected a pattern such as * 0-30 8-18 * * * *"
+                ),
             ));
         }
         if let Some(network) = networks.iter().find(|network| !policy::is_network(network)) {

@@ -72,7 +72,10 @@ impl Dialect<'_> {
             None => {}
         }
         if !self.is_old && subscription.long("nct") == Some(2) && events != [1] {
-            return Err(Refusal::attribute("nct", "2 (modified attributes) can only be used with net 1 (update)"));
+            return Err(Refusal::attribute(
+                "nct",
+                "2 (modified attributes) can only be used with net 1 (update)",
+            ));
         }
         let mut conditions = Vec::new();
         for (name, value) in criteria.iter().filter(|(name, _)| CONDITIONS.contains(&name.as_str())) {

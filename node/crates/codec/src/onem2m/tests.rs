@@ -31,7 +31,7 @@ fn shown(mut resource: Representation) -> Json {
 
 #[test]
 fn content_is_stored_as_bytes_and_returned_as_sent() {
-    for (sent, media_type, octets, format) in [
+    for (sent, media_type, bytes, format) in [
         (json!({ "con": "21.5" }), "text/plain", &b"21.5"[..], "text/plain:0"),
         (json!({ "con": "21.5", "cnf": "text" }), "text/plain", b"21.5", "text"),
         (json!({ "con": 21.5 }), "text/plain", b"21.5", "text/plain:0"),
@@ -49,7 +49,7 @@ fn content_is_stored_as_bytes_and_returned_as_sent() {
     ] {
         let instance = read(true, 4, &json!({ "m2m:cin": sent }).to_string()).expect("an instance");
         let Some(Value::Content(content)) = instance.get("content") else { panic!("{sent}") };
-        assert_eq!((content.content_type.as_deref(), content.bytes.as_ref()), (Some(media_type), octets));
+        assert_eq!((content.content_type.as_deref(), content.bytes.as_ref()), (Some(media_type), bytes));
         let shown = shown(instance);
         assert_eq!((&shown["con"], &shown["cnf"], &shown["st"]), (&sent["con"], &json!(format), &json!(2)));
     }

@@ -58,7 +58,9 @@ pub(super) fn is_writable(text: &str) -> bool {
 
 pub(super) fn text<'v>(name: &str, value: &'v Json) -> Result<&'v str, Refusal> {
     match value.as_str() {
-        Some(text) if !is_writable(text) => Err(Refusal::attribute(name, "must not contain control characters")),
+        Some(text) if !is_writable(text) => {
+            Err(Refusal::attribute(name, "must not contain control characters"))
+        }
         Some(text) => Ok(text),
         None => Err(Refusal::attribute(name, "must be a string")),
     }

@@ -24,12 +24,12 @@ impl NewBatch {
     ///
     /// # Errors
     /// The content looks like a batch but is malformed. The error gives the location of the problem.
-    pub fn read(media_type: Option<&str>, octets: &[u8], arrival: Arrival) -> Result<NewBatch, Refusal> {
+    pub fn read(media_type: Option<&str>, bytes: &[u8], arrival: Arrival) -> Result<NewBatch, Refusal> {
         let mut builder = Builder::new(arrival.at, Some(arrival));
         if arrival.time.is_some_and(|time| time > builder.time_max) {
             return Err(Refusal::attribute("time", TOO_NEW));
         }
-        let media_type = match shape::read(media_type, octets, &mut builder) {
+        let media_type = match shape::read(media_type, bytes, &mut builder) {
             Ok(media_type) => media_type,
             Err(mut refusal) => {
                 crate::interface::shorten(&mut refusal.info);
@@ -45,11 +45,11 @@ impl NewBatch {
 /// readings if no `span` was stored.
 pub fn stored(
     media_type: Option<&str>,
-    octets: &[u8],
+    bytes: &[u8],
     created: Timestamp,
     span: Option<MeasuredSpan>,
 ) -> Vec<Reading> {
-    read_stored(Builder::new(created, None), media_type, octets, created, span)
+    read_stored(Builder::new(created, None), media_type, bytes, created, span)
 }
 
 /// Like [`stored`], for readings that go to a [`Writer`](super::Writer). The unit of a binary value carries a marker,

@@ -56,7 +56,8 @@ impl From<Refusal> for StopReason {
 
 pub(super) const TOO_NEW: &str = "more than a day ahead of the server clock";
 
-pub(super) const NO_ZONE: &str = "has no time zone; add one, as in 12:00:00+01:00, or set a default with ?zone=+01:00";
+pub(super) const NO_ZONE: &str =
+    "has no time zone; add one, as in 12:00:00+01:00, or set a default with ?zone=+01:00";
 
 impl Builder {
     pub(super) fn new(now: Timestamp, arrival: Option<Arrival>) -> Builder {
@@ -99,7 +100,11 @@ impl Builder {
     }
 
     /// Interns a name or unit, which may be given in two parts. Returns `None` if it is empty.
-    pub(super) fn name(&mut self, place: &ErrorLocation<'_>, parts: [&str; 2]) -> Result<Option<Arc<str>>, Refusal> {
+    pub(super) fn name(
+        &mut self,
+        place: &ErrorLocation<'_>,
+        parts: [&str; 2],
+    ) -> Result<Option<Arc<str>>, Refusal> {
         // Check before concatenating, because one long prefix can be shared by thousands of names.
         if parts[0].len() + parts[1].len() > NAME_MAX {
             return Err(place.reject(format_args!("name or unit is longer than {NAME_MAX} bytes")));
@@ -180,7 +185,10 @@ impl Builder {
             (None, None) => return Ok(None),
             (None, Some(_)) if arrival.time.is_none() && !is_relative => return Ok(None),
             (Some(_), Some(_)) if arrival.time.is_some() => {
-                return Err(Refusal::attribute("time", "cannot be used when only some readings have their own time"));
+                return Err(Refusal::attribute(
+                    "time",
+                    "cannot be used when only some readings have their own time",
+                ));
             }
             (Some(dated), None) => dated,
             (None, Some(_)) if self.is_local => arrival.time.unwrap_or(arrival.at).0,

@@ -20,9 +20,9 @@ pub enum JsonKind {
 impl JsonKind {
     /// Classifies a JSON body. The body is a document if its only member is an object named after a resource or
     /// message. This prevents `{"container": {...}}` from being stored as a value when it is sent to the wrong address.
-    pub fn of(octets: &[u8]) -> JsonKind {
-        let octets = octets.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(octets);
-        let Ok(text) = std::str::from_utf8(octets) else { return JsonKind::Broken };
+    pub fn of(bytes: &[u8]) -> JsonKind {
+        let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
+        let Ok(text) = std::str::from_utf8(bytes) else { return JsonKind::Broken };
         if text.trim().is_empty() {
             return JsonKind::Empty;
         }

@@ -135,9 +135,9 @@ fn split_at_strings(text: &str) -> impl Iterator<Item = &str> {
         }
         let length = if is_string {
             let mut is_escaped = false;
-            let end = rest.bytes().skip(1).position(|octet| {
-                let is_end = octet == b'"' && !is_escaped;
-                is_escaped = octet == b'\\' && !is_escaped;
+            let end = rest.bytes().skip(1).position(|byte| {
+                let is_end = byte == b'"' && !is_escaped;
+                is_escaped = byte == b'\\' && !is_escaped;
                 is_end
             });
             end.map_or(rest.len(), |end| end + 2)

@@ -129,7 +129,7 @@ impl NumberText {
 }
 
 fn is_digits(text: &str) -> bool {
-    text.bytes().all(|octet| octet.is_ascii_digit())
+    text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Returns true for an empty string, or `e` followed by an optional sign and digits.
@@ -173,7 +173,10 @@ mod tests {
                 expected.map_or(NumberText::Other, |digits| NumberText::Number(Number(digits.into())));
             assert_eq!(NumberText::read(text, CommaMeaning::Unclear), expected, "{text}");
         }
-        assert_eq!(NumberText::read("1,000", CommaMeaning::Decimal), NumberText::Number(Number("1.000".into())));
+        assert_eq!(
+            NumberText::read("1,000", CommaMeaning::Decimal),
+            NumberText::Number(Number("1.000".into()))
+        );
     }
 
     #[test]

@@ -35,21 +35,17 @@ enum Shape {
 }
 
 /// Adds the readings of content and returns its media type.
-pub(super) fn read(
-    media_type: Option<&str>,
-    octets: &[u8],
-    builder: &mut Builder,
-) -> Result<String, Refusal> {
+pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder) -> Result<String, Refusal> {
     let shape = media_type.map_or(Shape::Unknown, Shape::of);
     let as_sent = media_type.filter(|_| shape != Shape::Unknown);
     let type_for = |form: &str| as_sent.unwrap_or(form).to_owned();
     if shape == Shape::Other {
         return Ok(type_for(OCTET_STREAM));
     }
-    let octets = octets.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(octets);
-    let text = match std::str::from_utf8(octets) {
+    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
+    let text = match std::str::from_utf8(bytes) {
         Ok(text) => text,
-        Err(_) if shape == Shape::Csv && table::is_non_utf8_csv(octets) => {
+        Err(_) if shape == Shape::Csv && table::is_non_utf8_csv(bytes) => {
             return Err(ErrorLocation::Top.reject("not valid UTF-8; save the file as \"CSV UTF-8\""));
         }
         Err(_) => return Ok(type_for(OCTET_STREAM)),
@@ -117,7 +113,9 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
 fn value(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
     let value = match NumberText::read(text, CommaMeaning::Unclear) {
         NumberText::Number(number) => Value::Number(number),
-        NumberText::TooLarge => return Err(ErrorLocation::Top.reject(format_args!("{text} is too large")).into()),
+        NumberText::TooLarge => {
+            return Err(ErrorLocation::Top.reject(format_args!("{text} is too large")).into());
+        }
         NumberText::NoValue => return Err(StopReason::NoReadings),
         NumberText::Other if text == "true" => Value::Bool(true),
         NumberText::Other if text == "false" => Value::Bool(false),

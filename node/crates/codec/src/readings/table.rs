@@ -87,7 +87,9 @@ impl Header {
                 "name" if is_list => Column::Name,
                 "value" if is_list => Column::Value,
                 "unit" if is_list => Column::Unit,
-                name => builder.name(&ErrorLocation::Top, [name, ""])?.map_or(Column::Empty, Column::Quantity),
+                name => {
+                    builder.name(&ErrorLocation::Top, [name, ""])?.map_or(Column::Empty, Column::Quantity)
+                }
             })
         };
         self.cells.iter().enumerate().map(&mut column).collect()
@@ -104,8 +106,8 @@ pub(super) fn has_times(text: &str) -> bool {
 
 /// Returns true if the input is CSV except for characters such as `ä` and `°`, which older software saves in legacy
 /// encodings.
-pub(super) fn is_non_utf8_csv(octets: &[u8]) -> bool {
-    Header::find(&String::from_utf8_lossy(octets)).is_some()
+pub(super) fn is_non_utf8_csv(bytes: &[u8]) -> bool {
+    Header::find(&String::from_utf8_lossy(bytes)).is_some()
 }
 
 /// Adds the readings in a CSV document.
@@ -118,7 +120,8 @@ pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), StopReason> 
         ReaderBuilder::new().delimiter(header.separator).flexible(true).from_reader(table.as_bytes());
     let mut row = StringRecord::new();
     while rows.read_record(&mut row).map_err(|broken| ErrorLocation::Top.reject(broken))? {
-        let line = ErrorLocation::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
+        let line =
+            ErrorLocation::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
         // Spreadsheets also export rows that were cleared.
         if row.iter().all(|cell| cell.trim().is_empty()) {
             continue;
@@ -135,8 +138,8 @@ pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), StopReason> 
 /// Returns the line number of a row. The position from the CSV reader is before any preceding empty lines.
 fn line_of(begin: &Position, table: &str) -> u64 {
     let from = usize::try_from(begin.byte()).unwrap_or_default();
-    let octets = table.as_bytes().iter().skip(from);
-    let ends = octets.take_while(|octet| matches!(octet, b'\r' | b'\n')).filter(|octet| **octet == b'\n');
+    let bytes = table.as_bytes().iter().skip(from);
+    let ends = bytes.take_while(|byte| matches!(byte, b'\r' | b'\n')).filter(|byte| **byte == b'\n');
     begin.line() + ends.count() as u64
 }
 

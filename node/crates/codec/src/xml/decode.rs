@@ -1,6 +1,6 @@
 //! Turns tokens into values, with one function for each shape.
 
-use super::reader::{Attr, Reader, XmlNamespace, Tag, Token};
+use super::reader::{Attr, Reader, Tag, Token, XmlNamespace};
 use crate::{
     Expect, Limits,
     collect::{Collector, Reason},
@@ -283,7 +283,9 @@ impl<'a> Decoder<'a> {
             }
         }
         let (form, bytes) = match v2 {
-            Some(_) if !is_blank(v1.as_str()) => return Err(reject("content", "cannot contain both text and a child element")),
+            Some(_) if !is_blank(v1.as_str()) => {
+                return Err(reject("content", "cannot contain both text and a child element"));
+            }
             Some(v2) => v2,
             None => {
                 let bytes = lexical::base64(v1.as_str().trim_matches(lexical::is_space));
@@ -339,7 +341,8 @@ impl<'a> Decoder<'a> {
         loop {
             match self.reader.next()? {
                 Token::Start(child) => {
-                    if child.name() != name || !matches!(child.space, XmlNamespace::None | XmlNamespace::M2m) {
+                    if child.name() != name || !matches!(child.space, XmlNamespace::None | XmlNamespace::M2m)
+                    {
                         let child = shown(&child.space, child.name()).into_owned();
                         return Err(reject(&child, format_args!("unknown element in {owner}")));
                     }

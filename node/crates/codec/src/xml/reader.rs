@@ -117,7 +117,9 @@ impl<'a> Reader<'a> {
                 }
                 Event::Comment(_) => {}
                 Event::Decl(declaration) if first => self.declaration(&declaration)?,
-                Event::Decl(_) => return Err(self.ill_formed("the XML declaration must be at the start of the document")),
+                Event::Decl(_) => {
+                    return Err(self.ill_formed("the XML declaration must be at the start of the document"));
+                }
                 Event::PI(_) => return Err(self.ill_formed("processing instructions are not allowed")),
                 Event::DocType(_) => return Err(self.ill_formed("DOCTYPE is not allowed")),
                 Event::Eof if self.open.is_empty() => return Ok(Token::Eof),
@@ -248,7 +250,11 @@ impl<'a> Reader<'a> {
             "gt" => ">",
             "quot" => "\"",
             "apos" => "'",
-            other => return Err(self.ill_formed(format_args!("entity '{other}' is not allowed; only the five predefined entities are supported"))),
+            other => {
+                return Err(self.ill_formed(format_args!(
+                    "entity '{other}' is not allowed; only the five predefined entities are supported"
+                )));
+            }
         };
         Ok(text.into())
     }
@@ -256,12 +262,16 @@ impl<'a> Reader<'a> {
     fn declaration(&self, declaration: &BytesDecl<'_>) -> Result<(), Refusal> {
         let version = declaration.version().map_err(|e| self.ill_formed(e))?;
         if version != "1.0" {
-            return Err(self.ill_formed(format_args!("unsupported XML version {version}; only 1.0 is supported")));
+            return Err(
+                self.ill_formed(format_args!("unsupported XML version {version}; only 1.0 is supported"))
+            );
         }
         if let Some(encoding) = declaration.encoding() {
             let encoding = encoding.map_err(|e| self.ill_formed(e))?;
             if !is_utf8(&encoding) {
-                return Err(self.ill_formed(format_args!("unsupported encoding {encoding}; only UTF-8 is supported")));
+                return Err(
+                    self.ill_formed(format_args!("unsupported encoding {encoding}; only UTF-8 is supported"))
+                );
             }
         }
         Ok(())

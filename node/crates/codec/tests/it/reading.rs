@@ -211,8 +211,14 @@ fn xml_errors_name_the_element_and_the_expected_value() {
             "<container><expirationTime>soon</expirationTime></container>",
             "expirationTime: not a valid xs:dateTime; expected a time such as 2026-12-23T12:00:00Z",
         ),
-        ("<container><maxInstanceAge>P</maxInstanceAge></container>", "maxInstanceAge: not a valid xs:duration; expected a duration such as PT1H"),
-        ("<container id='a b'/>", "id: not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'"),
+        (
+            "<container><maxInstanceAge>P</maxInstanceAge></container>",
+            "maxInstanceAge: not a valid xs:duration; expected a duration such as PT1H",
+        ),
+        (
+            "<container id='a b'/>",
+            "id: not a valid xs:NMTOKEN; use only letters, digits, '.', '-', '_' and ':'",
+        ),
         ("<scl sclId='a%'/>", "sclId: not a valid xs:anyURI"),
         ("<application appId='7:30'/>", "appId: not a valid xs:anyURI"),
         ("<group><members><reference>a[1]</reference></members></group>", "reference: not a valid xs:anyURI"),
@@ -286,7 +292,10 @@ fn json_errors_name_the_member_and_the_expected_value() {
     for (text, expected) in [
         (r#"[]"#, "expected a JSON object with a single member named after the type"),
         (r#"{}"#, "expected a JSON object with a single member named after the type"),
-        (r#"{"container":{},"application":{}}"#, "expected a JSON object with a single member named after the type"),
+        (
+            r#"{"container":{},"application":{}}"#,
+            "expected a JSON object with a single member named after the type",
+        ),
         (r#"{"nothing":{}}"#, "nothing: unknown resource type, attribute or message"),
         (r#"{"container":[]}"#, "container: expected an object"),
         (r#"{"container":{"colour":1}}"#, "colour: unknown member of container"),
@@ -335,7 +344,10 @@ fn json_errors_name_the_member_and_the_expected_value() {
             r#"{"accessRight":{"permissions":{"permission":[{"permissionFlags":{"flag":[]}}]}}}"#,
             "permissionHolders: is missing in permission",
         ),
-        (r#"{"mgmtObj":{"{urn:v}a b":1}}"#, "{urn:v}a b: not a valid XML name; expected name or {namespace}name"),
+        (
+            r#"{"mgmtObj":{"{urn:v}a b":1}}"#,
+            "{urn:v}a b: not a valid XML name; expected name or {namespace}name",
+        ),
         (r#"{"mgmtObj":{"{http://uri.etsi.org/m2m}x":1}}"#, "x: unknown member of mgmtObj"),
     ] {
         json(text, &format!("refused: {expected}"));
@@ -378,7 +390,11 @@ fn an_unexpected_root_is_rejected() {
         Expect::Resource(ResourceType::Application),
         "refused: container: wrong root element; expected application",
     );
-    check("<container/>", Expect::Message("notify"), "refused: container: wrong root element; expected notify");
+    check(
+        "<container/>",
+        Expect::Message("notify"),
+        "refused: container: wrong root element; expected notify",
+    );
     check("<errorInfo/>", Expect::Message("errorInfo"), "<m2m:errorInfo/>");
     check(
         "<expirationTime/>",

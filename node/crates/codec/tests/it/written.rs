@@ -9,9 +9,9 @@ const XMIME: &str = " xmlns:xmime=\"http://www.w3.org/2005/05/xmlmime\"";
 
 #[test]
 fn samples_are_read_and_written_again() {
-    let Some(folder) = shared("etsi/samples/written") else { return };
+    let Some(dir) = shared("etsi/samples/written") else { return };
     let mut documents = Vec::new();
-    for entry in fs::read_dir(folder).expect("readable") {
+    for entry in fs::read_dir(dir).expect("readable") {
         let path = entry.expect("readable").path();
         let name = path.file_stem().expect("a file").to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).expect("UTF-8");
@@ -41,7 +41,9 @@ fn without_layout(text: &str) -> String {
     let (declaration, rest) = text.split_once('\n').expect("the declaration has its line");
     let rest: String = rest.lines().map(str::trim_start).collect();
     let in_full = |part: &str| match part.strip_suffix("Z<") {
-        Some(time) if is_set_by_scl(time) && time.as_bytes()[time.len() - 3] == b':' => format!("{time}.000Z<"),
+        Some(time) if is_set_by_scl(time) && time.as_bytes()[time.len() - 3] == b':' => {
+            format!("{time}.000Z<")
+        }
         _ => part.to_owned(),
     };
     format!("{declaration}\n{}", rest.split_inclusive('<').map(in_full).collect::<String>())

@@ -69,8 +69,8 @@ fn a_large_cluster_yields_a_small_response_that_lists_problems_first() {
     assert_eq!(shown["problems"]["silent"]["first"].as_array().map(Vec::len), Some(NAMED_MAX));
     assert_eq!(shown["problems"]["leaderless"], json!({ "count": 1, "first": ["shard 90000"] }));
     assert_eq!(shown["addresses"][number(2)], "node-2.peers:7000");
-    let octets = shown.to_string().len();
-    assert!(octets < 25_000, "{octets} bytes");
+    let bytes = shown.to_string().len();
+    assert!(bytes < 25_000, "{bytes} bytes");
 }
 
 #[test]

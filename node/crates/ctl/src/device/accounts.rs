@@ -158,7 +158,8 @@ pub(super) async fn remove(scl: &str, node: &NodeArguments, output: Output) -> R
         source: SOURCE.to_owned(),
     };
     match node.keys(Question::RemoveDevice(remove)).await? {
-        None => output.print(json!({ "removed": scl }), || format!("removed {scl}; it can no longer authenticate\n")),
+        None => output
+            .print(json!({ "removed": scl }), || format!("removed {scl}; it can no longer authenticate\n")),
         Some(_) => Err(node.unexpected()),
     }
 }

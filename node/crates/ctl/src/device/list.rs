@@ -45,7 +45,8 @@ pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
     };
     ids.sort();
     let more = ids.len().saturating_sub(list.limit);
-    let rows = stream::iter(ids.into_iter().take(list.limit)).map(|id| row(&tree, id)).buffered(CONCURRENT_REQUESTS);
+    let rows =
+        stream::iter(ids.into_iter().take(list.limit)).map(|id| row(&tree, id)).buffered(CONCURRENT_REQUESTS);
     let rows: Vec<Result<Option<Row>, CtlError>> = rows.collect().await;
     let devices: Vec<Row> = rows.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
     output.print(json!({ "devices": devices, "scls_not_looked_at": more }), || {
@@ -61,7 +62,9 @@ pub(super) async fn list(list: List, output: Output) -> Result<(), CtlError> {
         let header = ["DEVICE", "MANUFACTURER", "MODEL", "FIRMWARE", "COMMANDS", "STATE"];
         let mut text = table(&header, devices.iter().map(row).collect());
         if more > 0 {
-            text.push_str(&format!("{more} more scl resources were not scanned; raise --limit to include them\n"));
+            text.push_str(&format!(
+                "{more} more scl resources were not scanned; raise --limit to include them\n"
+            ));
         }
         text
     })

@@ -9,9 +9,9 @@ const START_SERVICES: &str = "
     systemctl enable --now banyan-node banyan-edge
 ";
 
-/// Returns the next steps. `folder` is the path as typed, and `profile` is the option that the commands need.
-pub(super) fn text(folder: &Path, machines: &[Machine], profile: &str) -> String {
-    let at = |name: &str| shell_word(&folder.join(name).to_string_lossy());
+/// Returns the next steps. `dir` is the path as typed, and `profile` is the option that the commands need.
+pub(super) fn text(dir: &Path, machines: &[Machine], profile: &str) -> String {
+    let at = |name: &str| shell_word(&dir.join(name).to_string_lossy());
     let [first, others @ ..] = machines else { return String::new() };
     let start = if !others.is_empty() {
         let copy = |machine: &Machine| {

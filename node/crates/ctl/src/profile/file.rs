@@ -33,7 +33,7 @@ pub enum ProfileError {
 
 /// Returns the path of the file, if the environment specifies a configuration directory.
 pub(super) fn path() -> Option<PathBuf> {
-    let settings = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|folder| folder.is_absolute());
+    let settings = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
     let settings = settings.or_else(|| Some(env::home_dir()?.join(".config")))?;
     Some(settings.join("banyan/profiles.toml"))
 }

@@ -71,14 +71,15 @@ impl Api {
 
     /// Returns the content of a Secret; `None` if it does not exist.
     pub(super) async fn get(&self, name: &str) -> Result<Option<Entries>, SecretsError> {
-        let (status, answer) = self.ask("get", name, Method::GET, &format!("/{name}"), Bytes::new()).await?;
+        let (status, response) =
+            self.ask("get", name, Method::GET, &format!("/{name}"), Bytes::new()).await?;
         if status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        let data = answer["data"].as_object().into_iter().flatten();
+        let data = response["data"].as_object().into_iter().flatten();
         let entry = |(key, value): (&String, &Value)| {
-            let octets = BASE64_STANDARD.decode(value.as_str()?).ok()?;
-            Some((key.clone(), String::from_utf8(octets).ok()?))
+            let bytes = BASE64_STANDARD.decode(value.as_str()?).ok()?;
+            Some((key.clone(), String::from_utf8(bytes).ok()?))
         };
         // Entries that are not text were not created here.
         Ok(Some(data.filter_map(entry).collect()))
@@ -129,15 +130,16 @@ impl Api {
             .header(header::USER_AGENT, "banyan")
             .body(body)
             .map_err(|_| unreachable(SendError::Address { uri: address.clone() }))?;
-        let (head, body) = self.client.send(request, RESPONSE_TIMEOUT).await.map_err(unreachable)?.into_parts();
+        let (head, body) =
+            self.client.send(request, RESPONSE_TIMEOUT).await.map_err(unreachable)?.into_parts();
         // The response may come from a proxy and not be JSON, in which case it is shown verbatim.
-        let answer = serde_json::from_slice(&body).unwrap_or(Value::Null);
+        let response = serde_json::from_slice(&body).unwrap_or(Value::Null);
         let status = head.status;
         let tells = if expects_none { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
         if status.is_success() || status == tells {
-            return Ok((status, answer));
+            return Ok((status, response));
         }
-        let message = match answer["message"].as_str() {
+        let message = match response["message"].as_str() {
             Some(message) => message.to_owned(),
             None => String::from_utf8_lossy(&body).into_owned(),
         };

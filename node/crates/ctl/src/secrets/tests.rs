@@ -103,9 +103,9 @@ fn arguments(called: &[&str]) -> Arguments {
     Program::try_parse_from(called).unwrap().arguments
 }
 
-fn write(folder: &TempDir, prefix: &str, entries: &Entries) {
+fn write(dir: &TempDir, prefix: &str, entries: &Entries) {
     for (key, text) in entries {
-        fs::write(folder.path().join(format!("{prefix}{key}")), text).unwrap();
+        fs::write(dir.path().join(format!("{prefix}{key}")), text).unwrap();
     }
 }
 
@@ -216,10 +216,10 @@ async fn an_edge_connects_to_a_node_with_the_generated_certificates() {
         .client_ca_root(Certificate::from_pem(&nodes["ca.crt"]));
     let node = MockNode::start(Some(tls)).await;
 
-    let folder = tempfile::tempdir().unwrap();
-    write(&folder, "edge-", &cluster.entries("banyan-edge-tls"));
-    write(&folder, "https-", &cluster.entries("banyan-https"));
-    let file = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir, "edge-", &cluster.entries("banyan-edge-tls"));
+    write(&dir, "https-", &cluster.entries("banyan-https"));
+    let file = |name: &str| dir.path().join(name);
     let ask = async |certificate: &str| {
         let tls = Tls {
             ca: file("edge-ca.crt"),
@@ -246,7 +246,10 @@ async fn errors_state_the_remedy() {
 
     fs::write(cluster.account.path().join("token"), "of-another").unwrap();
     let said = cluster.run().await.unwrap_err().to_string();
-    assert!(said.contains("rejected the request to get the Secret banyan-edge-tls: 401: Unauthorized"), "{said}");
+    assert!(
+        said.contains("rejected the request to get the Secret banyan-edge-tls: 401: Unauthorized"),
+        "{said}"
+    );
 
     // A server that the service account's CA did not certify.
     let other = certificates::of_hosts(&["127.0.0.1".to_owned()]).unwrap();

@@ -23,25 +23,25 @@ impl Drop for Web {
     }
 }
 
-pub(crate) async fn serve<A>(tls: Option<Arc<ServerConfig>>, answer: A) -> Web
+pub(crate) async fn serve<A>(tls: Option<Arc<ServerConfig>>, response: A) -> Web
 where
     A: Fn(&Request<String>) -> (u16, String) + Send + Sync + 'static,
 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let tls = tls.map(TlsAcceptor::from);
-    let answer = Arc::new(answer);
+    let response = Arc::new(response);
     let serving = tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
             let tls = tls.clone();
-            let answer = answer.clone();
+            let response = response.clone();
             tokio::spawn(async move {
                 match tls {
-                    None => converse(TokioIo::new(stream), &answer).await,
+                    None => converse(TokioIo::new(stream), &response).await,
                     // A client that does not trust this server reports that itself.
                     Some(tls) => match tls.accept(stream).await {
-                        Ok(stream) => converse(TokioIo::new(stream), &answer).await,
+                        Ok(stream) => converse(TokioIo::new(stream), &response).await,
                         Err(error) => println!("no TLS: {error}"),
                     },
                 }

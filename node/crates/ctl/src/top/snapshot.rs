@@ -140,7 +140,10 @@ impl SnapshotSource<'_> {
 
     fn totals(&self) -> String {
         if self.cluster.cluster.is_none() {
-            return format!("polling {}", self.answers.addresses_to_poll().into_iter().collect::<Vec<_>>().join(", "));
+            return format!(
+                "polling {}",
+                self.answers.addresses_to_poll().into_iter().collect::<Vec<_>>().join(", ")
+            );
         }
         let Cluster { members, groups, .. } = &self.cluster;
         let leaders = || groups.iter().filter_map(|group| Some((group.group, self.leader(group.group)?)));

@@ -123,7 +123,11 @@ fn seen(silent: &[u64]) -> Snapshot {
     let begun = Instant::now();
     for seconds in [10, 12] {
         heard.answered("localhost:7001".to_owned(), begun + Duration::from_secs(seconds), said(1, seconds));
-        assert_eq!(heard.addresses_to_poll().len(), 4, "the first member is polled only at the given address");
+        assert_eq!(
+            heard.addresses_to_poll().len(),
+            4,
+            "the first member is polled only at the given address"
+        );
         for member in directory().members.iter().skip(1) {
             let at = begun + Duration::from_secs(seconds);
             heard.answered(member.address.clone(), at, said(member.node, seconds));

@@ -62,8 +62,8 @@ impl<'a> LiveReadings<'a> {
 
     async fn connect(&mut self) -> Result<(), DataError> {
         let path = self.edge.readings(self.container, [("lastEventId", self.last.clone())]);
-        let answer = self.edge.open(Method::GET, &path, EVENTS, NOTHING).await?;
-        self.body = Some(answer.into_body());
+        let response = self.edge.open(Method::GET, &path, EVENTS, NOTHING).await?;
+        self.body = Some(response.into_body());
         self.reader = EventReader::default();
         Ok(())
     }

@@ -85,15 +85,15 @@ async fn instances_after(edge: &Edge, container: &str, last: Option<&str>) -> Re
 /// Returns the readings in an instance.
 fn readings(edge: &Edge, instance: &Value) -> Result<Vec<Row>, DataError> {
     let content = &instance["content"];
-    let octets = match (&content["textContent"], &content["binaryContent"]) {
+    let bytes = match (&content["textContent"], &content["binaryContent"]) {
         (Value::String(text), _) => text.clone().into_bytes(),
         (_, Value::String(text)) => BASE64_STANDARD.decode(text).map_err(|error| edge.unexpected(error))?,
         _ => Vec::new(),
     };
     let created = instance["creationTime"].as_str().and_then(Timestamp::parse);
     let created = created.ok_or_else(|| edge.unexpected("an instance without creationTime"))?;
-    let readings = stored(content["contentType"].as_str(), &octets, created, None);
+    let readings = stored(content["contentType"].as_str(), &bytes, created, None);
     let lines = Writer::new(Format::JsonLines, false).readings(&readings);
-    let lines = lines.split(|octet| *octet == b'\n').filter(|line| !line.is_empty());
+    let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     lines.map(|line| serde_json::from_slice(line).map_err(|error| edge.unexpected(error))).collect()
 }

@@ -81,7 +81,10 @@ pub(crate) async fn end(
         // The command was canceled, or another session has recorded its completion.
         *open = client.device(mgmt_objs, deadline).await?.commands;
     }
-    Err(RequestError::Refused(format!("failed to finish command {}: too many concurrent updates", command_end.key)))
+    Err(RequestError::Refused(format!(
+        "failed to finish command {}: too many concurrent updates",
+        command_end.key
+    )))
 }
 
 /// Writes the result of a command to the status of the action that started it.
@@ -126,14 +129,14 @@ async fn write(
     let conditions = Conditions { if_match: vec![open.etag.clone()], ..Conditions::default() };
     let operation =
         Operation::Update { path: open.path.clone(), representation: representation.clone(), conditions };
-    let answer = client.operate(&open.path.subtree(), &operation, deadline).await?;
-    if answer.status != StatusCode::Ok {
+    let response = client.operate(&open.path.subtree(), &operation, deadline).await?;
+    if response.status != StatusCode::Ok {
         return Ok(false);
     }
     for (name, value) in representation.attributes {
         open.representation.set(name, value);
     }
-    open.etag = answer.etag.unwrap_or_default();
+    open.etag = response.etag.unwrap_or_default();
     Ok(true)
 }
 

@@ -80,9 +80,9 @@ impl Hooks {
             };
             BASE64_STANDARD.encode(dm::notification(&account, rand::random()))
         });
-        let answer =
+        let response =
             self.post(uri, &json!({ "to": to, "scl": scl, "notification": notification }), limit).await?;
-        match answer.status() {
+        match response.status() {
             status if status.is_success() => Ok(status),
             status => Err(HookError::Status(status)),
         }
@@ -98,10 +98,10 @@ impl Hooks {
         limit: Duration,
     ) -> Result<Option<Position>, HookError> {
         let uri = self.addresses.position.as_ref().ok_or(HookError::NotSet("devices.location_hook"))?;
-        let answer = self.post(uri, &json!({ "device": device, "scl": scl }), limit).await?;
-        match answer.status() {
+        let response = self.post(uri, &json!({ "device": device, "scl": scl }), limit).await?;
+        match response.status() {
             StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => Ok(None),
-            status if status.is_success() => read(answer.body(), now).map(Some),
+            status if status.is_success() => read(response.body(), now).map(Some),
             status => Err(HookError::Status(status)),
         }
     }

@@ -45,11 +45,7 @@ impl Outbound for Locator {
     fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
         Box::pin(async move {
             let Some(What::Locate(scl)) = &job.what else {
-                return Delivery::failed(
-                    job.job,
-                    "not a position query".to_owned(),
-                    "undeliverable",
-                );
+                return Delivery::failed(job.job, "not a position query".to_owned(), "undeliverable");
             };
             match self.locate(&job.contact, scl, limit).await {
                 Ok(status) => Delivery::answered(job.job, status),
@@ -70,10 +66,11 @@ impl Locator {
     /// Returns the reason for the log.
     async fn locate(&self, device: &str, scl: &str, limit: Duration) -> Result<StatusCodeOfHttp, String> {
         let now = Timestamp(i64::try_from(now()).unwrap_or(i64::MAX).saturating_mul(1_000));
-        let path = self.scl.local_path(scl).ok_or_else(|| format!("{scl} is not the address of a local scl"))?;
-        let answer = self.hooks.position(device, path.name().unwrap_or_default(), now, limit).await;
+        let path =
+            self.scl.local_path(scl).ok_or_else(|| format!("{scl} is not the address of a local scl"))?;
+        let response = self.hooks.position(device, path.name().unwrap_or_default(), now, limit).await;
         let counters = &self.metrics.positions;
-        let position = match answer {
+        let position = match response {
             Ok(Some(position)) => position,
             Ok(None) => {
                 counters.unknown.inc();
@@ -121,7 +118,9 @@ impl TreeClient<'_> {
                 }
                 let mut instance = Representation::new(ResourceType::ContentInstance);
                 instance.set("content", Value::Content(content));
-                check_status(&self.send_request(Method::Create, &instances, Body::Representation(instance)).await?)?;
+                check_status(
+                    &self.send_request(Method::Create, &instances, Body::Representation(instance)).await?,
+                )?;
             }
         }
         Ok(())
@@ -133,8 +132,8 @@ impl TreeClient<'_> {
             [applications, application, ..] if applications == "applications" => application.as_str(),
             _ => return Ok(false),
         };
-        let answer = self.send_request(Method::Retrieve, container, Body::None).await?;
-        let is_filled_here = matches!(&answer.body, Body::Representation(container)
+        let response = self.send_request(Method::Retrieve, container, Body::None).await?;
+        let is_filled_here = matches!(&response.body, Body::Representation(container)
             if container.text("locationContainerType") == Some("LOCATION_SERVER_BASED"));
         if !is_filled_here {
             return Ok(false);

@@ -172,14 +172,25 @@ impl Logins {
                 strangers.add(id, &name, source, "the device's certificate is not listed");
             }
             Err(AuthFailure::Unknown) => {
-                strangers.challenge(id, "", source, "the device does not authenticate; check that it has a user and a password");
+                strangers.challenge(
+                    id,
+                    "",
+                    source,
+                    "the device does not authenticate; check that it has a user and a password",
+                );
             }
             Err(AuthFailure::Plaintext(user)) => {
-                let why = "the device uses Basic authentication, which requires HTTPS or plaintext_credentials";
+                let why =
+                    "the device uses Basic authentication, which requires HTTPS or plaintext_credentials";
                 strangers.challenge(id, user, source, why);
             }
             Err(AuthFailure::Stale(user)) => {
-                strangers.challenge(id, user, source, "the device does not authenticate again with a new nonce");
+                strangers.challenge(
+                    id,
+                    user,
+                    source,
+                    "the device does not authenticate again with a new nonce",
+                );
             }
             Err(AuthFailure::Refused(user, why)) => strangers.add(id, user, source, why),
             Err(AuthFailure::Other(_)) => {}
@@ -293,12 +304,7 @@ impl Logins {
     }
 
     /// Authenticates a request by its client certificate or its Authorization header.
-    async fn authenticate(
-        &self,
-        scl: &Scl,
-        head: &Parts,
-        peer: &Peer,
-    ) -> Result<Authenticated, AuthFailure> {
+    async fn authenticate(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<Authenticated, AuthFailure> {
         let header = head.headers.get(header::AUTHORIZATION).and_then(|header| header.to_str().ok());
         let login = header.and_then(Login::read);
         if self.open {
@@ -402,7 +408,9 @@ impl Logins {
         path.ok_or_else(|| {
             self.metrics.sessions.refused.inc();
             warn!(entity, "the entity of a device credential is not an scl");
-            AuthFailure::Other(plain(StatusCode::FORBIDDEN, "this credential does not belong to an scl").into())
+            AuthFailure::Other(
+                plain(StatusCode::FORBIDDEN, "this credential does not belong to an scl").into(),
+            )
         })
     }
 
@@ -471,8 +479,8 @@ impl Logins {
         let [_, scl] = device.segments() else { return None };
         // In open mode, devices have no passwords.
         let name = Some(scl.as_str()).filter(|_| !self.open)?;
-        let answer = self.registry.find(name, SocketAddr::from(([0, 0, 0, 0], 0))).await;
-        let device = answer.unwrap_or_else(|error| {
+        let response = self.registry.find(name, SocketAddr::from(([0, 0, 0, 0], 0))).await;
+        let device = response.unwrap_or_else(|error| {
             warn!(scl, %error, "failed to look up the password of a device");
             None
         })?;

@@ -289,7 +289,14 @@ mod tests {
         let session = Session::begin(&envelope, &inform, plan, 0).0;
         let state = DeviceState::default();
         let trace = Trace::default();
-        NewSession { device: device(), proof: SessionCredential::Open, session, state, describes: false, trace }
+        NewSession {
+            device: device(),
+            proof: SessionCredential::Open,
+            session,
+            state,
+            describes: false,
+            trace,
+        }
     }
 
     fn headers(cookies: &[&str]) -> HeaderMap {

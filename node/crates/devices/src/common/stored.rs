@@ -45,8 +45,8 @@ impl TreeClient<'_> {
         report: &ObjectReport,
     ) -> Result<(), String> {
         for _ in 0..ATTEMPTS_MAX {
-            let answer = self.send_request(Method::Retrieve, &object.path, Body::None).await?;
-            let Body::Representation(stored) = &answer.body else {
+            let response = self.send_request(Method::Retrieve, &object.path, Body::None).await?;
+            let Body::Representation(stored) = &response.body else {
                 // The object was deleted in the meantime.
                 return Ok(());
             };
@@ -66,7 +66,7 @@ impl TreeClient<'_> {
                 path: object.path.clone(),
                 representation,
                 conditions: Conditions {
-                    if_match: answer.etag.into_iter().collect(),
+                    if_match: response.etag.into_iter().collect(),
                     ..Conditions::default()
                 },
             };
@@ -92,8 +92,8 @@ impl TreeClient<'_> {
     ) -> Result<(), String> {
         let until = self.deadline.min(Instant::now() + POLL_TIMEOUT);
         while !parameters.is_empty() && Instant::now() < until {
-            let answer = self.send_request(Method::Retrieve, resource, Body::None).await?;
-            let Body::Representation(stored) = &answer.body else { return Ok(()) };
+            let response = self.send_request(Method::Retrieve, resource, Body::None).await?;
+            let Body::Representation(stored) = &response.body else { return Ok(()) };
             let has = |(name, value): &(String, String)| {
                 stored.elements().iter().any(|element| element.name == *name && element.text == *value)
             };
@@ -118,8 +118,10 @@ impl TreeClient<'_> {
         fault: Option<&Fault>,
         is_first: bool,
     ) -> Result<bool, String> {
-        let answer = self.send_request(Method::Retrieve, resource, Body::None).await?;
-        let (Body::Representation(stored), Some(etag)) = (answer.body, answer.etag) else { return Ok(false) };
+        let response = self.send_request(Method::Retrieve, resource, Body::None).await?;
+        let (Body::Representation(stored), Some(etag)) = (response.body, response.etag) else {
+            return Ok(false);
+        };
         if is_first && stored.get("originalMO").is_some() {
             return Ok(false);
         }
@@ -175,10 +177,10 @@ impl TreeClient<'_> {
     }
 }
 
-pub(crate) fn check_status(answer: &ResponsePrimitive) -> Result<(), String> {
-    match answer.status {
+pub(crate) fn check_status(response: &ResponsePrimitive) -> Result<(), String> {
+    match response.status {
         StatusCode::Ok | StatusCode::Created => Ok(()),
-        status => Err(format!("{status:?} {}", answer.info)),
+        status => Err(format!("{status:?} {}", response.info)),
     }
 }
 

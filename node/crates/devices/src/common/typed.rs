@@ -81,7 +81,8 @@ struct DeviceResources<'a> {
 impl<'a> DeviceResources<'a> {
     async fn read(tree: &'a TreeClient<'a>, device: &Path) -> Result<Self, String> {
         let collection = device.child("mgmtObjs");
-        let Body::Representation(list) = tree.send_request(Method::Retrieve, &collection, Body::None).await?.body
+        let Body::Representation(list) =
+            tree.send_request(Method::Retrieve, &collection, Body::None).await?.body
         else {
             return Err(format!("{device} does not exist"));
         };
@@ -137,10 +138,11 @@ impl<'a> DeviceResources<'a> {
             if !holder_path.name().is_some_and(|name| self.names.contains(name)) {
                 continue;
             }
-            let answer = self.tree.send_request(Method::Retrieve, &holder_path, Body::None).await?;
-            let Body::Representation(list) = &answer.body else { continue };
+            let response = self.tree.send_request(Method::Retrieve, &holder_path, Body::None).await?;
+            let Body::Representation(list) = &response.body else { continue };
             for id in references(list).filter(is_gone) {
-                let deletion = self.tree.send_request(Method::Delete, &holder_path.child(id), Body::None).await?;
+                let deletion =
+                    self.tree.send_request(Method::Delete, &holder_path.child(id), Body::None).await?;
                 if deletion.status != StatusCode::NotFound {
                     check_status(&deletion)?;
                 }
@@ -163,8 +165,8 @@ impl<'a> DeviceResources<'a> {
             return Ok(true);
         }
         let resource = parent.child(name);
-        let answer = self.tree.send_request(Method::Retrieve, &resource, Body::None).await?;
-        match (answer.status, &answer.body) {
+        let response = self.tree.send_request(Method::Retrieve, &resource, Body::None).await?;
+        match (response.status, &response.body) {
             (StatusCode::Ok, Body::Representation(stored)) => {
                 if representation.attributes.iter().all(|(name, value)| stored.get(name) == Some(value)) {
                     return Ok(false);
@@ -173,7 +175,8 @@ impl<'a> DeviceResources<'a> {
                 let is_part = representation.resource_type.def().category == Category::MgmtParameters;
                 for attribute in representation.resource_type.def().attributes {
                     let name = attribute.field.name;
-                    let stays = PRESERVED_ATTRIBUTES.contains(&name) || is_part && attribute.update != Mode::NotPermitted;
+                    let stays = PRESERVED_ATTRIBUTES.contains(&name)
+                        || is_part && attribute.update != Mode::NotPermitted;
                     if let Some(value) =
                         stored.get(name).filter(|_| stays && representation.get(name).is_none())
                     {
@@ -184,14 +187,14 @@ impl<'a> DeviceResources<'a> {
                 let mut update = RequestPrimitive::new(Method::Update, resource, entity);
                 if representation.get("accessRightID").is_some() {
                     // The update must not restore an accessRightID that a reassignment of the device has just removed.
-                    update.conditions.if_match.extend(answer.etag.clone());
+                    update.conditions.if_match.extend(response.etag.clone());
                 }
                 update.body = Body::Representation(representation);
                 check_status(&self.tree.send(update).await?)?;
                 Ok(false)
             }
             (StatusCode::NotFound, _) => self.create(parent, name, representation, original).await,
-            _ => check_status(&answer).map(|()| false),
+            _ => check_status(&response).map(|()| false),
         }
     }
 
@@ -211,10 +214,11 @@ impl<'a> DeviceResources<'a> {
                 representation.set(name, Value::Text(original.to_owned()));
             }
         }
-        let answer = self.tree.send_request(Method::Create, parent, Body::Representation(representation)).await?;
-        match answer.status {
+        let response =
+            self.tree.send_request(Method::Create, parent, Body::Representation(representation)).await?;
+        match response.status {
             StatusCode::Conflict => Ok(false),
-            _ => check_status(&answer).map(|()| true),
+            _ => check_status(&response).map(|()| true),
         }
     }
 

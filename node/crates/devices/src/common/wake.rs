@@ -93,15 +93,20 @@ impl ConnectionRequests {
     /// Sends a connection request to the device of an scl, and returns the response status.
     async fn send(&self, address: &str, scl: &str, limit: Duration) -> Result<StatusCode, WakeError> {
         let device = Path::parse(scl).unwrap_or_default();
-        let answer = self.send_by_scheme(address.trim(), &device, limit).await;
-        let is_new_failure = failures::record(&self.metrics.strangers, &device, &answer);
-        if is_new_failure && matches!(answer, Ok(StatusCode::UNAUTHORIZED)) {
+        let response = self.send_by_scheme(address.trim(), &device, limit).await;
+        let is_new_failure = failures::record(&self.metrics.strangers, &device, &response);
+        if is_new_failure && matches!(response, Ok(StatusCode::UNAUTHORIZED)) {
             warn!(%device, address, "device rejected the connection request credentials");
         }
-        answer
+        response
     }
 
-    async fn send_by_scheme(&self, address: &str, device: &Path, limit: Duration) -> Result<StatusCode, WakeError> {
+    async fn send_by_scheme(
+        &self,
+        address: &str,
+        device: &Path,
+        limit: Duration,
+    ) -> Result<StatusCode, WakeError> {
         if let Some(address) = address.strip_prefix(DATAGRAM_SCHEME) {
             return self.send_datagrams(address, device).await;
         }
@@ -125,9 +130,9 @@ impl ConnectionRequests {
             }
             self.client.send_for_head(request, until.saturating_duration_since(Instant::now())).await
         };
-        let mut answer = send(None).await?;
-        if answer.status() != StatusCode::UNAUTHORIZED {
-            return Ok(answer.status());
+        let mut response = send(None).await?;
+        if response.status() != StatusCode::UNAUTHORIZED {
+            return Ok(response.status());
         }
         let target = uri.path_and_query().map_or("/", |target| target.as_str());
         let own_login = self.logins.for_connection_requests(device).await.map(|login| (login, false));
@@ -136,7 +141,7 @@ impl ConnectionRequests {
         for ((user, password), is_shared) in
             own_login.into_iter().chain(shared_login.map(|login| (login, true)))
         {
-            let challenges = challenges(&answer);
+            let challenges = challenges(&response);
             let random = format!("{:016x}", rand::random::<u64>());
             let login = if is_shared {
                 // Other devices share this password, so it must not be revealed to this one.
@@ -145,13 +150,13 @@ impl ConnectionRequests {
                 challenges.answer(&user, &password, target, &random)
             };
             let Some(login) = login.and_then(|login| HeaderValue::try_from(login).ok()) else { continue };
-            answer = send(Some(login)).await?;
-            if answer.status() != StatusCode::UNAUTHORIZED {
-                return Ok(answer.status());
+            response = send(Some(login)).await?;
+            if response.status() != StatusCode::UNAUTHORIZED {
+                return Ok(response.status());
             }
             is_refused = true;
         }
-        if is_refused { Ok(answer.status()) } else { Err(WakeError::Login) }
+        if is_refused { Ok(response.status()) } else { Err(WakeError::Login) }
     }
 
     async fn send_datagrams(&self, address: &str, device: &Path) -> Result<StatusCode, WakeError> {
@@ -171,7 +176,7 @@ impl ConnectionRequests {
 }
 
 /// Parses the authentication challenges of a device.
-fn challenges(answer: &Response<()>) -> Challenges {
-    let headers = answer.headers().get_all(header::WWW_AUTHENTICATE);
+fn challenges(response: &Response<()>) -> Challenges {
+    let headers = response.headers().get_all(header::WWW_AUTHENTICATE);
     Challenges::read(headers.iter().filter_map(|header| header.to_str().ok()))
 }

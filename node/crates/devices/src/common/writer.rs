@@ -80,7 +80,11 @@ pub(crate) struct ReportWriter {
 }
 
 impl ReportWriter {
-    pub(crate) fn new(client: Client, sessions: Arc<Sessions>, metrics: Arc<DeviceMetrics>) -> Arc<ReportWriter> {
+    pub(crate) fn new(
+        client: Client,
+        sessions: Arc<Sessions>,
+        metrics: Arc<DeviceMetrics>,
+    ) -> Arc<ReportWriter> {
         let permits = Semaphore::new(WRITING_MAX);
         let newest = Mutex::default();
         let count = AtomicU64::default();
@@ -94,7 +98,12 @@ impl ReportWriter {
 
     /// Writes a report. Returns on completion or after `wait_max`; the write then continues in the background, even if
     /// the device disconnects.
-    pub(crate) async fn write(self: &Arc<ReportWriter>, scl: Scl, news: impl Into<SessionReport>, wait_max: Duration) {
+    pub(crate) async fn write(
+        self: &Arc<ReportWriter>,
+        scl: Scl,
+        news: impl Into<SessionReport>,
+        wait_max: Duration,
+    ) {
         let news = news.into();
         let statement = &news.statement;
         if news.is_empty() {
@@ -157,7 +166,10 @@ impl SessionReport {
 }
 
 impl TreeClient<'_> {
-    async fn write_all(&self, SessionReport { statement, objects, tables }: &SessionReport) -> Result<(), String> {
+    async fn write_all(
+        &self,
+        SessionReport { statement, objects, tables }: &SessionReport,
+    ) -> Result<(), String> {
         let device = &statement.device;
         // Write the address first, so that the device can be woken as soon as it appears in the tree.
         if let Some(address) = &statement.trigger_address {

@@ -38,7 +38,9 @@ impl LwM2m {
                     server.metrics.lwm2m.bootstrapped.inc();
                     info!(endpoint, source = %link.address(), "bootstrapped an LwM2M device");
                 }
-                Err(why) => warn!(endpoint, source = %link.address(), why, "failed to bootstrap an LwM2M device"),
+                Err(why) => {
+                    warn!(endpoint, source = %link.address(), why, "failed to bootstrap an LwM2M device")
+                }
             }
         };
         Answer {

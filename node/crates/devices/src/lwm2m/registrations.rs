@@ -94,11 +94,11 @@ impl LwM2m {
         entity: Option<Entity>,
     ) -> Result<Answer, String> {
         let Ok(path) = self.device_of(id, entity) else { return Ok(not_registered()) };
-        let answer = self.tree().send_request(Method::Delete, &resource(&path), Body::None).await?;
-        if answer.status == StatusCode::NotFound {
+        let response = self.tree().send_request(Method::Delete, &resource(&path), Body::None).await?;
+        if response.status == StatusCode::NotFound {
             return Ok(not_registered());
         }
-        check_status(&answer)?;
+        check_status(&response)?;
         info!(device = %path, source = %link.address(), "LwM2M device deregistered");
         self.metrics.lwm2m.deregistered.inc();
         self.memory.lock().devices.pop(&path);
@@ -109,7 +109,11 @@ impl LwM2m {
     /// this name.
     pub(super) fn device_of(&self, name: &str, entity: Option<Entity>) -> Result<Path, &'static str> {
         match entity {
-            Some(entity) => self.scl.local_path(&entity.0).filter(is_device).ok_or("the device's key does not belong to an scl"),
+            Some(entity) => self
+                .scl
+                .local_path(&entity.0)
+                .filter(is_device)
+                .ok_or("the device's key does not belong to an scl"),
             None if !self.is_open => Err("the device has no key, and its address is not in [[coap.plain]]"),
             None if name.is_empty() || short_name(name) != name => {
                 Err("ep: a device without a key needs an endpoint name")
@@ -126,8 +130,8 @@ impl LwM2m {
     }
 
     pub(super) async fn stored_registration(&self, device: &Path) -> Result<Option<Registration>, String> {
-        let answer = self.tree().send_request(Method::Retrieve, &resource(device), Body::None).await?;
-        match &answer.body {
+        let response = self.tree().send_request(Method::Retrieve, &resource(device), Body::None).await?;
+        match &response.body {
             Body::Representation(stored) => Ok(Some(Registration::of_parameters(|name| {
                 stored
                     .elements()
@@ -135,8 +139,8 @@ impl LwM2m {
                     .find(|element| element.name == name)
                     .map_or("", |element| &element.text)
             }))),
-            _ if answer.status == StatusCode::NotFound => Ok(None),
-            _ => check_status(&answer).map(|()| None),
+            _ if response.status == StatusCode::NotFound => Ok(None),
+            _ => check_status(&response).map(|()| None),
         }
     }
 
@@ -166,19 +170,25 @@ impl LwM2m {
             Value::Datetime(Timestamp(now + 1_000 * (i64::from(lifetime) + GRACE_SECONDS))),
         );
         object.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
-        let update =
-            tree.send_request(Method::Update, &resource(device), Body::Representation(object.clone())).await?;
+        let update = tree
+            .send_request(Method::Update, &resource(device), Body::Representation(object.clone()))
+            .await?;
         if update.status != StatusCode::NotFound {
             return check_status(&update).map(|()| true);
         }
-        if !matches!(tree.send_request(Method::Retrieve, device, Body::None).await?.body, Body::Representation(_)) {
+        if !matches!(
+            tree.send_request(Method::Retrieve, device, Body::None).await?.body,
+            Body::Representation(_)
+        ) {
             return Ok(false);
         }
         for (name, text) in [("id", NAME), ("moID", NAMESPACE), ("originalMO", "/rd")] {
             object.set(name, Value::Text(text.to_owned()));
         }
         check_status(
-            &tree.send_request(Method::Create, &device.child("mgmtObjs"), Body::Representation(object)).await?,
+            &tree
+                .send_request(Method::Create, &device.child("mgmtObjs"), Body::Representation(object))
+                .await?,
         )
         .map(|()| true)
     }
@@ -194,11 +204,11 @@ impl LwM2m {
         {
             scl.set(name, Value::Text(text.to_owned()));
         }
-        let answer = self
+        let response = self
             .tree()
             .send_request(Method::Create, &Path::scl_base().child("scls"), Body::Representation(scl))
             .await?;
-        if answer.status == StatusCode::Conflict { Ok(()) } else { check_status(&answer) }
+        if response.status == StatusCode::Conflict { Ok(()) } else { check_status(&response) }
     }
 }
 

@@ -175,7 +175,9 @@ impl<'a> Session<'a> {
         for (name, text) in &change.parameters {
             let path = ResourcePath::parse(name).filter(|path| path.ids().len() >= 3);
             let Some((value, path)) = path.and_then(|path| Some((self.value(&path, text)?, path))) else {
-                return Ok(Err(invalid(format!("{name}: not a valid resource path, or {text:?} does not match the resource's type"))));
+                return Ok(Err(invalid(format!(
+                    "{name}: not a valid resource path, or {text:?} does not match the resource's type"
+                ))));
             };
             if let Err(fault) = self.write(&path, &value).await? {
                 return Ok(Err(fault));
@@ -291,7 +293,7 @@ impl<'a> Session<'a> {
     pub(super) async fn write(&mut self, path: &ResourcePath, value: &Value) -> Reply<Message> {
         let mut request = Message::new(Code::PUT);
         let (format, payload) = match value {
-            Value::Opaque(octets) => (OCTETS, octets.clone()),
+            Value::Opaque(bytes) => (OCTETS, bytes.clone()),
             Value::Boolean(value) => (TEXT, u8::from(*value).to_string().into_bytes()),
             value => (TEXT, value.to_string().into_bytes()),
         };

@@ -213,12 +213,12 @@ impl LwM2m {
                 Ok(request) => request,
                 Err(refusal) => return Ok(Err(refusal.info)),
             };
-            let mut answer = tree.send(request.clone()).await?;
-            if answer.status == StatusCode::NotFound {
+            let mut response = tree.send(request.clone()).await?;
+            if response.status == StatusCode::NotFound {
                 self.create_container(device, &scl, &container).await?;
-                answer = tree.send(request).await?;
+                response = tree.send(request).await?;
             }
-            if let Err(why) = check_status(&answer) {
+            if let Err(why) = check_status(&response) {
                 return Ok(Err(why));
             }
         }
@@ -233,14 +233,16 @@ impl LwM2m {
         let mut container = Representation::new(ResourceType::Container);
         container.set("id", Value::Text(path.name().unwrap_or_default().to_owned()));
         if device != scl
-            && let Body::Representation(scl) = tree.send_request(Method::Retrieve, scl, Body::None).await?.body
+            && let Body::Representation(scl) =
+                tree.send_request(Method::Retrieve, scl, Body::None).await?.body
             && let Some(right) = scl.get("accessRightID")
         {
             container.set("accessRightID", right.clone());
         }
-        let answer =
-            tree.send_request(Method::Create, &scl.child("containers"), Body::Representation(container)).await?;
-        if answer.status == StatusCode::Conflict { Ok(()) } else { check_status(&answer) }
+        let response = tree
+            .send_request(Method::Create, &scl.child("containers"), Body::Representation(container))
+            .await?;
+        if response.status == StatusCode::Conflict { Ok(()) } else { check_status(&response) }
     }
 }
 

@@ -69,7 +69,13 @@ impl Devices {
     }
 
     /// Returns `None` if the connection breaks or the body exceeds `IGNORED_BYTES_MAX`.
-    async fn collect(&self, scl: &Scl, head: &Parts, mut body: Incoming, peer: &Peer) -> Option<RequestBody<'_>> {
+    async fn collect(
+        &self,
+        scl: &Scl,
+        head: &Parts,
+        mut body: Incoming,
+        peer: &Peer,
+    ) -> Option<RequestBody<'_>> {
         let mut buffer = BytesMut::new();
         let mut permit = None;
         let mut length = 0;

@@ -1,7 +1,9 @@
 //! The HTTP service for managed devices. It passes each message to TR-069 or to OMA DM, by its content type.
 
 use crate::{
-    common::{login::Logins, plain, results::ResultRecorder, sessions::Sessions, try_later, writer::ReportWriter},
+    common::{
+        login::Logins, plain, results::ResultRecorder, sessions::Sessions, try_later, writer::ReportWriter,
+    },
     metrics::DeviceMetrics,
     oma_dm::{self, DmSessions},
     server::intake::RequestBody,

@@ -84,9 +84,11 @@ impl DatagramPort {
                     let request = &datagram[..length];
                     let local_ip = path.local.unwrap_or(self.local_address.ip());
                     let local_address = SocketAddr::new(local_ip, self.local_address.port());
-                    let Some((answer, to)) = stun_answer(request, path.peer, local_address) else { continue };
+                    let Some((response, to)) = stun_answer(request, path.peer, local_address) else {
+                        continue;
+                    };
                     self.nats.record(path, has_binding_change(request));
-                    if let Err(error) = socket.send(&answer, path_to(to, path.local)).await {
+                    if let Err(error) = socket.send(&response, path_to(to, path.local)).await {
                         debug!(%error, %to, "failed to send a STUN response");
                     }
                 }

@@ -8,7 +8,7 @@ use super::{CONNECTION_REQUESTS, PUBLIC_ADDRESS};
 use crate::common::{
     DATAGRAM_SCHEME,
     sessions::OpenSession,
-    writer::{SessionReport, ObjectUpdate, DeviceReport},
+    writer::{DeviceReport, ObjectUpdate, SessionReport},
 };
 use banyan_management::cwmp::{ObjectReport, Session, UNKNOWN_NAME};
 use banyan_model::query::{DeviceState, WantedObject};

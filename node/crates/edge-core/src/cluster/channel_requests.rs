@@ -13,11 +13,11 @@ pub(crate) async fn through(
     correlation_id: &str,
     limit: Duration,
 ) -> Result<Struct, Refusal> {
-    let answer = client.through(channel, message, correlation_id, Instant::now() + limit).await;
-    let answer = answer.unwrap_or_else(|failure| failure.response());
-    match answer.body {
-        Body::Message(message) if answer.status == StatusCode::Ok => Ok(message),
-        _ => Err(Refusal::new(answer.status, answer.info)),
+    let response = client.through(channel, message, correlation_id, Instant::now() + limit).await;
+    let response = response.unwrap_or_else(|failure| failure.response());
+    match response.body {
+        Body::Message(message) if response.status == StatusCode::Ok => Ok(message),
+        _ => Err(Refusal::new(response.status, response.info)),
     }
 }
 

@@ -61,13 +61,13 @@ impl Handler for Forwarder {
             _ => None,
         };
         let container = container_posted_to(&request);
-        let answer = self.client.submit(request, time::Instant::now() + self.timeout).await;
-        let answer = answer.map(|answer| match (name, container) {
-            (_, Some(container)) => with_instances_hint(&container, answer),
-            (Some(attribute), None) => with_name_of(attribute.field.name, answer),
-            (None, None) => answer,
+        let response = self.client.submit(request, time::Instant::now() + self.timeout).await;
+        let response = response.map(|response| match (name, container) {
+            (_, Some(container)) => with_instances_hint(&container, response),
+            (Some(attribute), None) => with_name_of(attribute.field.name, response),
+            (None, None) => response,
         });
-        answer.unwrap_or_else(|failure| {
+        response.unwrap_or_else(|failure| {
             self.metrics.count_unanswered(&failure);
             match &failure {
                 RequestError::Refused(_) | RequestError::Answer(_) => {
@@ -163,9 +163,9 @@ impl Forwarder {
             _ => None,
         };
         if let Some(scl) = of_scl {
-            let answer = self.answer(request).await;
+            let response = self.answer(request).await;
             links.forget(&scl);
-            return answer;
+            return response;
         }
         if !is_registration(&request) {
             return self.answer(request).await;
@@ -176,16 +176,16 @@ impl Forwarder {
         };
         let permission = check_registration(&self.contacts.scl, *policy, &request)
             .and_then(|()| self.check_own_link(&request, peer));
-        let answer = match permission {
+        let response = match permission {
             Ok(()) => self.answer(request).await,
             Err(refusal) => ResponsePrimitive::from(refusal).into(),
         };
         links.forget(&scl_id);
-        let ResponsePrimitive { status, info, .. } = &answer.response;
+        let ResponsePrimitive { status, info, .. } = &response.response;
         if !matches!(status, StatusCode::Created | StatusCode::Accepted) {
             audit.record_refusal("registration", peer, &format!("{scl_id}: {status:?} {info}"));
         }
-        answer
+        response
     }
 
     /// Rejects a contact that can never be called: the subscriber would wait for notifications forever.
@@ -257,23 +257,23 @@ fn container_posted_to(request: &RequestPrimitive) -> Option<Path> {
 }
 
 /// Adds a hint about where to post values to the response, if a container rejected one.
-fn with_instances_hint(container: &Path, answer: ResponsePrimitive) -> ResponsePrimitive {
-    match answer.status {
+fn with_instances_hint(container: &Path, response: ResponsePrimitive) -> ResponsePrimitive {
+    match response.status {
         StatusCode::MethodNotAllowed => {
-            let info = format!("{}; post values to ...{container}/contentInstances", answer.info);
-            ResponsePrimitive { info, ..answer }
+            let info = format!("{}; post values to ...{container}/contentInstances", response.info);
+            ResponsePrimitive { info, ..response }
         }
-        _ => answer,
+        _ => response,
     }
 }
 
 /// Rewrites a name conflict to use the representation's naming attribute. The tree calls every name `id`.
-fn with_name_of(attribute: &str, answer: ResponsePrimitive) -> ResponsePrimitive {
-    match answer.info.strip_prefix("id: ") {
-        Some(why) if answer.status == StatusCode::Conflict => {
-            ResponsePrimitive { info: format!("{attribute}: {why}"), ..answer }
+fn with_name_of(attribute: &str, response: ResponsePrimitive) -> ResponsePrimitive {
+    match response.info.strip_prefix("id: ") {
+        Some(why) if response.status == StatusCode::Conflict => {
+            ResponsePrimitive { info: format!("{attribute}: {why}"), ..response }
         }
-        _ => answer,
+        _ => response,
     }
 }
 
@@ -295,8 +295,8 @@ mod tests {
         }
         let container = Path::parse("/containers/power").expect("a path");
         let refusal = ResponsePrimitive::from(Refusal::new(StatusCode::MethodNotAllowed, "no"));
-        let answer = with_instances_hint(&container, refusal);
-        assert_eq!(answer.info, "no; post values to .../containers/power/contentInstances");
+        let response = with_instances_hint(&container, refusal);
+        assert_eq!(response.info, "no; post values to .../containers/power/contentInstances");
     }
 
     #[test]

@@ -69,17 +69,17 @@ impl OpenListing {
 
     async fn page(&mut self, place: ListPlace) -> Result<Page, String> {
         self.request.listing = Listing::From(place.clone());
-        let answer = self.client.submit(self.request.clone(), Instant::now() + self.timeout).await;
-        let answer = answer.map_err(|failure| failure.to_string())?;
-        match (answer.status, answer.body) {
+        let response = self.client.submit(self.request.clone(), Instant::now() + self.timeout).await;
+        let response = response.map_err(|failure| failure.to_string())?;
+        match (response.status, response.body) {
             (StatusCode::Ok, Body::Attribute { name, value: Value::References(entries) })
-                if name == place.list && answer.next.as_ref() != Some(&place) =>
+                if name == place.list && response.next.as_ref() != Some(&place) =>
             {
-                self.next = answer.next;
+                self.next = response.next;
                 Ok(Page { list: name, entries })
             }
             (StatusCode::Ok, _) => Err(format!("the node's response is not a page of {}", place.list)),
-            (status, _) => Err(format!("{status:?} {}", answer.info)),
+            (status, _) => Err(format!("{status:?} {}", response.info)),
         }
     }
 }

@@ -122,10 +122,10 @@ async fn newest(
         let mut latest = request.clone();
         latest.target = container.child("contentInstances").child("latest");
         latest.filter = Ok(FilterCriteria { meta_data_only: true, ..filter.clone() });
-        let answer = forwarder.handle(latest).await;
-        if let Some(id) = answer.etag.and_then(|etag| etag.parse::<EventId>().ok()) {
+        let response = forwarder.handle(latest).await;
+        if let Some(id) = response.etag.and_then(|etag| etag.parse::<EventId>().ok()) {
             // A watch orders a forwarded instance by its arrival, not by the creationTime in its eTag.
-            let arrival = answer.last_modified.unwrap_or(id.creation_time).max(id.creation_time);
+            let arrival = response.last_modified.unwrap_or(id.creation_time).max(id.creation_time);
             return Ok(Some(EventId { creation_time: arrival, ..id }));
         }
     }
@@ -137,20 +137,20 @@ async fn newest(
     } else {
         ordinary.listing = Listing::First;
     }
-    let answer = forwarder.handle(ordinary).await;
-    let is_empty = answer.status == StatusCode::Ok && answer.retarget.is_none();
-    if is_empty { Ok(None) } else { Err(answer) }
+    let response = forwarder.handle(ordinary).await;
+    let is_empty = response.status == StatusCode::Ok && response.retarget.is_none();
+    if is_empty { Ok(None) } else { Err(response) }
 }
 
 impl Watch {
     /// Opens a watch, if the container has a leader within the given time.
-    async fn observe(&mut self, patience: Duration) -> Result<(), RequestError> {
+    async fn observe(&mut self, timeout: Duration) -> Result<(), RequestError> {
         let observation = Observation {
             scope: self.container.clone(),
             entity: self.request.requesting_entity.clone(),
             since: Some(self.beginning.clone()),
         };
-        self.observer = Some(self.forwarder.client.observe(observation, Instant::now() + patience).await?);
+        self.observer = Some(self.forwarder.client.observe(observation, Instant::now() + timeout).await?);
         Ok(())
     }
 
@@ -182,7 +182,8 @@ impl Watch {
     }
 
     async fn next_event(&mut self) -> Result<LiveEvent, LiveEnd> {
-        let refused = |answer: ResponsePrimitive| LiveEnd::Refused(Refusal::new(answer.status, answer.info));
+        let refused =
+            |response: ResponsePrimitive| LiveEnd::Refused(Refusal::new(response.status, response.info));
         loop {
             let Some(observer) = &mut self.observer else {
                 sleep(RETRY_DELAY).await;

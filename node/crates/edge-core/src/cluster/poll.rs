@@ -58,13 +58,13 @@ impl Polls {
             Ok(permit) => permit,
             Err(full) => return (*full).into(),
         };
-        let answer = tokio::select! {
-            answer = self.ask(client, &request) => answer,
+        let reply = tokio::select! {
+            reply = self.ask(client, &request) => reply,
             // The client polls again through another edge.
             () = self.stop.cancelled() => (no_message(), None),
             () = sending_ended(HALF_CLOSE_TIMEOUT) => (no_message(), None),
         };
-        match answer {
+        match reply {
             (response, None) => response.into(),
             (response, Some(sequence)) => {
                 let client = client.clone();
@@ -88,7 +88,7 @@ impl Polls {
                 Ok((response, None)) if response.status == StatusCode::RequestTimeout => {
                     sleep_until((asked_at + RETRY_DELAY).min(until)).await;
                 }
-                Ok(answer) => return answer,
+                Ok(reply) => return reply,
                 // There is no leader at the moment.
                 Err(failure) if failure.retry_after().is_some() => {
                     debug!(%failure, "long poll failed; retrying");

@@ -42,8 +42,8 @@ pub(super) async fn read(
     let has_limit = selection.limit.is_some();
     let selected = Selected::new(selection);
     request.readings = Some(ReadingsRequest::Read(selected.query()));
-    let mut answer = forwarder.handle(request.clone()).await;
-    let Body::Readings(page) = mem::replace(&mut answer.body, Body::None) else { return Err(answer) };
+    let mut response = forwarder.handle(request.clone()).await;
+    let Body::Readings(page) = mem::replace(&mut response.body, Body::None) else { return Err(response) };
     let mut source =
         Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
     let mut first = vec![source.selected.add(page)];
@@ -77,14 +77,14 @@ async fn next_lines((mut source, permit): OpenSource) -> Result<Option<(Lines, O
 impl Source {
     async fn next_page(&mut self) -> Result<ReadingsPage, ResponsePrimitive> {
         self.request.readings = Some(ReadingsRequest::Read(self.selected.query()));
-        let answer = self.client.submit(self.request.clone(), Instant::now() + self.timeout).await;
-        match answer.unwrap_or_else(|failure| failure.response()) {
+        let response = self.client.submit(self.request.clone(), Instant::now() + self.timeout).await;
+        match response.unwrap_or_else(|failure| failure.response()) {
             ResponsePrimitive { body: Body::Readings(page), .. } => Ok(page),
             ResponsePrimitive { status: StatusCode::Ok, .. } => {
                 let info = "the node's response is not a page of readings".to_owned();
                 Err(ResponsePrimitive { info, ..ResponsePrimitive::status(StatusCode::InternalServerError) })
             }
-            answer => Err(answer),
+            response => Err(response),
         }
     }
 }

@@ -23,8 +23,8 @@ pub(crate) async fn hop(
         }
         Ok(None) => Ok(None),
         Err(failure) => {
-            let answer = failure.response();
-            Err(Refusal::new(answer.status, answer.info))
+            let response = failure.response();
+            Err(Refusal::new(response.status, response.info))
         }
     }
 }

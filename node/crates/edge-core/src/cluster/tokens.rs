@@ -80,7 +80,8 @@ impl Tokens {
         };
         let question = LookupWaiter { tokens: self, digest, cell };
         let token = self.ask(digest, &question.cell).await;
-        let token = token.map_err(|()| unavailable("Authorization: failed to look up the token; retry later"))?;
+        let token =
+            token.map_err(|()| unavailable("Authorization: failed to look up the token; retry later"))?;
         Ok(question.finish(token))
     }
 
@@ -116,8 +117,8 @@ impl Tokens {
     async fn ask(&self, digest: Digest, cell: &OnceCell<LookUpResult>) -> LookUpResult {
         let deadline = Instant::now() + self.timeout;
         let lookup = cell.get_or_init(|| async {
-            let answer = self.client.resolve_token(digest, deadline).await;
-            answer.map_err(|failure| match failure {
+            let response = self.client.resolve_token(digest, deadline).await;
+            response.map_err(|failure| match failure {
                 RequestError::Refused(_) | RequestError::Answer(_) => {
                     warn!(%failure, "token lookup failed")
                 }

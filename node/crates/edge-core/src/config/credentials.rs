@@ -267,7 +267,9 @@ impl SharedConfig {
                 (None, None, None, Some(subject)) => {
                     Ok(Credential::Certificate { subject: subject.clone(), entity })
                 }
-                _ => wrong("each entry needs `entity` and exactly one of `user` with `password`, `token` or `certificate`"),
+                _ => wrong(
+                    "each entry needs `entity` and exactly one of `user` with `password`, `token` or `certificate`",
+                ),
             }
         };
         entries.iter().map(read).collect()

@@ -48,7 +48,10 @@ impl Guard {
             return Ok(());
         }
         let Some(identity) = self.identity.get() else {
-            return Err(Refusal::new(StatusCode::ServiceUnavailable, "the edge has not connected to the cluster yet"));
+            return Err(Refusal::new(
+                StatusCode::ServiceUnavailable,
+                "the edge has not connected to the cluster yet",
+            ));
         };
         let is_token_valid = match (credential.token(), &self.tokens) {
             (None, _) => true,

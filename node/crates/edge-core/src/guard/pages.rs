@@ -63,7 +63,10 @@ impl Guard {
         if is_same_origin || is_allowed(&self.config, authority, &origin) {
             return Ok(());
         }
-        Err(Refusal::new(StatusCode::Forbidden, format!("origin {origin} is not allowed; add it to cors.origins")))
+        Err(Refusal::new(
+            StatusCode::Forbidden,
+            format!("origin {origin} is not allowed; add it to cors.origins"),
+        ))
     }
 }
 

@@ -48,7 +48,9 @@ impl Guard {
             // The file may be long, or on a slow volume.
             match spawn_blocking(move || reloader.check()).await {
                 Ok(checked) => reloader = checked,
-                Err(failure) => return warn!(%failure, "the reload task failed; the credentials file is no longer reloaded"),
+                Err(failure) => {
+                    return warn!(%failure, "the reload task failed; the credentials file is no longer reloaded");
+                }
             }
         }
     }

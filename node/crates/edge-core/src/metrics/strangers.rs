@@ -75,9 +75,9 @@ impl RejectedDevices {
         self.list_after(CHALLENGE_TIMEOUT)
     }
 
-    fn list_after(&self, patience: Duration) -> Vec<RefusedDevice> {
+    fn list_after(&self, timeout: Duration) -> Vec<RefusedDevice> {
         let mut state = self.0.lock();
-        let is_silent = |(_, since): &mut (RefusedDevice, Instant)| since.elapsed() >= patience;
+        let is_silent = |(_, since): &mut (RefusedDevice, Instant)| since.elapsed() >= timeout;
         let silent: Vec<_> = state.challenged.extract_if(|_, challenged| is_silent(challenged)).collect();
         for (key, (stranger, _)) in silent {
             let RefusedDevice { serial_number, user, source, why, .. } = &stranger;

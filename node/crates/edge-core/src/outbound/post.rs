@@ -23,8 +23,8 @@ pub async fn post(
         request.headers_mut().insert("traceparent", traceparent);
     }
     match client.send_to_any_for_head(request, alternatives, limit).await {
-        Ok(answer) => {
-            let status = answer.status();
+        Ok(response) => {
+            let status = response.status();
             if let Some(step) = &mut step {
                 step.note("http.response.status_code", i64::from(status.as_u16()));
                 if !status.is_success() {
@@ -32,7 +32,7 @@ pub async fn post(
                 }
             }
             let mut delivery = Delivery::answered(job, status);
-            delivery.result.retry_after_ms = retry_after_ms(answer.headers());
+            delivery.result.retry_after_ms = retry_after_ms(response.headers());
             delivery
         }
         Err(failure) => {

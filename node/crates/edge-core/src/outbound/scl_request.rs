@@ -37,7 +37,7 @@ impl Sender {
                 .send_through_channel(cluster, &request, hop, channel, format(media)?, limit)
                 .await
             {
-                Ok(answer) => Ok((binding::response(answer, &Limits::default()), "confirmed")),
+                Ok(response) => Ok((binding::response(response, &Limits::default()), "confirmed")),
                 Err(refusal) => Ok((refusal.into(), "undeliverable")),
             };
         }
@@ -53,9 +53,9 @@ impl Sender {
             Err(refusal) => return Ok((refusal.into(), "undeliverable")),
         };
         Ok(match self.requests.send_to_any(request, &alternatives.unwrap_or_default(), limit).await {
-            Ok(answer) => {
-                let label = label(answer.status());
-                (binding::response(answer, &Limits::default()), label)
+            Ok(response) => {
+                let label = label(response.status());
+                (binding::response(response, &Limits::default()), label)
             }
             Err(failure) => {
                 let (status, label) = match &failure {
@@ -92,7 +92,7 @@ impl Sender {
             contact: &format!("{}{}", self.from, channel.child(channel::ANSWER)),
             correlation_id: &id,
         })?;
-        let answer = channel_requests::through(cluster, channel, &message, &id, limit).await?;
-        Ok(binding::channel_response(&answer))
+        let response = channel_requests::through(cluster, channel, &message, &id, limit).await?;
+        Ok(binding::channel_response(&response))
     }
 }

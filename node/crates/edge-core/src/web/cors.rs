@@ -24,11 +24,11 @@ impl Cors {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NO_CONTENT;
         Cors::expose(origin, &mut response);
-        let answer = response.headers_mut();
-        answer.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS));
-        answer.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(PREFLIGHT_MAX_AGE));
+        let reply = response.headers_mut();
+        reply.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS));
+        reply.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(PREFLIGHT_MAX_AGE));
         if let Some(names) = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
-            answer.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
+            reply.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
         }
         Some(response)
     }
@@ -63,9 +63,9 @@ mod tests {
                 (header::ACCESS_CONTROL_REQUEST_HEADERS, HeaderValue::from_static("from,content-type")),
             ])
         };
-        let answer = cors.permission(&Method::OPTIONS, &question("http://localhost:5173")).unwrap();
-        assert_eq!(answer.headers()[header::ACCESS_CONTROL_ALLOW_ORIGIN], "http://localhost:5173");
-        assert_eq!(answer.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS], "from,content-type");
+        let response = cors.permission(&Method::OPTIONS, &question("http://localhost:5173")).unwrap();
+        assert_eq!(response.headers()[header::ACCESS_CONTROL_ALLOW_ORIGIN], "http://localhost:5173");
+        assert_eq!(response.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS], "from,content-type");
         assert!(cors.permission(&Method::OPTIONS, &question("http://evil.org")).is_none());
         assert!(cors.permission(&Method::PUT, &question("http://localhost:5173")).is_none());
     }

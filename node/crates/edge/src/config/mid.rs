@@ -150,7 +150,10 @@ impl Mid {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
         if let Some(address) = self.listen_plain {
             if address.ip().is_unspecified() {
-                return wrong("mid.listen_plain", "plaintext mId on a wildcard address is not allowed; use a specific address");
+                return wrong(
+                    "mid.listen_plain",
+                    "plaintext mId on a wildcard address is not allowed; use a specific address",
+                );
             }
             if !self.i_trust_this_network {
                 return wrong("mid.listen_plain", "plaintext mId needs mid.i_trust_this_network = true");
@@ -171,7 +174,10 @@ impl Mid {
             let serial = serial.trim_start_matches('0');
             let is_hex = !serial.is_empty() && serial.bytes().all(|digit| digit.is_ascii_hexdigit());
             let Some(node) = M2mNodeId::parse(node).filter(|_| is_hex) else {
-                return wrong("mid.nodes", "`serial` must be hexadecimal, and `node` must be 32 hexadecimal digits");
+                return wrong(
+                    "mid.nodes",
+                    "`serial` must be hexadecimal, and `node` must be 32 hexadecimal digits",
+                );
             };
             if nodes.insert(serial.to_owned(), node).is_some() {
                 return wrong("mid.nodes", "a serial number is listed twice");

@@ -49,7 +49,10 @@ fn the_error_names_the_invalid_setting() {
         (&format!("{VALID}open = true\n[limits]\ncolour = 1"), "unknown field `colour`"),
         (&format!("{VALID}open = true\n[limits]\nheader_bytes_max = 100"), "limits.header_bytes_max"),
         (&format!("{VALID}open = true\n[limits]\nbodies_bytes_max = 100"), "limits.bodies_bytes_max"),
-        (&format!("{VALID}open = true\nrequest_timeout_ms = 0"), "request_timeout_ms: must be greater than 0"),
+        (
+            &format!("{VALID}open = true\nrequest_timeout_ms = 0"),
+            "request_timeout_ms: must be greater than 0",
+        ),
         (&format!("{VALID}open = true\npublic_uri = \"nscl.example.com\""), "public_uri"),
         (&format!("{VALID}open = true\npublic_uri = \"http://h/m2m\""), "public_uri"),
         (&format!("{VALID}open = true\nlisten_tls = \"127.0.0.1:0\""), "tls: listen_tls needs [tls]"),
@@ -126,8 +129,8 @@ fn the_error_names_the_invalid_setting() {
 
 #[test]
 fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("more.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("more.toml");
     let settings =
         "plaintext_credentials = true\n[[credentials]]\nuser = \"u\"\npassword = \"p\"\nentity = \"e\"";
     let further = |text: &str| {
@@ -143,7 +146,10 @@ fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
             "[[credentials]]\ntoken = \"hush\"\nentity = \"e\"\ncolour = \"hush\"",
             ", line 4: invalid syntax or key; expected [[credentials]]",
         ),
-        ("[[credentials]]\nentity = \"e\"\npassword = hush", ", line 3: invalid syntax or key; expected [[credentials]]"),
+        (
+            "[[credentials]]\nentity = \"e\"\npassword = hush",
+            ", line 3: invalid syntax or key; expected [[credentials]]",
+        ),
         (
             "[[credentials]]\ntoken = \"hush\"\nentity = \"e\"\n\n[[credentials]]\nuser = \"meter\"\nentity = \"e\"",
             ":5: credential 2 (user \"meter\"): `password` is missing",
@@ -174,14 +180,14 @@ fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
     fs::write(&file, "[[credentials]]\ntoken = \"t\"\nentity = \"/m2m\"").unwrap();
     open.further = Some(FurtherCredentials::read(&file).unwrap());
     assert!(with_causes(&open.validate().unwrap_err()).starts_with("credentials: set either"));
-    let missing = FurtherCredentials::read(&folder.path().join("none")).unwrap_err();
+    let missing = FurtherCredentials::read(&dir.path().join("none")).unwrap_err();
     assert!(with_causes(&missing).contains("none: No such file"), "{missing}");
 }
 
 #[test]
 fn a_misspelled_setting_gets_a_suggestion() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edge.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("edge.toml");
     fs::write(&file, "[limits]\nconections_max = 5").unwrap();
     let error = Config::read(&file).unwrap_err();
     let why = ":2: unknown setting \"conections_max\"; did you mean \"connections_max\"?";

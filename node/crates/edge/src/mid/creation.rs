@@ -22,24 +22,25 @@ pub(crate) async fn bootstrap(
     let KeyRef::Certificate(certificate) = session.key else {
         return Err(refuse(StatusCode::Forbidden, "a bootstrap needs a certificate"));
     };
-    let creation =
-        session.make().ok_or_else(|| refuse(StatusCode::Conflict, "this channel has already created a root key"))?;
+    let creation = session
+        .make()
+        .ok_or_else(|| refuse(StatusCode::Conflict, "this channel has already created a root key"))?;
     let source = peer.address.to_string();
     let deadline = Instant::now() + KEYS_TIMEOUT;
-    let answer =
+    let response =
         client.bootstrap(session.node, session.exporter.expose(), certificate, &source, deadline).await;
-    let answer = answer.map_err(|failure| failure_response("bootstrap", session, &failure))?;
+    let response = response.map_err(|failure| failure_response("bootstrap", session, &failure))?;
     creation.made();
-    info!(node = %session.node, index = answer.index, "M2M node bootstrapped");
+    info!(node = %session.node, index = response.index, "M2M node bootstrapped");
     let mut fields = vec![
         ("securityM2MNodeId", hex(session.node.0.to_vec())),
-        ("securityKmrIndex", Value::Long(answer.index.into())),
-        ("securityLifetime", Value::Datetime(answer.expires)),
+        ("securityKmrIndex", Value::Long(response.index.into())),
+        ("securityLifetime", Value::Datetime(response.expires)),
     ];
-    if !answer.mas_fqdn.is_empty() {
-        fields.push(("securityMasFqdn", Value::Text(answer.mas_fqdn)));
+    if !response.mas_fqdn.is_empty() {
+        fields.push(("securityMasFqdn", Value::Text(response.mas_fqdn)));
     }
-    fields.extend(answer.scl.map(|scl| ("sclId", Value::Text(scl))));
+    fields.extend(response.scl.map(|scl| ("sclId", Value::Text(scl))));
     Ok(Struct { name: "BootstrapParamSet", fields })
 }
 
@@ -59,9 +60,9 @@ pub(crate) async fn connection(
             return Err(refuse(StatusCode::Conflict, "this channel already belongs to a service connection"));
         }
     };
-    let creation = session
-        .make()
-        .ok_or_else(|| refuse(StatusCode::Conflict, "this channel has already created a service connection"))?;
+    let creation = session.make().ok_or_else(|| {
+        refuse(StatusCode::Conflict, "this channel has already created a service connection")
+    })?;
     let epoch = sessions.epoch();
     let source = peer.address.to_string();
     let deadline = Instant::now() + KEYS_TIMEOUT;

@@ -32,15 +32,15 @@ impl Service for BootstrapHandler {
         if let Err(rejection) = count(&self.guard, &self.client, peer) {
             return head.over_rate(rejection);
         }
-        let answer = match (request.uri().path(), &peer.session) {
+        let response = match (request.uri().path(), &peer.session) {
             (BOOTSTRAP, Some(session)) if head.is_post => {
                 creation::bootstrap(&self.client, session, peer).await
             }
             (BOOTSTRAP, _) if !head.is_post => Err(only_post()),
             _ => Err(Box::new(Refusal::not_found().into())),
         };
-        self.metrics.bootstraps.count(answer.is_ok());
-        head.write(answer)
+        self.metrics.bootstraps.count(response.is_ok());
+        head.write(response)
     }
 }
 
@@ -71,20 +71,25 @@ impl Service for MidHandler {
                 }
                 let client = &self.client;
                 let sessions = &*self.sessions;
-                let answer = if head.is_post {
+                let response = if head.is_post {
                     creation::connection(client, sessions, session, peer, self.flags).await
                 } else {
                     Err(only_post())
                 };
-                self.metrics.connections.count(answer.is_ok());
-                return head.write(answer);
+                self.metrics.connections.count(response.is_ok());
+                return head.write(response);
             }
             Some(session) if session.connection().is_none() => {
                 let why = "this channel has no service connection yet; POST /m2m/connection first";
                 return refuse(StatusCode::Forbidden, why);
             }
             Some(session) => session.scl().map(str::to_owned),
-            None if is_connection => return refuse(StatusCode::NotFound, "this listener has no secure channel, so it has no service connections"),
+            None if is_connection => {
+                return refuse(
+                    StatusCode::NotFound,
+                    "this listener has no secure channel, so it has no service connections",
+                );
+            }
             None => NetworkRegistry::scl_of(&self.sources, peer),
         };
         // The registered `link` is needed only for an absolute address outside this SCL.
@@ -127,8 +132,8 @@ impl Head {
         response
     }
 
-    fn write(&self, answer: Result<Struct, Box<ResponsePrimitive>>) -> Response {
-        let (status, body, refusal) = match answer {
+    fn write(&self, reply: Result<Struct, Box<ResponsePrimitive>>) -> Response {
+        let (status, body, refusal) = match reply {
             Ok(message) => match encode_message(self.format, &message) {
                 Some(body) => (StatusCode::Ok, body, None),
                 None => (

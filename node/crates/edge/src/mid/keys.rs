@@ -116,8 +116,8 @@ impl<R: KeySource> Keys<R> {
                 CacheOutcome::Ask(end) => LookUpGuard { keys: self, identity, _end: end },
             };
             let epoch = self.sessions.epoch();
-            let answer = self.source.resolve(identity, &peer.to_string()).await;
-            let key = answer.unwrap_or_else(|failure| {
+            let response = self.source.resolve(identity, &peer.to_string()).await;
+            let key = response.unwrap_or_else(|failure| {
                 warn!(%failure, "key lookup failed");
                 None
             });

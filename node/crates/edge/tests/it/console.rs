@@ -12,8 +12,8 @@ const PEOPLE: &str = "[[people]]\nname = \"ada\"\npassword = \"a long way home\"
 async fn start_with_console(node: &Node) -> (Running, TempDir) {
     node.publish_map();
     node.list(1, usize::MAX);
-    let folder = tempfile::tempdir().expect("writable");
-    let people = folder.path().join("people.toml");
+    let dir = tempfile::tempdir().expect("writable");
+    let people = dir.path().join("people.toml");
     fs::write(&people, PEOPLE).expect("writable");
     let edge = start_with(node, |config| {
         config.open = false;
@@ -22,7 +22,7 @@ async fn start_with_console(node: &Node) -> (Running, TempDir) {
     })
     .await;
     until_ready(&edge).await;
-    (edge, folder)
+    (edge, dir)
 }
 
 async fn sign_in(edge: &Running, name: &str, password: &str) -> String {
@@ -32,8 +32,8 @@ async fn sign_in(edge: &Running, name: &str, password: &str) -> String {
 
 /// Signs in and returns the header lines of a request with that session.
 async fn signed_in_request(edge: &Running, name: &str, password: &str, line: &str) -> String {
-    let answer = sign_in(edge, name, password).await;
-    let cookie = answer.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
+    let response = sign_in(edge, name, password).await;
+    let cookie = response.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     let (number, how) = cookie.split_once("; ").expect("attributes");
     assert_eq!(how, "Path=/console; Max-Age=28800; HttpOnly; SameSite=Strict");
     format!("{line} HTTP/1.1\nX-Console: 1\nCookie: other=1; {number}")
@@ -49,13 +49,13 @@ async fn without_signing_in_only_the_page_is_served() {
     for path in ["api/session", "api/cluster", "api/requests", "scl/m2m/containers"] {
         let line = format!("GET /console/{path} HTTP/1.1");
         assert_eq!(status_of(&ask(edge.admin, &line, "").await), 403, "{path}: a plain link is rejected");
-        let answer = ask(edge.admin, &format!("{line}\nX-Console: 1\nCookie: banyan-console=x"), "").await;
-        assert!(status_of(&answer) == 401 && answer.contains("x-console: sign in"), "{answer}");
+        let response = ask(edge.admin, &format!("{line}\nX-Console: 1\nCookie: banyan-console=x"), "").await;
+        assert!(status_of(&response) == 401 && response.contains("x-console: sign in"), "{response}");
     }
     assert!(node.requests().is_empty(), "{:?}", node.requests());
     for (name, password) in [("ada", "over the hills"), ("eve", "a long way home")] {
-        let answer = sign_in(&edge, name, password).await;
-        assert!(status_of(&answer) == 403 && !answer.contains("set-cookie"), "{answer}");
+        let response = sign_in(&edge, name, password).await;
+        assert!(status_of(&response) == 403 && !response.contains("set-cookie"), "{response}");
     }
 
     let session = signed_in_request(&edge, "ada", "a long way home", "DELETE /console/api/session").await;
@@ -70,8 +70,8 @@ async fn password_guessing_is_rate_limited() {
     for _ in 0..5 {
         assert_eq!(status_of(&sign_in(&edge, "ada", "open sesame").await), 403);
     }
-    let answer = sign_in(&edge, "ada", "a long way home").await;
-    assert!(status_of(&answer) == 429 && answer.contains("retry-after: "), "{answer}");
+    let response = sign_in(&edge, "ada", "a long way home").await;
+    assert!(status_of(&response) == 429 && response.contains("retry-after: "), "{response}");
 }
 
 #[tokio::test]
@@ -81,9 +81,9 @@ async fn a_request_is_audited_first_and_sent_as_the_entity_in_from() {
     let path = "/console/scl/m2m/containers/c/contentInstances";
     let write = signed_in_request(&edge, "ada", "a long way home", &format!("POST {path}")).await;
     let write = format!("{write}\nFrom: /m2m/applications/a\nContent-Type: text/plain");
-    let answer = ask(edge.admin, &write, "21.5").await;
-    assert_eq!(status_of(&answer), 201, "{answer}");
-    assert!(answer.contains("default-src 'none'; sandbox"), "{answer}");
+    let response = ask(edge.admin, &write, "21.5").await;
+    assert_eq!(status_of(&response), 201, "{response}");
+    assert!(response.contains("default-src 'none'; sandbox"), "{response}");
     assert_eq!(node.requests(), ["Create /containers/c/contentInstances by /m2m/applications/a"]);
     let audit_log = |node: &Node| {
         let keys = node.keys.lock().expect("no panic");
@@ -101,8 +101,8 @@ async fn a_request_is_audited_first_and_sent_as_the_entity_in_from() {
     assert_eq!(audit_log(&node), expected);
 
     node.keys.lock().expect("no panic").is_full = true;
-    let answer = ask(edge.admin, &write, "21.5").await;
-    assert!(status_of(&answer) == 503 && answer.contains("the disk is full"), "{answer}");
+    let response = ask(edge.admin, &write, "21.5").await;
+    assert!(status_of(&response) == 503 && response.contains("the disk is full"), "{response}");
     assert_eq!(node.requests().len(), 1, "a request that cannot be audited is not executed");
     let read = signed_in_request(&edge, "ada", "a long way home", "GET /console/scl/m2m/containers").await;
     assert_eq!(status_of(&ask(edge.admin, &format!("{read}\nFrom: /m2m"), "").await), 200);
@@ -120,8 +120,8 @@ async fn a_read_only_user_changes_nothing() {
         (poll, 403),
     ] {
         let lines = signed_in_request(&edge, "bob", "over the hills", line).await;
-        let answer = ask(edge.admin, &format!("{lines}\nFrom: /m2m"), "").await;
-        assert_eq!(status_of(&answer), expected, "{line}: {answer}");
+        let response = ask(edge.admin, &format!("{lines}\nFrom: /m2m"), "").await;
+        assert_eq!(status_of(&response), expected, "{line}: {response}");
     }
     assert_eq!(node.requests().len(), 1, "{:?}", node.requests());
 }
@@ -150,6 +150,6 @@ async fn without_people_there_is_no_console() {
     node.publish_map();
     let edge = start_with(&node, |_| {}).await;
     until_ready(&edge).await;
-    let answer = ask(edge.admin, "GET /console/ HTTP/1.1", "").await;
-    assert!(status_of(&answer) == 404 && answer.contains("console.people"), "{answer}");
+    let response = ask(edge.admin, "GET /console/ HTTP/1.1", "").await;
+    assert!(status_of(&response) == 404 && response.contains("console.people"), "{response}");
 }

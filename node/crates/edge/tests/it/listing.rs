@@ -12,22 +12,25 @@ async fn edge(change: impl FnOnce(&mut Config)) -> (Node, Running) {
     (node, edge)
 }
 
-fn entries(answer: &str) -> usize {
-    answer.matches("<m2m:namedReference id=\"c").count()
+fn entries(response: &str) -> usize {
+    response.matches("<m2m:namedReference id=\"c").count()
 }
 
 #[tokio::test]
 async fn a_single_page_is_sent_whole_and_a_longer_listing_is_streamed() {
     let (node, edge) = edge(|_| {}).await;
     node.list(10, 1);
-    let answer = ask(edge.http, LIST, "").await;
-    assert!(answer.contains("content-length: ") && entries(&answer) == 10, "{answer}");
+    let response = ask(edge.http, LIST, "").await;
+    assert!(response.contains("content-length: ") && entries(&response) == 10, "{response}");
 
     node.list(95, 10);
-    let answer = ask(edge.http, LIST, "").await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("transfer-encoding: chunked"), "{answer}");
-    assert_eq!(entries(&answer), 95);
-    assert!(answer.ends_with("</m2m:containers>\r\n0\r\n\r\n"), "{answer}");
+    let response = ask(edge.http, LIST, "").await;
+    assert!(
+        response.starts_with("HTTP/1.1 200") && response.contains("transfer-encoding: chunked"),
+        "{response}"
+    );
+    assert_eq!(entries(&response), 95);
+    assert!(response.ends_with("</m2m:containers>\r\n0\r\n\r\n"), "{response}");
     assert_eq!(node.requests().len(), 1 + 10, "a page is a request");
 }
 
@@ -36,9 +39,9 @@ async fn a_listing_is_aborted_when_a_later_page_fails() {
     let (node, edge) = edge(|_| {}).await;
     // After five pages, the collection is deleted or the reader loses its permission.
     node.list(95, 5);
-    let answer = ask(edge.http, LIST, "").await;
-    assert_eq!(entries(&answer), 50);
-    assert!(!answer.contains("</m2m:containers>") && !answer.ends_with("0\r\n\r\n"), "{answer}");
+    let response = ask(edge.http, LIST, "").await;
+    assert_eq!(entries(&response), 50);
+    assert!(!response.contains("</m2m:containers>") && !response.ends_with("0\r\n\r\n"), "{response}");
 }
 
 #[tokio::test]
@@ -51,8 +54,8 @@ async fn long_listings_are_limited_and_release_their_permit() {
     idle.write_all(head.as_bytes()).await.expect("a reader");
     let mut some = [0; 64];
     idle.read_exact(&mut some).await.expect("a response");
-    let answer = ask(edge.http, LIST, "").await;
-    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 1"), "{answer}");
+    let response = ask(edge.http, LIST, "").await;
+    assert!(response.starts_with("HTTP/1.1 503") && response.contains("retry-after: 1"), "{response}");
     drop(idle);
     node.list(95, usize::MAX);
     let retries = async {

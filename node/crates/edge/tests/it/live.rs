@@ -23,10 +23,10 @@ async fn a_stream_resumes_after_the_last_event_until_the_edge_stops() {
     };
     timeout(Duration::from_secs(10), observing).await.expect("a watch opens");
 
-    let answer = ask(edge.http, STREAM, "").await;
-    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 5"), "{answer}");
-    let answer = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
-    assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
+    let response = ask(edge.http, STREAM, "").await;
+    assert!(response.starts_with("HTTP/1.1 503") && response.contains("retry-after: 5"), "{response}");
+    let response = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
     let metrics = get(edge.admin, "/metrics").await;
     for line in
         ["banyan_edge_live_streams 1\n", "banyan_edge_refused_total{limit=\"limits.streams_max\"} 1\n"]
@@ -35,10 +35,10 @@ async fn a_stream_resumes_after_the_last_event_until_the_edge_stops() {
     }
 
     edge.stop.send(()).expect("running");
-    let answer = timeout(Duration::from_secs(5), stream).await.expect("it ends").expect("no panic");
+    let response = timeout(Duration::from_secs(5), stream).await.expect("it ends").expect("no panic");
     let values: Vec<&str> =
-        answer.lines().filter_map(|line| line.split_once("\"value\":")).map(|(_, value)| value).collect();
-    assert_eq!(values, ["4}", "5}"], "{answer}");
-    assert!(!answer.contains("event: ") && answer.ends_with("\r\n0\r\n\r\n"), "{answer}");
+        response.lines().filter_map(|line| line.split_once("\"value\":")).map(|(_, value)| value).collect();
+    assert_eq!(values, ["4}", "5}"], "{response}");
+    assert!(!response.contains("event: ") && response.ends_with("\r\n0\r\n\r\n"), "{response}");
     timeout(Duration::from_secs(10), edge.task).await.expect("it stops").expect("no panic");
 }

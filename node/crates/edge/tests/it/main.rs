@@ -70,14 +70,14 @@ async fn ask(address: SocketAddr, lines: &str, body: &str) -> String {
     let head = lines.replace('\n', "\r\n");
     let request = format!("{head}\r\nHost: h\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
     socket.write_all(request.as_bytes()).await.expect("a reader");
-    let mut answer = Vec::new();
-    socket.read_to_end(&mut answer).await.expect("a response");
-    response(&answer)
+    let mut reply = Vec::new();
+    socket.read_to_end(&mut reply).await.expect("a response");
+    response(&reply)
 }
 
 /// Returns a response as text, with the names of its headers in lower case.
-fn response(octets: &[u8]) -> String {
-    let text = String::from_utf8_lossy(octets).into_owned();
+fn response(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes).into_owned();
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return text };
     let lines = head.split("\r\n").map(|line| match line.split_once(": ") {
         Some((name, value)) => format!("{}: {value}", name.to_ascii_lowercase()),
@@ -114,20 +114,23 @@ async fn requests_are_accepted_once_the_cluster_is_known() {
     assert!(early.contains("STATUS_SERVICE_UNAVAILABLE"), "{early}");
     assert!(get(edge.admin, "/healthz").await.starts_with("HTTP/1.1 200"));
     assert!(ask(edge.admin, "HEAD /healthz HTTP/1.1", "").await.starts_with("HTTP/1.1 200"));
-    let answer = ask(edge.admin, "POST /healthz HTTP/1.1", "").await;
-    assert!(answer.starts_with("HTTP/1.1 405") && answer.contains("\r\nallow: GET, HEAD\r\n"), "{answer}");
+    let response = ask(edge.admin, "POST /healthz HTTP/1.1", "").await;
+    assert!(
+        response.starts_with("HTTP/1.1 405") && response.contains("\r\nallow: GET, HEAD\r\n"),
+        "{response}"
+    );
     assert!(get(edge.admin, "/readyz").await.starts_with("HTTP/1.1 503"));
     assert_eq!(ready(edge.admin).await, (Some(1), true));
 
     node.publish_map();
     until_ready(&edge).await;
     assert_eq!(ready(edge.admin).await, (Some(0), false));
-    let answer = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
-    assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
-    assert!(answer.contains("location: http://h/m2m/containers/c/contentInstances/ci-1\r\n"), "{answer}");
+    let response = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
+    assert!(response.contains("location: http://h/m2m/containers/c/contentInstances/ci-1\r\n"), "{response}");
     assert_eq!(node.requests(), ["Create /containers/c/contentInstances by /m2m/applications/a"]);
-    let answer = ask(edge.http, CREATE, "21.5").await;
-    assert!(answer.starts_with("HTTP/1.1 402") && answer.contains("requestingEntity"), "{answer}");
+    let response = ask(edge.http, CREATE, "21.5").await;
+    assert!(response.starts_with("HTTP/1.1 402") && response.contains("requestingEntity"), "{response}");
 
     let metrics = get(edge.admin, "/metrics").await;
     for line in [
@@ -166,7 +169,11 @@ async fn idle_connections_to_the_admin_port_leave_capacity_for_others() {
             tokio::time::sleep(Duration::from_millis(10)).await;
             let Ok(socket) = TcpStream::connect(edge.admin).await else { continue };
             let request = b"GET /healthz HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
-            if Connection::over(socket).send(request, false).await.is_ok_and(|answer| answer.status == 200) {
+            if Connection::over(socket)
+                .send(request, false)
+                .await
+                .is_ok_and(|response| response.status == 200)
+            {
                 return;
             }
         }

@@ -90,9 +90,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
         let head = lines.replace('\n', "\r\n");
         let request = format!("{head}\r\nHost: h\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         self.0.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
+        let mut reply = Vec::new();
         loop {
-            let text = response(&answer);
+            let text = response(&reply);
             if let Some((head, body)) = text.split_once("\r\n\r\n") {
                 let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
                 if body.len() >= length.map_or(0, |length| length.parse().expect("a number")) {
@@ -102,15 +102,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
             let mut chunk = [0; 4_096];
             match self.0.read(&mut chunk).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                length => answer.extend_from_slice(&chunk[..length]),
+                length => reply.extend_from_slice(&chunk[..length]),
             }
         }
     }
 
     /// Sends a request and returns its status.
     async fn status(&mut self, lines: &str, body: &str) -> u16 {
-        let answer = self.ask(lines, body).await.expect("a response");
-        answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
+        let response = self.ask(lines, body).await.expect("a response");
+        response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
     }
 }
 
@@ -121,8 +121,8 @@ fn registration(scl: &str) -> String {
 }
 
 /// Validates a response against the official schema, if that is available.
-fn check_schema(answer: &str) {
-    let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
+fn check_schema(response: &str) {
+    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
     schema::assert_valid("the response", body);
 }
 
@@ -131,16 +131,19 @@ async fn a_bootstrap_creates_the_key_that_both_ends_exported() {
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let mut device = Channel::open(edge.addresses.mid_bootstrap, client(&factory, "device")).await.unwrap();
-    let answer = device.ask("POST /m2m/bootstrap HTTP/1.1", "").await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("cache-control: no-store"), "{answer}");
+    let response = device.ask("POST /m2m/bootstrap HTTP/1.1", "").await.unwrap();
+    assert!(
+        response.starts_with("HTTP/1.1 200") && response.contains("cache-control: no-store"),
+        "{response}"
+    );
     for text in [
         "<m2m:bootstrapParamSet xmlns:m2m=\"http://uri.etsi.org/m2m\"><m2m:securityM2MNodeId>000102030405060708090A0B0C0D0E0F<",
         "<m2m:securityKmrIndex>1</m2m:securityKmrIndex><m2m:securityLifetime>2096-",
         "<m2m:securityMasFqdn>mas.example.com</m2m:securityMasFqdn><m2m:sclId>gw</m2m:sclId></m2m:bootstrapParamSet>",
     ] {
-        assert!(answer.contains(text), "{text} is not in\n{answer}");
+        assert!(response.contains(text), "{text} is not in\n{response}");
     }
-    check_schema(&answer);
+    check_schema(&response);
     let bootstrap = node.keys.lock().unwrap().bootstraps[0].clone();
     assert_eq!(bootstrap.kmr.as_ref(), device.export_key(BOOTSTRAP_LABEL));
     assert_eq!(bootstrap.node.as_ref(), M2mNodeId::parse(NODE).unwrap().0);
@@ -153,9 +156,9 @@ async fn a_bootstrap_creates_the_key_that_both_ends_exported() {
     assert_eq!(device.status(CONNECT, "").await, 404);
     let mut listed_device =
         Channel::open(edge.addresses.mid_bootstrap, client(&factory, "listed")).await.unwrap();
-    let answer =
+    let response =
         listed_device.ask("POST /m2m/bootstrap HTTP/1.1\nAccept: application/json", "").await.unwrap();
-    assert!(answer.contains("{\"bootstrapParamSet\":{\"securityM2MNodeId\":\"F0F1F2"), "{answer}");
+    assert!(response.contains("{\"bootstrapParamSet\":{\"securityM2MNodeId\":\"F0F1F2"), "{response}");
 }
 
 #[tokio::test]
@@ -192,8 +195,8 @@ async fn a_rejected_bootstrap_leaves_no_key() {
     assert!(bootstrap("device").await.is_err(), "its certificate is revoked");
     factory.revoke(&[]);
     node.keys.lock().unwrap().refuses = true;
-    let answer = bootstrap("device").await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 403") && !answer.contains("barred"), "{answer}");
+    let response = bootstrap("device").await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 403") && !response.contains("barred"), "{response}");
     assert!(node.keys.lock().unwrap().bootstraps.is_empty());
     node.keys.lock().unwrap().refuses = false;
     assert!(bootstrap("device").await.unwrap().starts_with("HTTP/1.1 200"));
@@ -209,16 +212,16 @@ async fn a_channel_carries_nothing_before_its_service_connection() {
     assert!(node.requests().is_empty());
     assert_eq!(gateway.status("GET /m2m/connection HTTP/1.1", "").await, 405);
 
-    let answer = gateway.ask(CONNECT, "").await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let response = gateway.ask(CONNECT, "").await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let expected = "<m2m:securityConnectionId>18446462598732840961</m2m:securityConnectionId><m2m:securityKmcIndex>1</m2m:securityKmcIndex>";
-    assert!(answer.contains(expected), "{answer}");
+    assert!(response.contains(expected), "{response}");
     let rest = format!(
         "<m2m:securityEncryptedM2MKey>{}</m2m:securityEncryptedM2MKey><m2m:sclId>gw</m2m:sclId><m2m:securitymIdFlags>0002</m2m:securitymIdFlags>",
         "A5".repeat(40)
     );
-    assert!(answer.contains(&rest), "{answer}");
-    check_schema(&answer);
+    assert!(response.contains(&rest), "{response}");
+    check_schema(&response);
     let connection = node.keys.lock().unwrap().connections[0].clone();
     assert_eq!(connection.kmc.as_ref(), gateway.export_key(CONNECTION_LABEL));
     assert_eq!(connection.kmr_index, None);
@@ -269,16 +272,16 @@ async fn an_scl_acts_for_itself_and_its_applications_and_registers_no_other() {
     for from in ["/m2m/scls/other", "/m2m", "/m2m/applications/a", "http://other.example.org/m2m"] {
         assert_eq!(gateway.status(&format!("{create}\nFrom: {from}"), body).await, 403, "{from}");
     }
-    let answer = gateway.ask(REGISTER, &registration("other")).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("sclId: "), "{answer}");
+    let response = gateway.ask(REGISTER, &registration("other")).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 401") && response.contains("sclId: "), "{response}");
     // Credentials for mIa are not valid here.
     let basic = format!("{create}\nAuthorization: Basic YWRtaW46YWRtaW4=\nFrom: /m2m");
     assert_eq!(gateway.status(&basic, body).await, 403);
     let encrypted_body = "<e:EncryptedData xmlns:e=\"http://www.w3.org/2001/04/xmlenc#\"/>";
     let after = node.requests().iter().filter(|line| line.starts_with("Create")).count();
     assert_eq!(after, before, "{:?}", node.requests());
-    let answer = gateway.ask(create, encrypted_body).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 501") && answer.contains("XML security"), "{answer}");
+    let response = gateway.ask(create, encrypted_body).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 501") && response.contains("XML security"), "{response}");
 
     let all_events = async || {
         let events = node.keys.lock().unwrap().audit_events.clone();
@@ -297,10 +300,10 @@ async fn integrity_is_checked_before_a_registration_reaches_the_tree() {
     let factory = factory();
     let (node, edge) = edge(&factory, |config| config.mid.ival = banyan_edge::config::Ival::Require).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
-    let answer = gateway.ask(REGISTER, &registration("gw")).await.unwrap();
+    let response = gateway.ask(REGISTER, &registration("gw")).await.unwrap();
     assert!(
-        answer.starts_with("HTTP/1.1 403") && answer.contains("integrityValResults: missing"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 403") && response.contains("integrityValResults: missing"),
+        "{response}"
     );
     assert!(node.requests().is_empty());
 }
@@ -400,7 +403,10 @@ async fn a_gateway_connects_with_its_root_key_and_reconnects_with_its_connection
     assert!(connect(by_kmc, &root).await.is_err(), "the identity is still unknown");
     let sources = node.keys.lock().unwrap().sources.clone();
     let is_ours = |source: &String| source.parse().is_ok_and(|peer: SocketAddr| peer.ip().is_loopback());
-    assert!(sources.len() >= 2 && sources.iter().all(is_ours), "the audit log gets the peer's address: {sources:?}");
+    assert!(
+        sources.len() >= 2 && sources.iter().all(is_ours),
+        "the audit log gets the peer's address: {sources:?}"
+    );
     let (mut gateway, exported) = connect(&by_kmr, &root).await.expect("a session");
     assert_eq!(gateway.status(REGISTER, &registration("gw")).await, 403);
     assert_eq!(gateway.status(CONNECT, "").await, 200);

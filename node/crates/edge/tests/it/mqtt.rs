@@ -46,8 +46,8 @@ impl Device {
         device
     }
 
-    async fn send(&mut self, octets: &[u8]) {
-        self.stream.write_all(octets).await.expect("a reader");
+    async fn send(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).await.expect("a reader");
     }
 
     async fn publish(&mut self, id: u8, topic: &str, value: &str) {
@@ -275,9 +275,9 @@ impl Device {
     /// Subscribes with this QoS, and waits for the SUBACK.
     async fn subscribe(&mut self, filter: &str, qos: u8) -> u8 {
         self.send(&subscribe_packet(&[0, 9], filter, qos)).await;
-        let answer = self.packet().await.expect("a SUBACK");
-        assert_eq!(answer[..4], [0x90, 3, 0, 9]);
-        answer[4]
+        let response = self.packet().await.expect("a SUBACK");
+        assert_eq!(response[..4], [0x90, 3, 0, 9]);
+        response[4]
     }
 
     /// Reads the next packet; `None` if the connection is closed.
@@ -292,7 +292,7 @@ impl Device {
         let packet = self.packet().await.expect("a message");
         assert_eq!(packet[0] & 0xf0, 0x30, "{packet:?}");
         let [topic, id, payload] = split_publish(packet[0], &packet[2..]).expect("a short PUBLISH");
-        let text = |octets: &[u8]| String::from_utf8(octets.to_vec()).expect("text");
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
         (packet[0], format!("{} {}", text(topic), text(payload)), id.try_into().expect("QoS 1 or 2"))
     }
 
@@ -435,20 +435,23 @@ async fn a_browser_connects_through_a_websocket_at_the_same_port() {
     };
     let mut browser = Device::open(address(&edge)).await;
     browser.send(request(&format!("http://{}", address(&edge))).as_bytes()).await;
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"\r\n\r\n") {
-        answer.push(browser.stream.read_u8().await.expect("a response"));
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") {
+        response.push(browser.stream.read_u8().await.expect("a response"));
     }
-    let answer = String::from_utf8(answer).expect("text");
-    assert!(answer.starts_with("HTTP/1.1 101 ") && answer.contains("Protocol: mqttv3.1\r\n"), "{answer}");
+    let response = String::from_utf8(response).expect("text");
+    assert!(
+        response.starts_with("HTTP/1.1 101 ") && response.contains("Protocol: mqttv3.1\r\n"),
+        "{response}"
+    );
     // Two packets in one frame, with a mask that changes nothing.
     let connect = connect_packet(&[4, 2, 0, 60], &["page"]);
     let publish = publish_packet(1, "meter/power", &[0, 1], b"21.5");
     let length = u8::try_from(connect.len() + publish.len()).expect("short");
     browser.send(&[&[0x82, 0x80 | length, 0, 0, 0, 0], &connect[..], &publish].concat()).await;
-    let mut answers = [0; 12];
-    browser.stream.read_exact(&mut answers).await.expect("two packets");
-    assert_eq!(answers, [0x82, 4, 0x20, 2, 0, 0, 0x82, 4, 0x40, 2, 0, 1]);
+    let mut responses = [0; 12];
+    browser.stream.read_exact(&mut responses).await.expect("two packets");
+    assert_eq!(responses, [0x82, 4, 0x20, 2, 0, 0, 0x82, 4, 0x40, 2, 0, 1]);
     assert_eq!(node.requests(), ["Create /applications/meter/containers/power/contentInstances by /m2m"]);
 
     let mut stranger = Device::open(address(&edge)).await;

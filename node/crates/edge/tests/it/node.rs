@@ -287,17 +287,17 @@ impl Node {
     }
 
     /// Gives every collection this many members, 10 per page, and deletes it after this many responses.
-    pub(crate) fn list(&self, members: usize, answers: usize) {
-        *self.members.lock().expect("no panic") = (members, answers);
+    pub(crate) fn list(&self, members: usize, responses: usize) {
+        *self.members.lock().expect("no panic") = (members, responses);
     }
 
     /// Returns ten members as instances that were created and measured minute by minute, with their number as the value.
     fn readings(&self, query: &ReadingsQuery) -> ResponsePrimitive {
-        let (members, answers) = &mut *self.members.lock().expect("no panic");
-        let Some(answers_left) = answers.checked_sub(1) else {
+        let (members, responses) = &mut *self.members.lock().expect("no panic");
+        let Some(answers_left) = responses.checked_sub(1) else {
             return ResponsePrimitive::status(StatusCode::NotFound);
         };
-        *answers = answers_left;
+        *responses = answers_left;
         let after = query.after.map(|after| after.sequence);
         let numbers = 1..=*members as u64;
         let mut instances: Vec<MeasuredInstance> = match query.order {
@@ -325,17 +325,18 @@ impl Node {
     }
 
     fn page(&self, listing: &Listing) -> ResponsePrimitive {
-        let (members, answers) = &mut *self.members.lock().expect("no panic");
-        let Some(answers_left) = answers.checked_sub(1) else {
+        let (members, responses) = &mut *self.members.lock().expect("no panic");
+        let Some(answers_left) = responses.checked_sub(1) else {
             return ResponsePrimitive::status(StatusCode::NotFound);
         };
-        *answers = answers_left;
+        *responses = answers_left;
         let from = match listing {
             Listing::Whole => panic!("an edge always requests pages"),
             Listing::First => 0,
             Listing::From(place) => {
                 let after = place.after.as_deref().and_then(|after| after.strip_prefix('c'));
-                after.and_then(|number| number.parse::<usize>().ok()).expect("a name from the previous page") + 1
+                after.and_then(|number| number.parse::<usize>().ok()).expect("a name from the previous page")
+                    + 1
             }
         };
         let to = (from + 10).min(*members);
@@ -584,12 +585,12 @@ impl submit_server::Submit for Node {
         let submissions = request
             .into_inner()
             .flat_map(|frame| stream::iter(frame.map(|frame| frame.submissions).unwrap_or_default()));
-        let answers = submissions.map(move |submission| {
+        let responses = submissions.map(move |submission| {
             let node = node.clone();
             async move { Ok(v1::AnswerFrame { answers: vec![node.answer(submission).await] }) }
         });
-        let answers = answers.buffer_unordered(64);
-        Ok(Response::new(Box::pin(answers)))
+        let responses = responses.buffer_unordered(64);
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 

@@ -28,15 +28,18 @@ fn confirmations(node: &Node) -> usize {
 async fn a_message_uses_the_requested_format_and_is_acknowledged_once_it_is_sent() {
     let (node, edge) = edge(|_| {}).await;
     node.offer(7, "/m2m/containers/c/subscriptions/s");
-    let answer = ask(edge.http, POLL, "").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(answer.contains("content-length: ") && answer.ends_with("</m2m:notify>"), "{answer}");
-    assert!(answer.contains("<subscriptionReference>/m2m/containers/c/subscriptions/s<"), "{answer}");
+    let response = ask(edge.http, POLL, "").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(response.contains("content-length: ") && response.ends_with("</m2m:notify>"), "{response}");
+    assert!(response.contains("<subscriptionReference>/m2m/containers/c/subscriptions/s<"), "{response}");
     until_seen(&node, &format!("taken 7 of {CHANNEL}")).await;
 
     node.offer(8, "/m2m/containers/c/subscriptions/s");
-    let answer = ask(edge.http, &format!("{POLL}\nAccept: application/json"), "").await;
-    assert!(answer.contains("content-type: application/json") && answer.contains("\"notify\""), "{answer}");
+    let response = ask(edge.http, &format!("{POLL}\nAccept: application/json"), "").await;
+    assert!(
+        response.contains("content-type: application/json") && response.contains("\"notify\""),
+        "{response}"
+    );
     until_seen(&node, &format!("taken 8 of {CHANNEL}")).await;
     assert_eq!(confirmations(&node), 2);
 }
@@ -45,8 +48,11 @@ async fn a_message_uses_the_requested_format_and_is_acknowledged_once_it_is_sent
 async fn a_poll_is_held_longer_than_a_request_and_ends_with_408() {
     let (node, edge) = edge(|config| (config.request_timeout_ms, config.poll_timeout_ms) = (100, 700)).await;
     let start = Instant::now();
-    let answer = ask(edge.http, POLL, "").await;
-    assert!(answer.starts_with("HTTP/1.1 408") && answer.contains("STATUS_REQUEST_TIMEOUT"), "{answer}");
+    let response = ask(edge.http, POLL, "").await;
+    assert!(
+        response.starts_with("HTTP/1.1 408") && response.contains("STATUS_REQUEST_TIMEOUT"),
+        "{response}"
+    );
     assert!(start.elapsed() >= Duration::from_millis(700));
     assert_eq!(confirmations(&node), 0);
     assert!(
@@ -75,8 +81,8 @@ async fn a_message_that_no_connection_received_is_not_acknowledged() {
     timeout(Duration::from_secs(10), quiet).await.expect("the poll stops when its client disconnects");
     node.offer(7, "/m2m/containers/c/subscriptions/s");
     assert_eq!(confirmations(&node), 0);
-    let answer = ask(edge.http, POLL, "").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let response = ask(edge.http, POLL, "").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     until_seen(&node, &format!("taken 7 of {CHANNEL}")).await;
 }
 
@@ -89,18 +95,18 @@ async fn a_half_closed_poll_gets_a_message_that_arrives_soon() {
         let head = format!("{}\r\nHost: h\r\n\r\n", POLL.replace('\n', "\r\n"));
         socket.write_all(head.as_bytes()).await.expect("a reader");
         socket.shutdown().await.expect("a reader");
-        let mut answer = Vec::new();
-        timeout(Duration::from_secs(10), socket.read_to_end(&mut answer))
+        let mut reply = Vec::new();
+        timeout(Duration::from_secs(10), socket.read_to_end(&mut reply))
             .await
             .expect("an end")
             .expect("text");
-        response(&answer)
+        response(&reply)
     };
-    let answer = poll().await;
-    assert!(answer.starts_with("HTTP/1.1 408") && answer.contains("poll again"), "{answer}");
+    let reply = poll().await;
+    assert!(reply.starts_with("HTTP/1.1 408") && reply.contains("poll again"), "{reply}");
     node.offer(7, "/m2m/containers/c/subscriptions/s");
-    let answer = poll().await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("</m2m:notify>"), "{answer}");
+    let reply = poll().await;
+    assert!(reply.starts_with("HTTP/1.1 200") && reply.ends_with("</m2m:notify>"), "{reply}");
     until_seen(&node, &format!("taken 7 of {CHANNEL}")).await;
 }
 
@@ -110,12 +116,12 @@ async fn polls_have_their_own_limit_and_are_released_when_the_edge_stops() {
     let address = edge.http;
     let poll = tokio::spawn(async move { ask(address, POLL, "").await });
     until_seen(&node, &format!("poll {CHANNEL}/poll by /m2m/applications/na")).await;
-    let answer = ask(edge.http, POLL, "").await;
-    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 1"), "{answer}");
-    let answer = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
-    assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
+    let response = ask(edge.http, POLL, "").await;
+    assert!(response.starts_with("HTTP/1.1 503") && response.contains("retry-after: 1"), "{response}");
+    let response = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
     edge.stop.send(()).expect("running");
-    let answer = timeout(Duration::from_secs(5), poll).await.expect("released").expect("no panic");
-    assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
+    let response = timeout(Duration::from_secs(5), poll).await.expect("released").expect("no panic");
+    assert!(response.starts_with("HTTP/1.1 408"), "{response}");
     timeout(Duration::from_secs(10), edge.task).await.expect("it stops").expect("no panic");
 }

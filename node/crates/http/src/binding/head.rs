@@ -61,7 +61,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             && head.uri.path().ends_with('/')
             && matches!(&destination, Destination::Local(path) if is_list(path))
         {
-            let info = "targetID: the list entry name is empty; omit the trailing slash to delete the whole list";
+            let info =
+                "targetID: the list entry name is empty; omit the trailing slash to delete the whole list";
             return Err(refused(Refusal::new(StatusCode::BadRequest, info)));
         }
         let via = via::without_loop(scl, claims).map_err(refused)?;
@@ -155,8 +156,10 @@ pub(super) fn method_of(verb: &http::Method) -> Result<Method, Box<ResponsePrimi
         http::Method::PUT => Ok(Method::Update),
         http::Method::DELETE => Ok(Method::Delete),
         _ => {
-            let mut refusal =
-                Refusal::new(StatusCode::MethodNotAllowed, "method: not supported; use GET, HEAD, POST, PUT or DELETE");
+            let mut refusal = Refusal::new(
+                StatusCode::MethodNotAllowed,
+                "method: not supported; use GET, HEAD, POST, PUT or DELETE",
+            );
             refusal.allow = vec![Method::Retrieve, Method::Create, Method::Update, Method::Delete];
             Err(refused(refusal))
         }

@@ -55,7 +55,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     /// Returns the authority with the listener's port if the client certainly connected to it, that is, if Host equals
     /// the connection's local address. Behind a load balancer or proxy, the default port may be correct.
     fn direct(&self, host: &str, headers: &HeaderMap) -> Option<String> {
-        if !self.config.scl.authorities.is_empty() || PROXY_HEADERS.iter().any(|name| headers.contains_key(name))
+        if !self.config.scl.authorities.is_empty()
+            || PROXY_HEADERS.iter().any(|name| headers.contains_key(name))
         {
             return None;
         }

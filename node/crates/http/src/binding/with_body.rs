@@ -120,10 +120,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
 
 /// Returns true for a POST whose body is a batch of readings: at the readings of a container, or at the container itself
 /// unless the body is a document.
-fn takes_readings(primitive: &RequestPrimitive, headers: &HeaderMap, octets: &Bytes) -> bool {
+fn takes_readings(primitive: &RequestPrimitive, headers: &HeaderMap, bytes: &Bytes) -> bool {
     primitive.method == Method::Create
         && (readings::container_of(&primitive.target).is_some()
-            || readings::is_container(&primitive.target) && intake::is_value(headers, octets))
+            || readings::is_container(&primitive.target) && intake::is_value(headers, bytes))
 }
 
 /// Returns the request that stores the body as a batch of readings. An invalid batch becomes a malformed body, because
@@ -131,15 +131,15 @@ fn takes_readings(primitive: &RequestPrimitive, headers: &HeaderMap, octets: &By
 fn with_batch(
     head: &Parts,
     primitive: RequestPrimitive,
-    octets: &Bytes,
+    bytes: &Bytes,
 ) -> (RequestPrimitive, Option<NewBatch>) {
     let container = readings::container_of(&primitive.target).unwrap_or_else(|| primitive.target.clone());
     let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let query = target::without_target_id(head.uri.query().unwrap_or_default());
     let entity = primitive.requesting_entity.clone();
-    let stored = intake::check_readings(&head.headers, octets)
+    let stored = intake::check_readings(&head.headers, bytes)
         .and_then(|()| readings::arrival(&query))
-        .and_then(|arrival| readings::store(&container, entity, media_type, octets, arrival));
+        .and_then(|arrival| readings::store(&container, entity, media_type, bytes, arrival));
     let (body, readings, batch) = match stored {
         Ok((stored, batch)) => (stored.body, stored.readings, Some(batch)),
         Err(refusal) => (

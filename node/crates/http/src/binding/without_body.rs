@@ -72,8 +72,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             }
         };
         if head.method == http::Method::HEAD && channel::polled_at(&target).is_some() {
-            let mut refusal =
-                Refusal::new(StatusCode::MethodNotAllowed, "HEAD: would discard a notification; poll with GET");
+            let mut refusal = Refusal::new(
+                StatusCode::MethodNotAllowed,
+                "HEAD: would discard a notification; poll with GET",
+            );
             refusal.allow = vec![Method::Retrieve];
             return Err(refused(refusal));
         }

@@ -52,9 +52,9 @@ enum Position {
 impl Position {
     const START: Position = Position::StatusLine(Vec::new());
 
-    fn read(&mut self, octets: &[u8]) {
-        for octet in octets {
-            match (&mut *self, octet) {
+    fn read(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            match (&mut *self, byte) {
                 (Position::Body, _) => return,
                 (Position::StatusLine(line), b'\r' | b'\n') if line.is_empty() => {}
                 (Position::StatusLine(line), b'\n') => {
@@ -68,14 +68,14 @@ impl Position {
                         Position::Body
                     };
                 }
-                (Position::StatusLine(line), octet) if line.len() < STATUS_PREFIX_BYTES => line.push(*octet),
+                (Position::StatusLine(line), byte) if line.len() < STATUS_PREFIX_BYTES => line.push(*byte),
                 (Position::StatusLine(_), _) | (Position::Fields { .. }, b'\r') => {}
                 // The final response follows a 1xx status.
                 (Position::Fields { is_line_empty: true, is_interim, .. }, b'\n') => {
                     *self = if *is_interim { Position::START } else { Position::Body };
                 }
-                (Position::Fields { is_line_empty, has_some, .. }, octet) => {
-                    (*is_line_empty, *has_some) = (*octet == b'\n', true);
+                (Position::Fields { is_line_empty, has_some, .. }, byte) => {
+                    (*is_line_empty, *has_some) = (*byte == b'\n', true);
                 }
             }
         }
@@ -90,9 +90,9 @@ impl ResponseStream {
 
 /// Returns true if the server has closed the connection, cleanly or not. A device that closes without reading the whole
 /// request resets the connection, and many devices omit the TLS close_notify.
-fn is_end(read: &io::Result<()>, octets: usize) -> bool {
+fn is_end(read: &io::Result<()>, bytes: usize) -> bool {
     match read {
-        Ok(()) => octets == 0,
+        Ok(()) => bytes == 0,
         Err(error) => matches!(
             error.kind(),
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted
@@ -105,10 +105,10 @@ impl AsyncRead for ResponseStream {
         let this = self.get_mut();
         let before = into.filled().len();
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, into));
-        let octets = into.filled().len() - before;
+        let bytes = into.filled().len() - before;
         if let Position::Fields { has_some, .. } = this.position
             && into.remaining() > 0
-            && is_end(&read, octets)
+            && is_end(&read, bytes)
         {
             this.broken_header.0.store(has_some, Ordering::Release);
             // If a line was truncated, this newline ends it and the next call adds the empty line.
@@ -152,7 +152,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_end_of_a_header_is_added() {
-        for (answer, added) in [
+        for (response, added) in [
             ("HTTP/1.1 200 OK\r\n", "\n"),
             ("\r\nHTTP/1.0 200\n", "\n"),
             ("HTTP/1.1 200 OK\r\nServer: x\r\n", "\n"),
@@ -168,11 +168,11 @@ mod tests {
             ("", ""),
         ] {
             let (here, mut there) = tokio::io::duplex(64);
-            there.write_all(answer.as_bytes()).await.unwrap();
+            there.write_all(response.as_bytes()).await.unwrap();
             drop(there);
             let mut read = String::new();
             ResponseStream::new(Box::new(here)).read_to_string(&mut read).await.unwrap();
-            assert_eq!(read, format!("{answer}{added}"));
+            assert_eq!(read, format!("{response}{added}"));
         }
     }
 
@@ -180,11 +180,11 @@ mod tests {
     async fn the_header_of_each_response_on_a_connection_is_tracked() {
         let (here, mut there) = tokio::io::duplex(64);
         let mut stream = ResponseStream::new(Box::new(here));
-        let mut octets = [0; 64];
+        let mut bytes = [0; 64];
         for _ in 0..2 {
             stream.write_all(b"GET").await.unwrap();
             there.write_all(b"HTTP/1.1 204 None\r\n\r\n").await.unwrap();
-            assert_eq!(stream.read(&mut octets).await.unwrap(), 21);
+            assert_eq!(stream.read(&mut bytes).await.unwrap(), 21);
         }
         stream.write_all(b"GET").await.unwrap();
         there.write_all(b"HTTP/1.1 204 None\r\n").await.unwrap();

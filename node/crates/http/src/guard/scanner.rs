@@ -104,11 +104,11 @@ impl TextPrefix {
     const EMPTY: TextPrefix = TextPrefix { octets: [0; 24], length: 0 };
 
     /// Returns false if the byte does not fit.
-    fn push(&mut self, octet: u8) -> bool {
+    fn push(&mut self, byte: u8) -> bool {
         let at = usize::from(self.length);
         let fits = at < self.octets.len();
         if fits {
-            self.octets[at] = octet;
+            self.octets[at] = byte;
             self.length += 1;
         }
         fits
@@ -208,24 +208,24 @@ impl Scanner {
     }
 
     /// Scans bytes. `Err` contains the position of the first byte that must be withheld, and the reason.
-    pub(super) fn feed(&mut self, octets: &[u8]) -> Result<(), (usize, Fault)> {
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<(), (usize, Fault)> {
         let mut next = 0;
-        while next < octets.len() {
+        while next < bytes.len() {
             next += match self.at {
                 ScanState::Opaque => return Ok(()),
                 ScanState::Body(left) => {
-                    let (count, left) = take(left, octets.len() - next);
+                    let (count, left) = take(left, bytes.len() - next);
                     self.at = if left == 0 { self.after_request() } else { ScanState::Body(left) };
                     count
                 }
                 ScanState::Data(left) => {
-                    let (count, left) = take(left, octets.len() - next);
+                    let (count, left) = take(left, bytes.len() - next);
                     self.at = if left == 0 { ScanState::DataEnd } else { ScanState::Data(left) };
                     count
                 }
                 ScanState::Value if self.field == Field::Other => {
-                    let plain = octets[next..].iter().take_while(|&&octet| is_text(octet)).count();
-                    if let Some(&octet) = octets.get(next + plain) {
+                    let plain = bytes[next..].iter().take_while(|&&octet| is_text(octet)).count();
+                    if let Some(&octet) = bytes.get(next + plain) {
                         self.step(octet).map_err(|fault| (next + plain, fault))?;
                         plain + 1
                     } else {
@@ -233,8 +233,8 @@ impl Scanner {
                     }
                 }
                 ScanState::Target => {
-                    let plain = octets[next..].iter().take_while(|&&octet| is_target(octet)).count();
-                    if let Some(&octet) = octets.get(next + plain) {
+                    let plain = bytes[next..].iter().take_while(|&&octet| is_target(octet)).count();
+                    if let Some(&octet) = bytes.get(next + plain) {
                         self.step(octet).map_err(|fault| (next + plain, fault))?;
                         plain + 1
                     } else {
@@ -242,11 +242,11 @@ impl Scanner {
                     }
                 }
                 ScanState::Preface(seen) => {
-                    self.preface(usize::from(seen), octets[next]).map_err(|fault| (next, fault))?;
+                    self.preface(usize::from(seen), bytes[next]).map_err(|fault| (next, fault))?;
                     1
                 }
                 _ => {
-                    self.step(octets[next]).map_err(|fault| (next, fault))?;
+                    self.step(bytes[next]).map_err(|fault| (next, fault))?;
                     1
                 }
             };
@@ -254,8 +254,8 @@ impl Scanner {
         Ok(())
     }
 
-    fn preface(&mut self, seen: usize, octet: u8) -> Result<(), Fault> {
-        if octet == PREFACE[seen] {
+    fn preface(&mut self, seen: usize, byte: u8) -> Result<(), Fault> {
+        if byte == PREFACE[seen] {
             self.at = ScanState::Preface(self::octet(seen + 1));
             if seen + 1 == PREFACE.len() {
                 self.heads += 1;
@@ -265,26 +265,26 @@ impl Scanner {
         }
         // The connection is HTTP/1 after all: rescan the bytes that looked like the preface.
         self.at = ScanState::Between;
-        PREFACE[..seen].iter().chain([&octet]).try_for_each(|&octet| self.step(octet))
+        PREFACE[..seen].iter().chain([&byte]).try_for_each(|&byte| self.step(byte))
     }
 
-    fn step(&mut self, octet: u8) -> Result<(), Fault> {
-        self.at = match (self.at, octet) {
+    fn step(&mut self, byte: u8) -> Result<(), Fault> {
+        self.at = match (self.at, byte) {
             (ScanState::Over, _) => return Err(Fault::AfterLast),
             // `echo` appends a newline to a body. Nothing after it is read, so nothing is ambiguous.
             (ScanState::Between, b'\n') if self.heads > 0 => return Err(Fault::AfterLast),
             (ScanState::Between, b'\r') => ScanState::EmptyLine,
             (ScanState::EmptyLine, b'\n') => ScanState::RequestLine,
-            (ScanState::Between | ScanState::RequestLine | ScanState::Method, octet) if is_token(octet) => {
+            (ScanState::Between | ScanState::RequestLine | ScanState::Method, byte) if is_token(byte) => {
                 ScanState::Method
             }
             (ScanState::Between | ScanState::RequestLine, b'\n' | b'\r') | (ScanState::EmptyLine, _) => {
                 return Err(Fault::LineEnd);
             }
             (ScanState::Method, b' ') => ScanState::TargetStart,
-            (ScanState::TargetStart | ScanState::Target, octet) if is_target(octet) => ScanState::Target,
+            (ScanState::TargetStart | ScanState::Target, byte) if is_target(byte) => ScanState::Target,
             (ScanState::Target, b' ') => ScanState::Version(0),
-            (ScanState::Version(seen), octet) => self.version(seen, octet)?,
+            (ScanState::Version(seen), byte) => self.version(seen, byte)?,
             (ScanState::VersionEnd, b'\r') => ScanState::LineEnd,
             (ScanState::VersionEnd, b'\n') => return Err(Fault::LineEnd),
             (
@@ -303,9 +303,9 @@ impl Scanner {
                 self.is_last = true;
                 self.section_ended()
             }
-            (ScanState::LineStart, octet) if is_token(octet) => {
+            (ScanState::LineStart, byte) if is_token(byte) => {
                 (self.short, self.too_long) = (TextPrefix::EMPTY, false);
-                self.too_long |= !self.short.push(octet.to_ascii_lowercase());
+                self.too_long |= !self.short.push(byte.to_ascii_lowercase());
                 ScanState::Name
             }
             (ScanState::LineStart, b' ' | b'\t') => return Err(Fault::Fold),
@@ -315,8 +315,8 @@ impl Scanner {
             {
                 return Err(Fault::LineEnd);
             }
-            (ScanState::Name, octet) if is_token(octet) => {
-                self.too_long |= !self.short.push(octet.to_ascii_lowercase());
+            (ScanState::Name, byte) if is_token(byte) => {
+                self.too_long |= !self.short.push(byte.to_ascii_lowercase());
                 ScanState::Name
             }
             (ScanState::Name, b':') => self.named()?,
@@ -326,9 +326,9 @@ impl Scanner {
                 ScanState::LineEnd
             }
             (ScanState::Value, b'\n') => return Err(Fault::LineEnd),
-            (ScanState::Value, octet) if is_text(octet) => {
-                let leads = matches!(octet, b' ' | b'\t') && self.short.length == 0;
-                if self.field != Field::Other && !leads && !self.short.push(octet) {
+            (ScanState::Value, byte) if is_text(byte) => {
+                let leads = matches!(byte, b' ' | b'\t') && self.short.length == 0;
+                if self.field != Field::Other && !leads && !self.short.push(byte) {
                     return Err(if self.field == Field::Length { Fault::Length } else { Fault::Coding });
                 }
                 ScanState::Value
@@ -336,13 +336,13 @@ impl Scanner {
             (ScanState::Value, _) => return Err(Fault::Control),
             (ScanState::SectionEnd, _) => self.section_ended(),
 
-            (ScanState::SizeStart | ScanState::Size, octet) if octet.is_ascii_hexdigit() => {
-                self.chunk_digit(octet)?
+            (ScanState::SizeStart | ScanState::Size, byte) if byte.is_ascii_hexdigit() => {
+                self.chunk_digit(byte)?
             }
             (ScanState::Size | ScanState::Extension, b'\r') => ScanState::SizeEnd,
             (ScanState::Size, b';') => ScanState::Extension,
             (ScanState::SizeStart | ScanState::Size, _) => return Err(Fault::ChunkSize),
-            (ScanState::Extension, octet) if is_text(octet) => {
+            (ScanState::Extension, byte) if is_text(byte) => {
                 self.chunk_line += 1;
                 if self.chunk_line > CHUNK_LINE_MAX {
                     return Err(Fault::ChunkSize);
@@ -374,11 +374,11 @@ impl Scanner {
         Ok(())
     }
 
-    fn version(&mut self, seen: u8, octet: u8) -> Result<ScanState, Fault> {
+    fn version(&mut self, seen: u8, byte: u8) -> Result<ScanState, Fault> {
         match VERSION.get(usize::from(seen)) {
-            Some(&expected) if octet == expected => Ok(ScanState::Version(seen + 1)),
-            None if matches!(octet, b'0' | b'1') => {
-                self.old = octet == b'0';
+            Some(&expected) if byte == expected => Ok(ScanState::Version(seen + 1)),
+            None if matches!(byte, b'0' | b'1') => {
+                self.old = byte == b'0';
                 Ok(ScanState::VersionEnd)
             }
             _ => Err(Fault::RequestLine),
@@ -436,8 +436,8 @@ impl Scanner {
         }
     }
 
-    fn chunk_digit(&mut self, octet: u8) -> Result<ScanState, Fault> {
-        let digit = char::from(octet).to_digit(16).map_or(0, u64::from);
+    fn chunk_digit(&mut self, byte: u8) -> Result<ScanState, Fault> {
+        let digit = char::from(byte).to_digit(16).map_or(0, u64::from);
         let size = self.chunk.checked_mul(16).and_then(|size| size.checked_add(digit));
         self.chunk = size.ok_or(Fault::ChunkSize)?;
         self.chunk_line += 1;
@@ -455,16 +455,16 @@ fn octet(number: usize) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX)
 }
 
-fn is_token(octet: u8) -> bool {
-    octet.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&octet)
+fn is_token(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
 /// Accepts non-ASCII bytes, which hyper validates and which do not affect the framing. A fragment is not allowed (RFC
 /// 9112 3.2); hyper drops it, but a proxy may not.
-fn is_target(octet: u8) -> bool {
-    octet > b' ' && octet != 0x7f && octet != b'#'
+fn is_target(byte: u8) -> bool {
+    byte > b' ' && octet != 0x7f && octet != b'#'
 }
 
-fn is_text(octet: u8) -> bool {
-    octet == b'\t' || octet >= b' ' && octet != 0x7f
+fn is_text(byte: u8) -> bool {
+    byte == b'\t' || byte >= b' ' && octet != 0x7f
 }

@@ -25,8 +25,8 @@ const PACE: SlowPeerLimits = SlowPeerLimits {
     answer_rate_min: 0,
 };
 
-fn verdict(scanner: &mut Scanner, octets: &[u8]) -> Result<u64, Fault> {
-    scanner.feed(octets).map(|()| scanner.heads()).map_err(|(_, fault)| fault)
+fn verdict(scanner: &mut Scanner, bytes: &[u8]) -> Result<u64, Fault> {
+    scanner.feed(bytes).map(|()| scanner.heads()).map_err(|(_, fault)| fault)
 }
 
 #[track_caller]
@@ -168,13 +168,13 @@ async fn hyper(pieces: &[&[u8]]) -> (Vec<(String, Option<Vec<u8>>)>, Vec<u8>) {
             tokio::task::yield_now().await;
         }
         let _ = ours.shutdown().await;
-        let mut answer = Vec::new();
-        let _ = ours.read_to_end(&mut answer).await;
-        answer
+        let mut reply = Vec::new();
+        let _ = ours.read_to_end(&mut reply).await;
+        reply
     };
-    let ((), answer) = tokio::join!(served, asked);
+    let ((), reply) = tokio::join!(served, asked);
     let seen = std::mem::take(&mut *seen.lock().unwrap());
-    (seen, answer)
+    (seen, reply)
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
@@ -182,8 +182,8 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Splits bytes into pieces of varying size.
-fn split<'a>(octets: &'a [u8], sizes: &[usize]) -> Vec<&'a [u8]> {
-    let mut rest = octets;
+fn split<'a>(bytes: &'a [u8], sizes: &[usize]) -> Vec<&'a [u8]> {
+    let mut rest = bytes;
     let mut pieces = Vec::new();
     for &size in sizes.iter().cycle() {
         if rest.is_empty() {
@@ -206,27 +206,27 @@ fn request() -> impl Strategy<Value = (Vec<u8>, String, Vec<u8>)> {
     let headers = prop::collection::vec(("[A-Z][a-z]{0,20}-X", "[ -~]{0,40}"), 0..4);
     ("[A-Z]{1,8}", "/[a-z]{0,20}", headers, body, prop::option::of(1..20_usize)).prop_map(
         |(method, target, headers, body, chunks)| {
-            let mut octets = format!("{method} {target} HTTP/1.1\r\nHost: h\r\n").into_bytes();
+            let mut bytes = format!("{method} {target} HTTP/1.1\r\nHost: h\r\n").into_bytes();
             for (name, value) in headers {
-                octets.extend(format!("{name}: {value}\r\n").into_bytes());
+                bytes.extend(format!("{name}: {value}\r\n").into_bytes());
             }
             match chunks {
                 Some(size) => {
-                    octets.extend(b"Transfer-Encoding: chunked\r\n\r\n");
+                    bytes.extend(b"Transfer-Encoding: chunked\r\n\r\n");
                     for chunk in body.chunks(size) {
-                        octets.extend(format!("{:x};e=1\r\n", chunk.len()).into_bytes());
-                        octets.extend(chunk);
-                        octets.extend(b"\r\n");
+                        bytes.extend(format!("{:x};e=1\r\n", chunk.len()).into_bytes());
+                        bytes.extend(chunk);
+                        bytes.extend(b"\r\n");
                     }
-                    octets.extend(b"0\r\nTrailer-X: y\r\n\r\n");
+                    bytes.extend(b"0\r\nTrailer-X: y\r\n\r\n");
                 }
-                None if body.is_empty() => octets.extend(b"\r\n"),
+                None if body.is_empty() => bytes.extend(b"\r\n"),
                 None => {
-                    octets.extend(format!("Content-Length: {}\r\n\r\n", body.len()).into_bytes());
-                    octets.extend(&body);
+                    bytes.extend(format!("Content-Length: {}\r\n\r\n", body.len()).into_bytes());
+                    bytes.extend(&body);
                 }
             }
-            (octets, format!("{method} {target}"), body)
+            (bytes, format!("{method} {target}"), body)
         },
     )
 }
@@ -262,8 +262,8 @@ proptest! {
     fn valid_requests_reach_hyper_unchanged(requests in prop::collection::vec(request(), 1..5), sizes in sizes()) {
         // hyper stops reading after a CONNECT.
         prop_assume!(requests.iter().all(|(_, line, _)| !line.starts_with("CONNECT ")));
-        let octets: Vec<u8> = requests.iter().flat_map(|(octets, ..)| octets.clone()).collect();
-        let (seen, _) = run(hyper(&split(&octets, &sizes)));
+        let bytes: Vec<u8> = requests.iter().flat_map(|(bytes, ..)| bytes.clone()).collect();
+        let (seen, _) = run(hyper(&split(&bytes, &sizes)));
         let expected: Vec<_> = requests.into_iter().map(|(_, line, body)| (line, Some(body))).collect();
         prop_assert_eq!(seen, expected);
     }
@@ -274,10 +274,10 @@ proptest! {
         shreds in prop::collection::vec((any::<prop::sample::Index>(), shred()), 0..3),
         sizes in sizes(),
     ) {
-        let octets = torn(&requests, &shreds);
-        let whole = verdict_at(&[&octets]);
-        prop_assert_eq!(verdict_at(&split(&octets, &sizes)), whole);
-        prop_assert_eq!(verdict_at(&split(&octets, &[1])), whole);
+        let bytes = torn(&requests, &shreds);
+        let whole = verdict_at(&[&bytes]);
+        prop_assert_eq!(verdict_at(&split(&bytes, &sizes)), whole);
+        prop_assert_eq!(verdict_at(&split(&bytes, &[1])), whole);
     }
 
     #[test]
@@ -286,21 +286,21 @@ proptest! {
         shreds in prop::collection::vec((any::<prop::sample::Index>(), shred()), 1..3),
         sizes in sizes(),
     ) {
-        let octets = torn(&requests, &shreds);
-        prop_assume!(!octets.starts_with(b"PRI * HTTP/2.0\r\n\r\nSM"));
-        let (lines, fault) = request_lines(&octets);
-        let (seen, answer) = run(hyper(&split(&octets, &sizes)));
+        let bytes = torn(&requests, &shreds);
+        prop_assume!(!bytes.starts_with(b"PRI * HTTP/2.0\r\n\r\nSM"));
+        let (lines, fault) = request_lines(&bytes);
+        let (seen, response) = run(hyper(&split(&bytes, &sizes)));
         // hyper may see fewer, since it is sometimes stricter, and may report requests without reading their body.
         prop_assert!(seen.len() <= lines.len(), "{seen:?} of {lines:?}, {fault:?}");
         for ((line, _), expected) in seen.iter().zip(&lines) {
             prop_assert_eq!(line, expected);
         }
-        let answer = String::from_utf8_lossy(&answer);
+        let response = String::from_utf8_lossy(&response);
         // The connection closes after an HTTP/1.0 request and after an incomplete body.
-        let goes_on = !answer.contains("HTTP/1.0 200") && seen.iter().all(|(_, body)| body.is_some());
+        let goes_on = !response.contains("HTTP/1.0 200") && seen.iter().all(|(_, body)| body.is_some());
         if fault.is_some_and(|fault| fault != Fault::AfterLast) && seen.len() == lines.len() && goes_on {
-            prop_assert!(answer.contains("HTTP/1.1 400") || answer.contains("HTTP/1.1 505"), "{fault:?}: {answer}");
-            prop_assert!(!answer.to_lowercase().contains("content-length: 0\r\n"), "no reason: {answer}");
+            prop_assert!(response.contains("HTTP/1.1 400") || response.contains("HTTP/1.1 505"), "{fault:?}: {response}");
+            prop_assert!(!response.to_lowercase().contains("content-length: 0\r\n"), "no reason: {response}");
         }
     }
 
@@ -311,12 +311,12 @@ proptest! {
 }
 
 fn torn(requests: &[(Vec<u8>, String, Vec<u8>)], shreds: &[(prop::sample::Index, Vec<u8>)]) -> Vec<u8> {
-    let mut octets: Vec<u8> = requests.iter().flat_map(|(octets, ..)| octets.clone()).collect();
+    let mut bytes: Vec<u8> = requests.iter().flat_map(|(bytes, ..)| bytes.clone()).collect();
     for (at, shred) in shreds {
-        let at = at.index(octets.len());
-        octets.splice(at..at, shred.iter().copied());
+        let at = at.index(bytes.len());
+        bytes.splice(at..at, shred.iter().copied());
     }
-    octets
+    bytes
 }
 
 /// Returns the number of heads, and the fault with its position in the whole input.
@@ -333,20 +333,20 @@ fn verdict_at(pieces: &[&[u8]]) -> (u64, Option<(usize, Fault)>) {
 }
 
 /// Returns the method and target of each head that the scanner accepts.
-fn request_lines(octets: &[u8]) -> (Vec<String>, Option<Fault>) {
+fn request_lines(bytes: &[u8]) -> (Vec<String>, Option<Fault>) {
     let mut scanner = Scanner::new();
     let mut lines = Vec::new();
     let mut start = None;
-    for (at, octet) in octets.iter().enumerate() {
+    for (at, byte) in bytes.iter().enumerate() {
         let heads = scanner.heads();
-        if let Err((_, fault)) = scanner.feed(&[*octet]) {
+        if let Err((_, fault)) = scanner.feed(&[*byte]) {
             return (lines, Some(fault));
         }
         if scanner.in_head() && start.is_none() {
             start = Some(at);
         }
         if scanner.heads() > heads {
-            let head = String::from_utf8_lossy(&octets[start.take().unwrap()..]).into_owned();
+            let head = String::from_utf8_lossy(&bytes[start.take().unwrap()..]).into_owned();
             let mut words = head.trim_start().split(' ');
             lines.push(format!("{} {}", words.next().unwrap(), words.next().unwrap()));
         }

@@ -76,7 +76,9 @@ impl Certificates {
         let uris = certificate::uris(leaf).map_err(unreadable)?;
         let names = certificate::dns_names(leaf).map_err(unreadable)?;
         if names.iter().any(|name| self.other_roles.contains(name)) || uris.iter().any(|uri| is_device(uri)) {
-            return Err(forbidden("certificate: belongs to a node, an edge or a device, not to an application"));
+            return Err(forbidden(
+                "certificate: belongs to a node, an edge or a device, not to an application",
+            ));
         }
         let listed = match self.by_digest.get(&certificate::sha256(leaf)) {
             Some(entity) => Some(entity),

@@ -230,8 +230,7 @@ impl Credentials {
     fn proof(&self, peer: &Peer, claims: &Claims<'_>) -> Result<Proof<'_>, Refusal> {
         let Some(authorization) = authorization(claims)? else { return Ok(Proof::Nothing) };
         if !peer.secure && !self.plaintext {
-            let info =
-                "Authorization: not accepted without TLS; change the password or token, since it was sent unencrypted";
+            let info = "Authorization: not accepted without TLS; change the password or token, since it was sent unencrypted";
             return Err(Refusal::new(StatusCode::Forbidden, info));
         }
         let proof = match &authorization {

@@ -28,7 +28,7 @@ pub trait TokenLookup: fmt::Debug + Send + Sync + 'static {
 
 /// Returns true if a text has the format of the cluster's tokens.
 pub(super) fn is_well_formed(token: &str) -> bool {
-    let is_base64url = |octet: u8| octet.is_ascii_alphanumeric() || octet == b'-' || octet == b'_';
+    let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     let random = token.strip_prefix(TOKEN_PREFIX);
     random.is_some_and(|random| random.len() == TOKEN_CHARACTERS && random.bytes().all(is_base64url))
 }

@@ -72,7 +72,8 @@ pub(crate) fn read(query: &str) -> Result<(FilterCriteria, Vec<String>), Refusal
 pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let decoded = |text| percent::decode(text, true).ok_or_else(|| refuse(name, "invalid percent-encoding"));
+        let decoded =
+            |text| percent::decode(text, true).ok_or_else(|| refuse(name, "invalid percent-encoding"));
         Ok((decoded(name)?, decoded(value)?))
     })
 }
@@ -236,9 +237,15 @@ mod tests {
                 "createdAfter=2013-05-31T12:00:00Z&createdSince=2013-05-31T12:00:00Z",
                 "createdSince: given twice",
             ),
-            ("createdBefore=noon", "createdBefore: invalid time \"noon\"; expected an xsd:dateTime such as 2026-12-23T12:00:00Z"),
+            (
+                "createdBefore=noon",
+                "createdBefore: invalid time \"noon\"; expected an xsd:dateTime such as 2026-12-23T12:00:00Z",
+            ),
             ("sizeFrom=", "sizeFrom: invalid number \"\"; expected an xsd:long"),
-            ("sizeUntil=99999999999999999999", "sizeUntil: invalid number \"99999999999999999999\"; expected an xsd:long"),
+            (
+                "sizeUntil=99999999999999999999",
+                "sizeUntil: invalid number \"99999999999999999999\"; expected an xsd:long",
+            ),
             ("maxSize=many", "maxSize: invalid number \"many\"; expected an xsd:long"),
             ("maxSize=1&maxSize=2", "maxSize: given twice"),
             ("searchPrefix=/a&searchPrefix=/b", "searchPrefix: given twice"),
@@ -248,7 +255,10 @@ mod tests {
             ("searchstring=a", "searchstring: unknown criterion; did you mean searchString?"),
             ("searchString[]=a", "searchString[]: unknown criterion; did you mean searchString?"),
             ("searchStrings=a", "searchStrings: unknown criterion; did you mean searchString?"),
-            ("created-after=2013-05-31T12:00:00Z", "created-after: unknown criterion; did you mean createdAfter?"),
+            (
+                "created-after=2013-05-31T12:00:00Z",
+                "created-after: unknown criterion; did you mean createdAfter?",
+            ),
         ] {
             assert_eq!(read(query).map_err(|refusal| refusal.info), Err(info.to_owned()), "{query}");
         }

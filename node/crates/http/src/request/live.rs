@@ -72,8 +72,9 @@ impl LiveSelection {
                 "newest" => once(&mut selection.newest, &name, number(&name, &value, u64::MAX)?)?,
                 LAST_EVENT_ID => once(&mut after, &name, value)?,
                 _ => {
-                    let info =
-                        format!("unknown parameter for a live stream; expected name, newest or {LAST_EVENT_ID}");
+                    let info = format!(
+                        "unknown parameter for a live stream; expected name, newest or {LAST_EVENT_ID}"
+                    );
                     return Err(refuse(&name, &info));
                 }
             }

@@ -35,7 +35,7 @@ pub(crate) fn store(
     container: &Path,
     requesting_entity: Entity,
     media_type: Option<&str>,
-    octets: &Bytes,
+    bytes: &Bytes,
     arrival: Arrival,
 ) -> Result<(RequestPrimitive, NewBatch), Refusal> {
     let essence = media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
@@ -46,9 +46,9 @@ pub(crate) fn store(
         );
         return Err(Refusal::new(StatusCode::UnsupportedMediaType, info));
     }
-    let batch = NewBatch::read(media_type, octets, arrival)?;
+    let batch = NewBatch::read(media_type, bytes, arrival)?;
     let request = RequestPrimitive {
-        body: Body::Representation(instance(&batch.media_type, octets)),
+        body: Body::Representation(instance(&batch.media_type, bytes)),
         readings: Some(ReadingsRequest::Store { span: batch.span, once: true, is_retained: false }),
         ..RequestPrimitive::new(Method::Create, container.child(READINGS), requesting_entity)
     };
@@ -65,9 +65,9 @@ pub fn store_senml(container: &Path, entity: Entity, senml: &Bytes) -> Result<Re
 }
 
 /// Guesses the media type of content whose sender specified none.
-pub fn guess_media_type(octets: &[u8]) -> &'static str {
-    let is_text = std::str::from_utf8(octets).is_ok();
-    match octets.trim_ascii() {
+pub fn guess_media_type(bytes: &[u8]) -> &'static str {
+    let is_text = std::str::from_utf8(bytes).is_ok();
+    match bytes.trim_ascii() {
         [b'{', .., b'}'] | [b'[', .., b']'] if is_text => "application/json",
         _ if is_text => "text/plain",
         _ => "application/octet-stream",
@@ -144,7 +144,8 @@ pub(crate) fn arrival(query: &str) -> Result<Arrival, Refusal> {
             "zone" => {
                 // A space can only come from an unescaped `+`.
                 let zone = Zone::parse(&value.replace(' ', "+"));
-                let zone = zone.ok_or_else(|| invalid(&name, "time zone", &value, "an offset such as +01:00 or Z"))?;
+                let zone =
+                    zone.ok_or_else(|| invalid(&name, "time zone", &value, "an offset such as +01:00 or Z"))?;
                 once(&mut arrival.zone, &name, zone)?;
             }
             _ => return Err(refuse(&name, "unknown parameter; expected time or zone")),

@@ -46,8 +46,9 @@ impl Selection {
                 "skip" => once(&mut skip, &name, number(&name, &value, u64::MAX)?)?,
                 "every" => {
                     let interval = duration(&value).and_then(Interval::new);
-                    let interval =
-                        interval.ok_or_else(|| invalid(&name, "interval", &value, "a duration such as 15m, 1h, 1d or P1M"));
+                    let interval = interval.ok_or_else(|| {
+                        invalid(&name, "interval", &value, "a duration such as 15m, 1h, 1d or P1M")
+                    });
                     once(&mut selection.every, &name, interval?)?;
                 }
                 "format" => once(&mut format, &name, value)?,
@@ -67,8 +68,9 @@ pub(super) fn time(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, 
         Some((time, zone)) if time.contains(':') => format!("{time}+{zone}"),
         _ => text.to_owned(),
     };
-    point_in_time(&text, now)
-        .ok_or_else(|| invalid(name, "time", &text, "a time such as 2026-12-23T12:00:00Z, 2026-12-23 or 7d for a week ago"))
+    point_in_time(&text, now).ok_or_else(|| {
+        invalid(name, "time", &text, "a time such as 2026-12-23T12:00:00Z, 2026-12-23 or 7d for a week ago")
+    })
 }
 
 pub(super) fn number(name: &str, text: &str, max: u64) -> Result<u64, Refusal> {

@@ -8,7 +8,10 @@ use banyan_model::{Refusal, Scl, StatusCode};
 pub(crate) fn without_loop(scl: &Scl, claims: &Claims<'_>) -> Result<Vec<String>, Refusal> {
     let via = read(claims);
     if via.contains(&scl.id) {
-        Err(Refusal::new(StatusCode::BadRequest, "Via: loop detected; this SCL has already forwarded the request"))
+        Err(Refusal::new(
+            StatusCode::BadRequest,
+            "Via: loop detected; this SCL has already forwarded the request",
+        ))
     } else {
         Ok(via)
     }

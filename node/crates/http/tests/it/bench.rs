@@ -220,41 +220,43 @@ impl Bench {
     /// - `> text` the primitive that the tree received (see `summary`); `>` alone: none.
     pub(crate) async fn check(&self, request: &str, expected: &str) {
         self.fake.seen.lock().unwrap().clear();
-        let answer = RawResponse::read(self.raw(&wire(request)).await);
+        let response = RawResponse::read(self.raw(&wire(request)).await);
         let seen = self.fake.seen.lock().unwrap().first().map(summary).unwrap_or_default();
-        let about = format!("request:\n{request}\nexpected:\n{expected}\nanswer:\n{answer:?}\nseen: {seen}");
+        let about =
+            format!("request:\n{request}\nexpected:\n{expected}\nanswer:\n{response:?}\nseen: {seen}");
         let mut lines = expected.lines().map(str::trim);
-        assert_eq!(answer.status.to_string(), lines.next().unwrap(), "status; {about}");
+        assert_eq!(response.status.to_string(), lines.next().unwrap(), "status; {about}");
         for line in lines {
             if let Some(text) = line.strip_prefix('|') {
                 let text = text.trim();
-                let fits = if text.is_empty() { answer.body.is_empty() } else { answer.body.contains(text) };
+                let fits =
+                    if text.is_empty() { response.body.is_empty() } else { response.body.contains(text) };
                 assert!(fits, "body, {line}; {about}");
             } else if let Some(text) = line.strip_prefix('>') {
                 assert_eq!(seen, text.trim(), "primitive; {about}");
             } else if let Some(name) = line.strip_prefix('!') {
-                assert_eq!(answer.header(name), None, "header {name}; {about}");
+                assert_eq!(response.header(name), None, "header {name}; {about}");
             } else {
                 let (name, value) = line.split_once(": ").unwrap();
-                assert_eq!(answer.header(name).as_deref(), Some(value), "header {name}; {about}");
+                assert_eq!(response.header(name).as_deref(), Some(value), "header {name}; {about}");
             }
         }
     }
 
     /// Sends bytes and reads until the server closes.
-    pub(crate) async fn raw(&self, octets: &[u8]) -> Vec<u8> {
+    pub(crate) async fn raw(&self, bytes: &[u8]) -> Vec<u8> {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
-        socket.write_all(octets).await.unwrap();
+        socket.write_all(bytes).await.unwrap();
         read_to_end(&mut socket).await
     }
 }
 
 pub(crate) async fn read_to_end(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // A reset after the response also counts as EOF: the server did not read the whole body.
-    let read = tokio::time::timeout(Duration::from_secs(20), socket.read_to_end(&mut answer)).await;
-    assert!(read.is_ok(), "the server did not close: {}", String::from_utf8_lossy(&answer));
-    answer
+    let read = tokio::time::timeout(Duration::from_secs(20), socket.read_to_end(&mut response)).await;
+    assert!(read.is_ok(), "the server did not close: {}", String::from_utf8_lossy(&response));
+    response
 }
 
 /// Adds `Connection: close` and, with a body, `Content-Length`.
@@ -276,8 +278,8 @@ pub(crate) struct RawResponse {
 }
 
 impl RawResponse {
-    pub(crate) fn read(octets: Vec<u8>) -> RawResponse {
-        let text = String::from_utf8_lossy(&octets).into_owned();
+    pub(crate) fn read(bytes: Vec<u8>) -> RawResponse {
+        let text = String::from_utf8_lossy(&bytes).into_owned();
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
         RawResponse { status: status_of(head), head: head.to_owned(), body: body.to_owned() }
     }

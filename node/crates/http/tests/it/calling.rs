@@ -136,9 +136,9 @@ async fn a_response_arrives_unchanged() {
 
 #[test]
 fn an_unknown_document_is_kept_as_raw_bytes() {
-    let answer = http::Response::builder().header("content-type", "application/xml");
-    let answer = answer.body(Bytes::from_static(b"<html/>")).unwrap();
-    let Body::Raw { content_type, bytes } = response(answer, &Limits::default()).body else { panic!() };
+    let reply = http::Response::builder().header("content-type", "application/xml");
+    let reply = reply.body(Bytes::from_static(b"<html/>")).unwrap();
+    let Body::Raw { content_type, bytes } = response(reply, &Limits::default()).body else { panic!() };
     assert_eq!((content_type.as_str(), &*bytes), ("application/xml", &b"<html/>"[..]));
 }
 

@@ -1,6 +1,6 @@
 //! Quirks of real clients: sketches, curl, MicroPython, Jetty.
 
-use crate::bench::{RawResponse, Bench, read_to_end, scl, wire};
+use crate::bench::{Bench, RawResponse, read_to_end, scl, wire};
 use banyan_http::{
     Config, Server, ServerConfig,
     identity::{Credential, Credentials, OpenMode, Secret},
@@ -17,14 +17,18 @@ async fn a_header_may_end_with_a_bare_line_feed() {
     // As ESP8266 sketches send it, with the body written by println.
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\
                 Content-Type: text/plain\r\nContent-Length: 4\r\n\n21.5\r\n";
-    let answer = RawResponse::read(bench.raw(head.as_bytes()).await);
-    assert_eq!((answer.status, answer.header("connection").as_deref()), (201, Some("close")), "{answer:?}");
+    let response = RawResponse::read(bench.raw(head.as_bytes()).await);
+    assert_eq!(
+        (response.status, response.header("connection").as_deref()),
+        (201, Some("close")),
+        "{response:?}"
+    );
     // The following bytes must not be read as a request.
     let smuggled =
         "GET /m2m/x HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\nGET /m2m/y HTTP/1.1\r\nHost: h\r\nFrom: b\r\n\r\n";
     bench.fake.seen.lock().unwrap().clear();
-    let answers = String::from_utf8(bench.raw(smuggled.as_bytes()).await).unwrap();
-    assert_eq!(answers.matches("HTTP/1.1").count(), 1, "{answers}");
+    let responses = String::from_utf8(bench.raw(smuggled.as_bytes()).await).unwrap();
+    assert_eq!(responses.matches("HTTP/1.1").count(), 1, "{responses}");
     assert_eq!(bench.fake.seen.lock().unwrap().len(), 1);
 }
 
@@ -42,11 +46,11 @@ async fn every_header_rejection_gives_a_reason() {
         (&format!("GET /m2m HTTP/1.1\r\n{long}\r\n\r\n"), 431, "header: too long"),
         (&format!("GET /m2m HTTP/1.1\r\n{many}\r\n"), 431, "too many lines"),
     ] {
-        let answer = RawResponse::read(bench.raw(head.as_bytes()).await);
+        let response = RawResponse::read(bench.raw(head.as_bytes()).await);
         let shown = head.get(..40).unwrap_or(head);
-        assert_eq!(answer.status, status, "{shown:?}: {answer:?}");
-        assert!(answer.body.contains(why), "{shown:?}: {answer:?}");
-        assert_eq!(answer.header("content-length"), Some(answer.body.len().to_string()));
+        assert_eq!(response.status, status, "{shown:?}: {response:?}");
+        assert!(response.body.contains(why), "{shown:?}: {response:?}");
+        assert_eq!(response.header("content-length"), Some(response.body.len().to_string()));
     }
 }
 
@@ -54,11 +58,11 @@ async fn every_header_rejection_gives_a_reason() {
 async fn a_rejection_follows_the_responses_to_earlier_requests() {
     let bench = Bench::open().await;
     let request = "GET /m2m/x HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
-    let answers = bench.raw(format!("{request}{request}GET\r\n").as_bytes()).await;
-    let answers = String::from_utf8(answers).unwrap();
-    let statuses: Vec<&str> = answers.split("HTTP/1.1 ").skip(1).map(|answer| &answer[..3]).collect();
-    assert_eq!(statuses, ["200", "200", "400"], "{answers}");
-    assert!(answers.ends_with("request line: expected method SP target SP HTTP/1.x\n"), "{answers}");
+    let responses = bench.raw(format!("{request}{request}GET\r\n").as_bytes()).await;
+    let responses = String::from_utf8(responses).unwrap();
+    let statuses: Vec<&str> = responses.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect();
+    assert_eq!(statuses, ["200", "200", "400"], "{responses}");
+    assert!(responses.ends_with("request line: expected method SP target SP HTTP/1.x\n"), "{responses}");
 }
 
 #[tokio::test]
@@ -67,9 +71,9 @@ async fn an_incomplete_header_times_out_with_408() {
     let server = Server { config, ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
     for start in ["G", "GET /m2m HTTP/1.1\r\nHost: h\r\nX"] {
-        let answer = RawResponse::read(bench.raw(start.as_bytes()).await);
-        assert_eq!(answer.status, 408, "{start:?}: {answer:?}");
-        assert!(answer.body.contains("took longer than 300ms"), "{answer:?}");
+        let response = RawResponse::read(bench.raw(start.as_bytes()).await);
+        assert_eq!(response.status, 408, "{start:?}: {response:?}");
+        assert!(response.body.contains("took longer than 300ms"), "{response:?}");
     }
     assert_eq!(bench.raw(b"").await, b"", "a silent connection is just closed");
 }
@@ -77,9 +81,12 @@ async fn an_incomplete_header_times_out_with_408() {
 #[tokio::test]
 async fn header_names_are_title_case() {
     let bench = Bench::open().await;
-    let answer = bench.raw(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await;
-    let answer = String::from_utf8(answer).unwrap();
-    assert!(answer.contains("\r\nContent-Length: ") && answer.contains("\r\nContent-Type: "), "{answer}");
+    let response = bench.raw(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await;
+    let response = String::from_utf8(response).unwrap();
+    assert!(
+        response.contains("\r\nContent-Length: ") && response.contains("\r\nContent-Type: "),
+        "{response}"
+    );
 }
 
 #[tokio::test]
@@ -156,8 +163,8 @@ async fn an_unknown_document_is_rejected_with_a_hint_on_storing_it() {
         ("application/json", r#"{"contentInstance": {"v": 5}}"#, false),
     ] {
         let request = format!("{INSTANCES}\nContent-Type: {media_type}\n\n{value}");
-        let answer = RawResponse::read(bench.raw(&wire(&request)).await);
-        assert_eq!((answer.status, answer.body.contains(way)), (400, has_way), "{answer:?}");
+        let response = RawResponse::read(bench.raw(&wire(&request)).await);
+        assert_eq!((response.status, response.body.contains(way)), (400, has_way), "{response:?}");
     }
 }
 

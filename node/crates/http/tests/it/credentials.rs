@@ -136,7 +136,7 @@ struct OneToken {
 
 impl TokenLookup for OneToken {
     fn look_up(&self, digest: Digest) -> LookUpFuture<'_> {
-        let known = digest.iter().map(|octet| format!("{octet:02x}")).collect::<String>() == KNOWN;
+        let known = digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>() == KNOWN;
         let nth = self.asked.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         Box::pin(async move {
             tokio::task::yield_now().await;

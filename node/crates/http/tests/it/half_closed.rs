@@ -1,6 +1,6 @@
 //! Clients that half-close after the request: `nc -N`, `socat`, `shutdown(SHUT_WR)`.
 
-use crate::bench::{RawResponse, Bench, read_to_end, scl, wire};
+use crate::bench::{Bench, RawResponse, read_to_end, scl, wire};
 use banyan_http::{
     Binding, Config, Handler, Server,
     handler::{Exchange, SentCallback},
@@ -29,7 +29,10 @@ const POST: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\
      Content-Length: 4\r\n\r\n21.5";
 
 /// Sends a request, half-closes the connection and returns the response.
-pub(crate) async fn ask(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &[u8]) -> RawResponse {
+pub(crate) async fn ask(
+    mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin,
+    request: &[u8],
+) -> RawResponse {
     stream.write_all(request).await.unwrap();
     stream.shutdown().await.unwrap();
     RawResponse::read(read_to_end(&mut stream).await)
@@ -56,17 +59,17 @@ async fn every_request_of_a_half_closed_client_gets_a_response() {
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(POST.repeat(3).as_bytes()).await.unwrap();
     socket.shutdown().await.unwrap();
-    let answers = String::from_utf8(read_to_end(&mut socket).await).unwrap();
-    assert_eq!(answers.matches("HTTP/1.1 201").count(), 3, "{answers}");
+    let responses = String::from_utf8(read_to_end(&mut socket).await).unwrap();
+    assert_eq!(responses.matches("HTTP/1.1 201").count(), 3, "{responses}");
 }
 
 #[tokio::test]
 async fn a_truncated_body_is_rejected_with_a_reason() {
     let bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
-    let answer = ask(socket, POST.strip_suffix("5").unwrap().as_bytes()).await;
-    assert_eq!(answer.status, 400);
-    assert!(answer.body.contains("body: truncated or malformed"), "{answer:?}");
+    let response = ask(socket, POST.strip_suffix("5").unwrap().as_bytes()).await;
+    assert_eq!(response.status, 400);
+    assert!(response.body.contains("body: truncated or malformed"), "{response:?}");
 }
 
 /// Waits for an event like a long poll, and requests confirmation that its response was sent.

@@ -1,6 +1,6 @@
 //! Malicious input, and limits.
 
-use crate::bench::{RawResponse, Bench, read_to_end, scl, wire};
+use crate::bench::{Bench, RawResponse, read_to_end, scl, wire};
 use banyan_codec::Limits;
 use banyan_http::{Config, Server, ServerConfig, identity::OpenMode};
 use banyan_net::PerSecond;
@@ -57,8 +57,8 @@ async fn malformed_targets_are_rejected() {
     for rubbish in
         [&b"GET /m2m/\0 HTTP/1.1\r\nHost: h\r\n\r\n"[..], b"\0\x01\x02\r\n\r\n", b"GET /m2m\r\n\r\n"]
     {
-        let answer = RawResponse::read(bench.raw(rubbish).await);
-        assert!(matches!(answer.status, 0 | 400), "{answer:?}");
+        let response = RawResponse::read(bench.raw(rubbish).await);
+        assert!(matches!(response.status, 0 | 400), "{response:?}");
     }
     assert!(bench.fake.seen.lock().unwrap().is_empty());
 }
@@ -67,12 +67,13 @@ async fn malformed_targets_are_rejected() {
 async fn headers_have_a_limit() {
     let bench = Bench::open().await;
     let large = "x".repeat(20_000);
-    let answer =
+    let response =
         bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\nX: {large}\r\n\r\n").as_bytes()).await;
-    assert_eq!(RawResponse::read(answer).status, 431);
+    assert_eq!(RawResponse::read(response).status, 431);
     let many = "X: y\r\n".repeat(500);
-    let answer = bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\n{many}\r\n").as_bytes()).await;
-    assert_eq!(RawResponse::read(answer).status, 431);
+    let response =
+        bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\n{many}\r\n").as_bytes()).await;
+    assert_eq!(RawResponse::read(response).status, 431);
     assert!(bench.fake.seen.lock().unwrap().is_empty());
 }
 
@@ -108,8 +109,8 @@ async fn ambiguous_body_framing_or_type_is_rejected() {
         let head = head.replace('\n', "\r\n");
         let request =
             format!("{head}\r\n{plain}\r\n{framing}\r\nConnection: close\r\n\r\n1\r\nx\r\n0\r\n\r\n");
-        let answer = RawResponse::read(bench.raw(request.as_bytes()).await);
-        assert_eq!(answer.status, 400, "{framing}: {answer:?}");
+        let response = RawResponse::read(bench.raw(request.as_bytes()).await);
+        assert_eq!(response.status, 400, "{framing}: {response:?}");
     }
     let delete = "DELETE /m2m/containers/c HTTP/1.1\nHost: h\nFrom: a\nContent-Encoding: gzip";
     bench.check(delete, "415\n>").await;
@@ -222,10 +223,13 @@ async fn shutdown_gives_a_busy_client_a_last_response() {
     bench.stop.take().unwrap().send(()).unwrap();
     while TcpStream::connect(bench.address).await.is_ok() {}
     socket.write_all(asked).await.unwrap();
-    let answers = String::from_utf8(read_to_end(&mut socket).await).unwrap();
-    let says_last: Vec<bool> =
-        answers.split("HTTP/1.1 200").skip(1).map(|answer| answer.contains("Connection: close")).collect();
-    assert_eq!(says_last, [false, true], "{answers}");
+    let responses = String::from_utf8(read_to_end(&mut socket).await).unwrap();
+    let says_last: Vec<bool> = responses
+        .split("HTTP/1.1 200")
+        .skip(1)
+        .map(|response| response.contains("Connection: close"))
+        .collect();
+    assert_eq!(says_last, [false, true], "{responses}");
     bench.served.await.unwrap();
 }
 
@@ -258,10 +262,11 @@ async fn an_ambiguous_request_is_rejected_after_the_earlier_responses() {
         "\r\nX : y\r\nContent-Length: 1\r\n\r\nx",
     ] {
         bench.fake.seen.lock().unwrap().clear();
-        let answer = bench.raw(format!("{sound}{head}{rest}{sound}").as_bytes()).await;
-        let answer = String::from_utf8_lossy(&answer);
-        let statuses: Vec<&str> = answer.split("HTTP/1.1 ").skip(1).map(|answer| &answer[..3]).collect();
-        assert_eq!(statuses, ["200", "400"], "{rest:?}: {answer}");
+        let response = bench.raw(format!("{sound}{head}{rest}{sound}").as_bytes()).await;
+        let response = String::from_utf8_lossy(&response);
+        let statuses: Vec<&str> =
+            response.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect();
+        assert_eq!(statuses, ["200", "400"], "{rest:?}: {response}");
         assert_eq!(bench.fake.seen.lock().unwrap().len(), 1, "{rest:?}");
     }
 }
@@ -354,11 +359,11 @@ async fn slow_headers_do_not_block_the_listener_and_release_their_slots() {
 /// Returns the 99th percentile of 2,000 sequential requests on one connection.
 async fn p99(socket: &mut TcpStream) -> Duration {
     let mut took = Vec::new();
-    let mut answer = [0; 4_096];
+    let mut response = [0; 4_096];
     for _ in 0..2_000 {
         let began = Instant::now();
         socket.write_all(SOUND.as_bytes()).await.unwrap();
-        assert!(socket.read(&mut answer).await.unwrap() > 0);
+        assert!(socket.read(&mut response).await.unwrap() > 0);
         took.push(began.elapsed());
     }
     took.sort();
@@ -424,8 +429,8 @@ async fn flood(bench: &Bench, frames: impl Iterator<Item = Vec<u8>>) -> bool {
     let mut start = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     start.extend(frame(4, 0, 0, &[]));
     let ended = tokio::spawn(async move {
-        let mut answer = Vec::new();
-        let _ = read.read_to_end(&mut answer).await;
+        let mut response = Vec::new();
+        let _ = read.read_to_end(&mut response).await;
     });
     let mut refused = write.write_all(&start).await.is_err();
     for frame in frames {

@@ -107,9 +107,9 @@ async fn start(long: &Long, config: ServerConfig) -> SocketAddr {
 /// Returns the head and the raw body, with its chunks.
 async fn get(address: SocketAddr, target: &str, format: Format) -> (String, Vec<u8>) {
     let mut socket = begin(address, target, format).await;
-    let answer = read_to_end(&mut socket).await;
-    let at = find(&answer, b"\r\n\r\n").unwrap();
-    (String::from_utf8_lossy(&answer[..at]).to_ascii_lowercase(), answer[at + 4..].to_vec())
+    let response = read_to_end(&mut socket).await;
+    let at = find(&response, b"\r\n\r\n").unwrap();
+    (String::from_utf8_lossy(&response[..at]).to_ascii_lowercase(), response[at + 4..].to_vec())
 }
 
 async fn begin(address: SocketAddr, target: &str, format: Format) -> TcpStream {
@@ -186,7 +186,9 @@ async fn pages_are_fetched_on_demand_and_a_stalled_reader_is_disconnected() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), settled).await.expect("page requests stop when the reader stalls");
+    tokio::time::timeout(Duration::from_secs(20), settled)
+        .await
+        .expect("page requests stop when the reader stalls");
     // The content of the kernel's buffers, and one page.
     assert!(long.asked() < 200, "{} pages for a reader who stopped", long.asked());
     let broken = async {

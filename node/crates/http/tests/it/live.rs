@@ -1,6 +1,6 @@
 //! Live streams as browsers read them.
 
-use crate::bench::{RawResponse, Bench, Fake, instance, scl, wire};
+use crate::bench::{Bench, Fake, RawResponse, instance, scl, wire};
 use banyan_codec::readings::stored;
 use banyan_http::{
     Config, Server,
@@ -91,14 +91,14 @@ async fn an_event_has_the_readings_of_an_instance_and_the_id_to_resume_from() {
             &format!("200\n{headers}\n> Retrieve /containers/c/readings by /m2m/applications/a: no body"),
         )
         .await;
-    let answer = RawResponse::read(bench.raw(&wire(&request)).await);
+    let response = RawResponse::read(bench.raw(&wire(&request)).await);
     for expected in [
         "retry: 1000\n\n",
         "id: 10-2\n\n",
         "event: gap\ndata: 5\n\nid: 10-7\ndata: {\"time\":\"2026-12-23T12:00:00Z\",\"value\":21.50}\n\
          data: {\"time\":\"2026-12-23T12:15:00Z\",\"value\":\"a\\nb\"}\n\n",
     ] {
-        assert!(answer.body.contains(expected), "{expected} in {answer:?}");
+        assert!(response.body.contains(expected), "{expected} in {response:?}");
     }
     let instances = format!("GET /m2m/containers/c/contentInstances {HEAD}");
     bench.check(&instances, "200\n| id: 10-2\n| data: {\"contentInstance\":{\"creationTime\"").await;
@@ -143,7 +143,9 @@ async fn a_request_that_opens_no_stream_gets_an_ordinary_response() {
         let expected = format!("400\ncontent-type: application/json\n| {info}");
         bench.check(&format!("{GET}?{query} {HEAD}"), &expected).await;
     }
-    bench.check(&format!("{GET} {HEAD}\nLast-Event-ID: 5"), "400\n| Last-Event-ID: not a valid event id").await;
+    bench
+        .check(&format!("{GET} {HEAD}\nLast-Event-ID: 5"), "400\n| Last-Event-ID: not a valid event id")
+        .await;
     bench
         .check(
             &format!("HEAD /m2m/containers/quiet/readings {HEAD}"),
@@ -158,11 +160,11 @@ async fn a_request_that_opens_no_stream_gets_an_ordinary_response() {
 async fn a_stream_reports_why_it_closes_unless_it_fails() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings {HEAD}"));
-    let answer = RawResponse::read(bench.raw(&get("deleted")).await);
+    let response = RawResponse::read(bench.raw(&get("deleted")).await);
     let end = "event: end\ndata: {\"reason\":\"no such resource\",\"status\":404}\n\n";
-    assert!(answer.body.contains(end) && answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
-    let answer = RawResponse::read(bench.raw(&get("broken")).await);
-    assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
+    assert!(response.body.contains(end) && response.body.ends_with("\r\n0\r\n\r\n"), "{response:?}");
+    let response = RawResponse::read(bench.raw(&get("broken")).await);
+    assert!(response.status == 200 && !response.body.ends_with("0\r\n\r\n"), "{response:?}");
 }
 
 /// Accepts every client until the flag is set.
@@ -182,12 +184,12 @@ async fn open_quiet(bench: &Bench) -> TcpStream {
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     let request = format!("GET /m2m/containers/quiet/readings {HEAD}\n\n").replace('\n', "\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    while !answer.contains(":\n\n") {
+    let mut response = String::new();
+    while !response.contains(":\n\n") {
         let mut part = [0; 1_024];
         let length = timeout(READ_TIMEOUT, socket.read(&mut part)).await.unwrap().unwrap();
-        assert!(length > 0, "{answer}");
-        answer.push_str(std::str::from_utf8(&part[..length]).unwrap());
+        assert!(length > 0, "{response}");
+        response.push_str(std::str::from_utf8(&part[..length]).unwrap());
     }
     socket
 }

@@ -1,7 +1,7 @@
 //! The mapping of docs/standard/bindings.md 2 to 4: from HTTP requests to primitives, and from primitives to HTTP
 //! responses.
 
-use crate::bench::{RawResponse, Bench, scl, wire};
+use crate::bench::{Bench, RawResponse, scl, wire};
 use banyan_http::{Config, Server, identity::OpenMode};
 use banyan_model::{
     Timestamp,
@@ -529,8 +529,8 @@ async fn two_requests_share_a_connection() {
     let mut socket = tokio::net::TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(b"GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n").await.unwrap();
     socket.write_all(&wire("GET /m2m/groups/hidden HTTP/1.1\nHost: h\nFrom: b")).await.unwrap();
-    let answers = crate::bench::read_to_end(&mut socket).await;
-    let text = String::from_utf8(answers).unwrap();
+    let responses = crate::bench::read_to_end(&mut socket).await;
+    let text = String::from_utf8(responses).unwrap();
     let second = text[1..].find("HTTP/1.1 ").map(|at| at + 1).unwrap();
     assert_eq!(RawResponse::read(text[..second].into()).status, 200);
     assert_eq!(RawResponse::read(text[second..].into()).status, 404);

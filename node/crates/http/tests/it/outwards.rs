@@ -130,7 +130,7 @@ async fn a_listener_of_this_process_is_not_contacted() {
 }
 
 /// Starts a listener that sends a fixed response on every connection, then keeps it open or closes it.
-async fn answering(answer: &'static str, closes: bool) -> String {
+async fn answering(response: &'static str, closes: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let base = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -138,7 +138,7 @@ async fn answering(answer: &'static str, closes: bool) -> String {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut heard = [0; 4_096];
             assert!(stream.read(&mut heard).await.unwrap() > 0);
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
             if !closes {
                 open.push(stream);
             }
@@ -153,15 +153,15 @@ async fn send_for_head_succeeds_regardless_of_the_body() {
     let client = Client::new(ClientConfig { answer_bytes_max: 1_000, ..ClientConfig::default() });
     let status = async |uri: String| {
         let request = Request::post(uri).body(Bytes::from_static(b"x")).unwrap();
-        client.send_for_head(request, Duration::from_secs(5)).await.map(|answer| answer.status().as_u16())
+        client.send_for_head(request, Duration::from_secs(5)).await.map(|response| response.status().as_u16())
     };
     assert_eq!(status(format!("{base}/large")).await.unwrap(), 200, "a body above the limit");
-    for (answer, closes) in [
+    for (response, closes) in [
         ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n", false),
         ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nno number\r\n", false),
         ("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nhello", true),
     ] {
-        assert_eq!(status(answering(answer, closes).await).await.unwrap(), 200, "{answer}");
+        assert_eq!(status(answering(response, closes).await).await.unwrap(), 200, "{response}");
     }
     for _ in 0..3 {
         assert_eq!(status(base.clone()).await.unwrap(), 200);
@@ -174,10 +174,10 @@ async fn send_for_head_succeeds_regardless_of_the_body() {
 #[tokio::test]
 async fn a_response_may_end_with_its_status_line() {
     let client = Client::new(ClientConfig::default());
-    let status = async |answer: &'static str| {
-        let request = Request::post(answering(answer, true).await).body(Bytes::from_static(b"x")).unwrap();
-        let answer = client.send_for_head(request, Duration::from_secs(5)).await;
-        answer.map(|answer| answer.status().as_u16())
+    let status = async |response: &'static str| {
+        let request = Request::post(answering(response, true).await).body(Bytes::from_static(b"x")).unwrap();
+        let response = client.send_for_head(request, Duration::from_secs(5)).await;
+        response.map(|response| response.status().as_u16())
     };
     for whole in [
         "HTTP/1.1 200 OK\r\n",
@@ -189,8 +189,8 @@ async fn a_response_may_end_with_its_status_line() {
         assert_eq!(status(whole).await.expect(whole), 200);
     }
     // A caller that needs more than the status must not mistake a truncated response for a complete one.
-    for (answer, is_whole) in [("HTTP/1.1 200 OK\r\n", true), ("HTTP/1.1 200 OK\r\nETag: x\r\n", false)] {
-        let sent = post(&client, &answering(answer, true).await, "x").await;
+    for (response, is_whole) in [("HTTP/1.1 200 OK\r\n", true), ("HTTP/1.1 200 OK\r\nETag: x\r\n", false)] {
+        let sent = post(&client, &answering(response, true).await, "x").await;
         assert!(
             sent.is_ok() == is_whole
                 && !matches!(sent, Err(ref error) if !matches!(error, SendError::Header))
@@ -209,16 +209,16 @@ async fn headers_are_written_and_read_as_devices_expect() {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut heard = vec![0; 4_096];
         let length = stream.read(&mut heard).await.unwrap();
-        let answer =
+        let response =
             "HTTP/1.1 401 Unauthorized\nWWW-Authenticate: Digest\n   realm=\"box\",\n   nonce=\"n\"\n";
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        stream.write_all(response.as_bytes()).await.unwrap();
         String::from_utf8(heard[..length].to_vec()).unwrap()
     });
     let request = Request::get(uri).header("authorization", "Digest username=\"u\"").body(Bytes::new());
     let client = Client::new(ClientConfig::default());
-    let answer = client.send_for_head(request.unwrap(), Duration::from_secs(5)).await.unwrap();
+    let response = client.send_for_head(request.unwrap(), Duration::from_secs(5)).await.unwrap();
     assert_eq!(
-        (answer.status().as_u16(), &answer.headers()["www-authenticate"]),
+        (response.status().as_u16(), &response.headers()["www-authenticate"]),
         (401, &"Digest realm=\"box\", nonce=\"n\"".parse::<http::HeaderValue>().unwrap())
     );
     let heard = device.await.unwrap();

@@ -140,9 +140,9 @@ async fn every_suite_derives_the_same_secret_at_both_ends() {
         let content = vec![7; 100_000];
         let mut back = vec![0; 100_000];
         let echo = async {
-            let mut octets = vec![0; 100_000];
-            theirs.read_exact(&mut octets).await.unwrap();
-            theirs.write_all(&octets).await.unwrap();
+            let mut bytes = vec![0; 100_000];
+            theirs.read_exact(&mut bytes).await.unwrap();
+            theirs.write_all(&bytes).await.unwrap();
             theirs.flush().await.unwrap();
         };
         let asked = async {
@@ -204,9 +204,9 @@ async fn overheard(bench: &mut Bench, connector: &PskConnector, identity: &str, 
             loop {
                 match from_server.read(&mut piece).await {
                     Ok(0) | Err(_) => break,
-                    Ok(octets) => {
-                        heard.extend_from_slice(&piece[..octets]);
-                        to_client.write_all(&piece[..octets]).await.unwrap();
+                    Ok(bytes) => {
+                        heard.extend_from_slice(&piece[..bytes]);
+                        to_client.write_all(&piece[..bytes]).await.unwrap();
                     }
                 }
             }
@@ -343,9 +343,9 @@ async fn an_invalid_handshake_closes_the_connection() {
         let wrote = tokio::spawn(async move { (to.write_all(&sent).await, to.shutdown().await) });
         let failure = bench.next().await.err().unwrap().to_string();
         assert!(!failure.contains("secret"), "{failure}");
-        let mut answer = Vec::new();
-        let _reset = from.read_to_end(&mut answer).await;
-        assert!(answer.is_empty() || answer[0] == 21, "{answer:?}");
+        let mut response = Vec::new();
+        let _reset = from.read_to_end(&mut response).await;
+        assert!(response.is_empty() || response[0] == 21, "{response:?}");
         let _broken = wrote.await.unwrap();
     }
     assert_eq!(bench.keys.asked.load(Ordering::SeqCst), 0);

@@ -1,6 +1,6 @@
 //! Readings over HTTP: what may be sent to a container, and the response formats.
 
-use crate::bench::{RawResponse, Bench, wire};
+use crate::bench::{Bench, RawResponse, wire};
 use banyan_model::{
     Timestamp,
     readings::{MeasuredSpan, ReadingsRequest},
@@ -51,9 +51,9 @@ async fn a_batch_is_stored_unchanged_and_the_response_summarizes_it() {
     assert_eq!(span(&bench), Some(expected));
     // Any other content has no readings.
     let picture = format!("{POST} {HEAD}\nContent-Type: image/png\n\n89PNG");
-    let answer = RawResponse::read(bench.raw(&wire(&picture)).await);
-    assert!(answer.status == 201 && answer.body.contains("\"readings\":0"), "{answer:?}");
-    assert!(!answer.body.contains("first"), "{answer:?}");
+    let response = RawResponse::read(bench.raw(&wire(&picture)).await);
+    assert!(response.status == 201 && response.body.contains("\"readings\":0"), "{response:?}");
+    assert!(!response.body.contains("first"), "{response:?}");
 }
 
 #[tokio::test]
@@ -113,8 +113,8 @@ async fn invalid_input_is_rejected_with_its_position() {
     ] {
         let request = format!("{POST} {HEAD}\nContent-Type: {media_type}\nContent-Length: {}", content.len());
         let request = format!("{}{content}", String::from_utf8(wire(&request)).unwrap());
-        let answer = RawResponse::read(bench.raw(request.as_bytes()).await);
-        assert!(answer.status == status && answer.body.contains(info), "{content:.80}: {answer:?}");
+        let response = RawResponse::read(bench.raw(request.as_bytes()).await);
+        assert!(response.status == status && response.body.contains(info), "{content:.80}: {response:?}");
     }
 }
 
@@ -190,7 +190,11 @@ async fn readings_are_returned_in_the_requested_format() {
     bench.check(&format!("{GET}?format=excel {HEAD}"), file).await;
     for (query, accept, expected) in [
         ("", "image/png", "406\n| Accept: must allow one of application/json, text/csv"),
-        ("?format=xls", "*/*", "400\n| format: unknown format; expected one of json, csv, jsonl, senml, excel"),
+        (
+            "?format=xls",
+            "*/*",
+            "400\n| format: unknown format; expected one of json, csv, jsonl, senml, excel",
+        ),
         (
             "?createdAfter=2026-12-23",
             "*/*",
@@ -205,13 +209,13 @@ async fn readings_are_returned_in_the_requested_format() {
 async fn a_long_response_is_streamed_and_a_failed_one_is_aborted() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings?format=csv {HEAD}"));
-    let answer = RawResponse::read(bench.raw(&get("long")).await);
-    assert_eq!(answer.header("transfer-encoding").as_deref(), Some("chunked"));
-    assert_eq!(answer.body.matches("power,21.50").count(), 2, "{answer:?}");
-    assert!(answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
-    let answer = RawResponse::read(bench.raw(&get("broken")).await);
-    assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
-    assert!(answer.body.trim_end().ends_with(r#"{"error":"the leader is gone"}"#), "{answer:?}");
+    let response = RawResponse::read(bench.raw(&get("long")).await);
+    assert_eq!(response.header("transfer-encoding").as_deref(), Some("chunked"));
+    assert_eq!(response.body.matches("power,21.50").count(), 2, "{response:?}");
+    assert!(response.body.ends_with("\r\n0\r\n\r\n"), "{response:?}");
+    let response = RawResponse::read(bench.raw(&get("broken")).await);
+    assert!(response.status == 200 && !response.body.ends_with("0\r\n\r\n"), "{response:?}");
+    assert!(response.body.trim_end().ends_with(r#"{"error":"the leader is gone"}"#), "{response:?}");
 }
 
 #[tokio::test]

@@ -44,12 +44,12 @@ impl Service for Far {
         let body = body.collect().await.unwrap().to_bytes();
         let line = format!("{} {}", head.method, head.uri);
         self.got.lock().unwrap().push(Got { line, headers: head.headers, body });
-        let answer = match head.uri.path().rsplit('/').next() {
+        let response = match head.uri.path().rsplit('/').next() {
             Some("silent") => pending().await,
             Some("large") => "x".repeat(2_000),
             _ => r#"{"container":{"id":"c"}}"#.to_owned(),
         };
-        let answer = http::Response::builder()
+        let response = http::Response::builder()
             .status(201)
             .header("Content-Type", "application/json")
             .header("Location", "http://gw.example.net/m2m/containers/c")
@@ -59,8 +59,8 @@ impl Service for Far {
             .header("Vary", "Accept")
             .header("WWW-Authenticate", "Basic realm=meter")
             .header("Set-Cookie", "a=b")
-            .body(Bytes::from(answer).into());
-        answer.unwrap()
+            .body(Bytes::from(response).into());
+        response.unwrap()
     }
 }
 
@@ -162,8 +162,8 @@ async fn another_scl_is_named_in_four_ways() {
         ("/m2m/scls?targetID=http://gw.example.net/m2m/x&a=b", "nscl:8080", absolute),
         ("/gw-1/x?a=b", "nscl:8080", "/gw-1/x"),
     ] {
-        let answer = world.ask(&format!("GET {line} HTTP/1.1\nHost: {host}\nFrom: a")).await;
-        assert_eq!(answer.status, 201, "{line}: {answer:?}");
+        let response = world.ask(&format!("GET {line} HTTP/1.1\nHost: {host}\nFrom: a")).await;
+        assert_eq!(response.status, 201, "{line}: {response:?}");
         assert_eq!(std::mem::take(&mut *world.near.routed.lock().unwrap()), [routed], "{line}");
         let got = world.got();
         assert_eq!(got.len(), 1, "{line}");
@@ -225,8 +225,8 @@ async fn a_request_that_tolerates_a_delay_is_stored_and_not_forwarded() {
 #[tokio::test]
 async fn a_response_is_returned_unchanged_except_for_unlisted_headers() {
     let world = World::start(8).await;
-    let answer = world.ask("DELETE /m2m/containers/c HTTP/1.1\nHost: gw.example.net\nFrom: a").await;
-    assert_eq!((answer.status, answer.body.as_str()), (201, r#"{"container":{"id":"c"}}"#));
+    let response = world.ask("DELETE /m2m/containers/c HTTP/1.1\nHost: gw.example.net\nFrom: a").await;
+    assert_eq!((response.status, response.body.as_str()), (201, r#"{"container":{"id":"c"}}"#));
     for (name, value) in [
         ("content-type", Some("application/json")),
         ("location", Some("http://gw.example.net/m2m/containers/c")),
@@ -237,7 +237,7 @@ async fn a_response_is_returned_unchanged_except_for_unlisted_headers() {
         ("www-authenticate", Some("Basic realm=meter")),
         ("set-cookie", None),
     ] {
-        assert_eq!(answer.header(name).as_deref(), value, "{name}");
+        assert_eq!(response.header(name).as_deref(), value, "{name}");
     }
 }
 
@@ -286,9 +286,9 @@ async fn a_request_that_cannot_be_forwarded_is_rejected_and_nothing_is_sent() {
         ),
         ("GET /m2m/x HTTP/1.1\nHost: gw.example.net".to_owned(), 402, "requestingEntity: "),
     ] {
-        let answer = world.ask(&request).await;
-        assert_eq!(answer.status, status, "{request}: {answer:?}");
-        assert!(answer.body.contains(named), "{request}: {answer:?}");
+        let response = world.ask(&request).await;
+        assert_eq!(response.status, status, "{request}: {response:?}");
+        assert!(response.body.contains(named), "{request}: {response:?}");
         assert!(world.got().is_empty(), "{request}");
     }
 }
@@ -297,8 +297,8 @@ async fn a_request_that_cannot_be_forwarded_is_rejected_and_nothing_is_sent() {
 async fn a_timeout_is_504_and_an_oversized_response_is_502() {
     let world = World::start(8).await;
     for (path, status) in [("silent", 504), ("large", 502)] {
-        let answer = world.ask(&format!("GET /m2m/{path} HTTP/1.1\nHost: gw.example.net\nFrom: a")).await;
-        assert_eq!(answer.status, status, "{path}: {answer:?}");
+        let response = world.ask(&format!("GET /m2m/{path} HTTP/1.1\nHost: gw.example.net\nFrom: a")).await;
+        assert_eq!(response.status, status, "{path}: {response:?}");
         assert_eq!(world.got().len(), 1);
     }
 }
@@ -306,8 +306,8 @@ async fn a_timeout_is_504_and_an_oversized_response_is_502() {
 #[tokio::test]
 async fn concurrent_forwarded_requests_are_limited() {
     let world = World::start(0).await;
-    let answer = world.ask("GET /m2m/x HTTP/1.1\nHost: gw.example.net\nFrom: a").await;
-    assert_eq!(answer.status, 503, "{answer:?}");
+    let response = world.ask("GET /m2m/x HTTP/1.1\nHost: gw.example.net\nFrom: a").await;
+    assert_eq!(response.status, 503, "{response:?}");
     assert!(world.got().is_empty());
     assert_eq!(
         world.ask("GET /m2m/scls HTTP/1.1\nHost: nscl:8080\nFrom: a").await.status,

@@ -1,7 +1,7 @@
 //! TLS and HTTP/2.
 
 use crate::{
-    bench::{RawResponse, Bench, read_to_end, scl, wire},
+    bench::{Bench, RawResponse, read_to_end, scl, wire},
     half_closed,
 };
 use banyan_http::{
@@ -118,9 +118,9 @@ async fn plain_http_on_a_tls_port_gets_an_error_message() {
     let factory = factory();
     let server = Server { channel: watched(&factory, None), ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
-    let answer = RawResponse::read(bench.raw(&wire("GET /m2m HTTP/1.1\nHost: h\nFrom: a")).await);
-    assert_eq!(answer.status, 400, "{answer:?}");
-    assert!(answer.body.contains("https://"), "{answer:?}");
+    let response = RawResponse::read(bench.raw(&wire("GET /m2m HTTP/1.1\nHost: h\nFrom: a")).await);
+    assert_eq!(response.status, 400, "{response:?}");
+    assert!(response.body.contains("https://"), "{response:?}");
     // Anything else gets the alert of a failed handshake.
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(&[0; 64]).await.unwrap();
@@ -185,8 +185,8 @@ async fn a_certificate_authenticates_its_application_and_other_roles_are_rejecte
                 Some(basic) => request.header("Authorization", basic),
                 None => request,
             };
-            let answer = client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await;
-            let status = answer.unwrap().status();
+            let response = client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await;
+            let status = response.unwrap().status();
             assert_eq!(status, expected, "{common_name} {names:?} {basic:?}");
             let seen = bench.fake.seen.lock().unwrap().first().map(|seen| seen.requesting_entity.0.clone());
             assert_eq!(seen.is_some(), expected == 200, "{common_name} {names:?} {basic:?}");
@@ -196,8 +196,9 @@ async fn a_certificate_authenticates_its_application_and_other_roles_are_rejecte
         }
         // `From` never changes the entity of a certificate.
         let request = http::Request::get(format!("https://localhost:{port}/m2m/scls")).header("From", "/m2m");
-        let answer = client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await.unwrap();
-        assert!(matches!(answer.status().as_u16(), 401 | 403), "{common_name} {names:?}");
+        let response =
+            client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await.unwrap();
+        assert!(matches!(response.status().as_u16(), 401 | 403), "{common_name} {names:?}");
     }
 }
 
@@ -299,9 +300,9 @@ async fn connected(config: &Arc<tls::ClientConfig>, bench: &Bench) -> io::Result
     let connector = tokio_rustls::TlsConnector::from(Arc::clone(config));
     let mut stream = connector.connect("localhost".try_into().unwrap(), socket).await?;
     stream.write_all(b"GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\nConnection: close\r\n\r\n").await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    assert!(answer.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer));
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    assert!(response.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
     Ok(())
 }
 
@@ -316,7 +317,7 @@ async fn shown(factory: &Factory, bench: &Bench) -> Vec<u8> {
 
 /// Returns the response status; `None` if the connection failed.
 async fn get_status(client: Client, uri: String) -> Option<u16> {
-    get(&client, uri).await.ok().map(|answer| answer.status().as_u16())
+    get(&client, uri).await.ok().map(|response| response.status().as_u16())
 }
 
 #[tokio::test]
@@ -379,8 +380,8 @@ async fn tls_clients_choose_http_2_by_alpn() {
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let request = http::Request::get("https://localhost/m2m/scls").header("From", "a");
-    let answer = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
-    assert_eq!(answer.status(), 200);
+    let response = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
+    assert_eq!(response.status(), 200);
 }
 
 #[test]

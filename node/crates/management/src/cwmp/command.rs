@@ -216,8 +216,10 @@ impl Command {
     pub(super) fn forbids_restart(&self, events: &[Event], now: u64) -> bool {
         let has_restarted =
             events.iter().any(|event| matches!(event.code.as_str(), "0 BOOTSTRAP" | "1 BOOT"));
-        let is_new =
-            self.send_record.as_ref().is_some_and(|send_record| now < send_record.at + RESTART_DEFERRAL_SECONDS);
+        let is_new = self
+            .send_record
+            .as_ref()
+            .is_some_and(|send_record| now < send_record.at + RESTART_DEFERRAL_SECONDS);
         self.kind.reports() && is_new && !has_restarted
     }
 

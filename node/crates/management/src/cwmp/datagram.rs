@@ -33,20 +33,20 @@ pub fn stun_answer(request: &[u8], from: SocketAddr, server: SocketAddr) -> Opti
         body.extend([SOURCE_ADDRESS, CHANGED_ADDRESS].into_iter().flat_map(|kind| attribute(kind, server)));
     }
     let length = u16::try_from(body.len()).ok()?.to_be_bytes();
-    let answer = [&BINDING_RESPONSE, &length, &head[4..], &body].concat();
+    let response = [&BINDING_RESPONSE, &length, &head[4..], &body].concat();
     // A device measures its NAT binding timeout by requesting the response on another port. The response never goes to
     // another host.
     let requested_receiver = response_address(attributes).filter(|address| address.ip() == device.ip());
-    Some((answer, SocketAddr::new(from.ip(), requested_receiver.unwrap_or(from).port())))
+    Some((response, SocketAddr::new(from.ip(), requested_receiver.unwrap_or(from).port())))
 }
 
 fn attribute(kind: u8, address: SocketAddr) -> Vec<u8> {
-    let (family, octets) = match address.ip() {
+    let (family, bytes) = match address.ip() {
         IpAddr::V4(ip) => (1, ip.octets().to_vec()),
         IpAddr::V6(ip) => (2, ip.octets().to_vec()),
     };
     let length = if family == 1 { 8 } else { 20 };
-    [&[0, kind, 0, length, 0, family], &address.port().to_be_bytes()[..], &octets].concat()
+    [&[0, kind, 0, length, 0, family], &address.port().to_be_bytes()[..], &bytes].concat()
 }
 
 fn response_address(mut attributes: &[u8]) -> Option<SocketAddr> {

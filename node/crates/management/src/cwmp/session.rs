@@ -209,46 +209,46 @@ impl Session {
     }
 
     /// Processes the response to the outstanding RPC, and returns the next step.
-    fn handle_response(&mut self, answer: &Message) -> Step {
+    fn handle_response(&mut self, reply: &Message) -> Step {
         let question = self.open_question.take();
         let is_restarting = matches!(&question, Some(PendingRpc::Order(command)) if command.kind.restarts());
         match question {
-            Some(PendingRpc::Names(path, selection)) => self.names(&path, &selection, answer),
-            Some(PendingRpc::Values(names)) => self.values(names, answer),
+            Some(PendingRpc::Names(path, selection)) => self.names(&path, &selection, reply),
+            Some(PendingRpc::Values(names)) => self.values(names, reply),
             Some(PendingRpc::Set(change)) => {
-                let result = self.keep_if_accepted(&change.parameters, answer);
+                let result = self.keep_if_accepted(&change.parameters, reply);
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
             Some(PendingRpc::Delete(change)) => {
-                let result = match answer {
+                let result = match reply {
                     // An unknown name means that the object is already deleted.
                     Message::Fault(fault) if fault.code != UNKNOWN_NAME => Err(fault.clone()),
                     _ => Ok(()),
                 };
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
-            Some(PendingRpc::Add(addition)) => self.handle_added_object(addition, answer),
+            Some(PendingRpc::Add(addition)) => self.handle_added_object(addition, reply),
             Some(PendingRpc::Fill(Addition { key, parameters, .. }, object)) => {
-                if let Err(fault) = self.keep_if_accepted(&in_object(&object, &parameters), answer) {
+                if let Err(fault) = self.keep_if_accepted(&in_object(&object, &parameters), reply) {
                     self.outcomes.push(Outcome::Added { key, object, fault: Some(fault) });
                 }
             }
             Some(PendingRpc::Notify(_)) => self.is_notifying = true,
             Some(PendingRpc::Cancel(command)) => {
-                if let Message::Done(_) = answer {
+                if let Message::Done(_) = reply {
                     let fault = Fault { code: "9001".to_owned(), text: "cancelled".to_owned() };
                     self.sent_commands.retain(|sent_command| sent_command.key != command.key);
                     self.outcomes.push(Outcome::Ended(command.end(Some(fault), Vec::new())));
                 }
             }
-            Some(PendingRpc::Transfers(command, end)) => match answer {
+            Some(PendingRpc::Transfers(command, end)) => match reply {
                 Message::Done(response) if response.transfers.contains(&command.key) => {
                     self.sent_commands.push(command)
                 }
                 _ => self.outcomes.push(Outcome::Ended(end)),
             },
             Some(PendingRpc::Order(command)) => {
-                let end = match answer {
+                let end = match reply {
                     Message::Fault(fault) => Some(command.end(Some(fault.clone()), Vec::new())),
                     Message::Done(response) => command.end_by_response(response),
                     _ => None,
@@ -258,15 +258,15 @@ impl Session {
             }
             None => {}
         }
-        if is_restarting && !matches!(answer, Message::Fault(_)) {
+        if is_restarting && !matches!(reply, Message::Fault(_)) {
             return Step::End;
         }
         self.next()
     }
 
     /// Keeps new values if the device has accepted them.
-    fn keep_if_accepted(&mut self, parameters: &[(String, String)], answer: &Message) -> Result<(), Fault> {
-        if let Message::Fault(fault) = answer {
+    fn keep_if_accepted(&mut self, parameters: &[(String, String)], response: &Message) -> Result<(), Fault> {
+        if let Message::Fault(fault) = response {
             return Err(fault.clone());
         }
         self.findings.add_accepted(self.findings.to_parameters(parameters).unwrap_or_default());
@@ -274,9 +274,9 @@ impl Session {
     }
 
     /// Processes the instance number of a new object, and queues setting its parameters.
-    fn handle_added_object(&mut self, addition: Addition, answer: &Message) {
+    fn handle_added_object(&mut self, addition: Addition, reply: &Message) {
         let key = addition.key.clone();
-        let (object, fault) = match answer {
+        let (object, fault) = match reply {
             Message::Done(response) if !response.instance.is_empty() => {
                 (format!("{}{}.", addition.place, response.instance), None)
             }
@@ -301,14 +301,14 @@ impl Session {
 
     /// Queues requests for the values of the selected parameters, and for the names below objects that contain such
     /// parameters.
-    fn names(&mut self, path: &str, selection: &Selection, answer: &Message) {
-        let Message::Names(names) = answer else {
+    fn names(&mut self, path: &str, selection: &Selection, response: &Message) {
+        let Message::Names(names) = response else {
             if path == self.findings.root {
                 // Some devices cannot list the root of their data model.
                 let device_info = format!("{path}{DEVICE_INFO}");
                 self.enqueue_front(PendingRpc::Names(device_info, Selection::Mapped));
             }
-            if let (Selection::All, Message::Fault(fault)) = (selection, answer) {
+            if let (Selection::All, Message::Fault(fault)) = (selection, response) {
                 self.findings.add_object(path, Some(fault.clone()));
             }
             return;
@@ -351,8 +351,8 @@ impl Session {
     }
 
     /// Stores values, and requests the missing ones again in smaller batches.
-    fn values(&mut self, names: Vec<String>, answer: &Message) {
-        let parameters: &[Parameter] = match answer {
+    fn values(&mut self, names: Vec<String>, response: &Message) {
+        let parameters: &[Parameter] = match response {
             Message::Values(values) => values,
             _ => &[],
         };

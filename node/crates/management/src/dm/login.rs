@@ -111,7 +111,8 @@ impl Credentials {
             Scheme::Md5 => None,
             Scheme::Hmac => Some(body),
         };
-        let times = (0..=NONCE_LIFETIME_SECONDS / NONCE_ROTATION_SECONDS).map(|age| now.saturating_sub(age * NONCE_ROTATION_SECONDS));
+        let times = (0..=NONCE_LIFETIME_SECONDS / NONCE_ROTATION_SECONDS)
+            .map(|age| now.saturating_sub(age * NONCE_ROTATION_SECONDS));
         times.map(|time| nonce(nonces, time)).any(|nonce| is_given(proof(secret, nonce.as_bytes(), body)))
     }
 }
@@ -192,8 +193,8 @@ mod tests {
 
     #[test]
     fn a_nonce_is_read_with_and_without_padding() {
-        for (nonce, octets) in [("bjE=", "n1"), ("bjE", "n1"), ("", ""), ("no Base64", "no Base64")] {
-            assert_eq!(decode_nonce(nonce), octets.as_bytes(), "{nonce}");
+        for (nonce, bytes) in [("bjE=", "n1"), ("bjE", "n1"), ("", ""), ("no Base64", "no Base64")] {
+            assert_eq!(decode_nonce(nonce), bytes.as_bytes(), "{nonce}");
         }
     }
 }

@@ -59,17 +59,17 @@ impl Request {
     ///
     /// # Errors
     /// [`ReadError`].
-    pub fn read(media_type: &str, hmac: Option<&str>, octets: &[u8]) -> Result<Request, ReadError> {
+    pub fn read(media_type: &str, hmac: Option<&str>, bytes: &[u8]) -> Result<Request, ReadError> {
         let name = media_type.split(';').next().unwrap_or_default().trim();
         let media_type = MEDIA_TYPES.into_iter().find(|media_type| media_type.eq_ignore_ascii_case(name));
         let media_type = media_type.ok_or(ReadError::MediaType)?;
-        if octets.len() > BODY_MAX {
+        if bytes.len() > BODY_MAX {
             return Err(ReadError::TooLarge);
         }
         let message = if is_binary(media_type) {
-            wbxml::read(octets).map_err(ReadError::Wbxml)?
+            wbxml::read(bytes).map_err(ReadError::Wbxml)?
         } else {
-            Element::read_xml(&String::from_utf8_lossy(octets))?
+            Element::read_xml(&String::from_utf8_lossy(bytes))?
         };
         let (Some(header), Some(body)) = (message.at("SyncHdr"), message.at("SyncBody")) else {
             return Err(ReadError::Message);
@@ -77,7 +77,7 @@ impl Request {
         let is_known = matches!(header.text("VerProto").as_str(), "DM/1.2" | "DM/1.3");
         let id = header.number("MsgID").filter(|_| is_known).ok_or(ReadError::Message)?;
         let credentials = Credentials::read(hmac, header);
-        let hash = hash_of_body(octets);
+        let hash = hash_of_body(bytes);
         Ok(Request { media_type, header: header.clone(), body: body.clone(), id, hash, credentials })
     }
 
@@ -97,12 +97,12 @@ fn is_binary(media_type: &str) -> bool {
 }
 
 /// Returns a message as human-readable XML.
-pub fn shown(media_type: &str, octets: &[u8]) -> String {
+pub fn shown(media_type: &str, bytes: &[u8]) -> String {
     if !is_binary(media_type) {
-        return String::from_utf8_lossy(octets).into_owned();
+        return String::from_utf8_lossy(bytes).into_owned();
     }
     let mut text = String::new();
-    match wbxml::read(octets) {
+    match wbxml::read(bytes) {
         Ok(message) => message.write_xml(&mut text),
         Err(error) => error.clone_into(&mut text),
     }
@@ -184,8 +184,8 @@ impl Object {
                 Item { uri, format: self.format, media_type, data }
             }
             other => {
-                let octets = other.map_or_else(|error| error.into_bytes(), String::into_bytes);
-                Item { uri, format: "b64".to_owned(), media_type, data: BASE64_STANDARD.encode(octets) }
+                let bytes = other.map_or_else(|error| error.into_bytes(), String::into_bytes);
+                Item { uri, format: "b64".to_owned(), media_type, data: BASE64_STANDARD.encode(bytes) }
             }
         })
     }

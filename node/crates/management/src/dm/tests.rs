@@ -67,13 +67,13 @@ fn play(mut device: Device, account: Account, commands: &[Command]) -> (String, 
         for alert in report.alerts {
             lines.push(format!("{} of {}: {}", alert.item.media_type, alert.correlator, alert.item.data));
         }
-        for answer in report.answers {
-            let values = answer.items.iter().map(|item| match item.data.len() {
+        for response in report.answers {
+            let values = response.items.iter().map(|item| match item.data.len() {
                 0..50 => format!(" {}", item.data),
                 length => format!(" {length} bytes"),
             });
-            let status = answer.status.map_or("none".to_owned(), |status| status.to_string());
-            lines.push(format!("answer {}: {status}{}", answer.id.0, values.collect::<String>()));
+            let status = response.status.map_or("none".to_owned(), |status| status.to_string());
+            lines.push(format!("answer {}: {status}{}", response.id.0, values.collect::<String>()));
         }
         let session = session.as_mut().unwrap();
         let reply = session.reply(commands.clone());
@@ -82,7 +82,7 @@ fn play(mut device: Device, account: Account, commands: &[Command]) -> (String, 
         assert!(reply.body.len() <= device.message_max, "{} bytes", reply.body.len());
         if reply.is_last || device.is_done() {
             lines.extend(
-                session.end().iter().map(|answer| format!("left {}: {:?}", answer.id.0, answer.status)),
+                session.end().iter().map(|response| format!("left {}: {:?}", response.id.0, response.status)),
             );
             break;
         }
@@ -174,7 +174,11 @@ fn a_failed_login_has_a_reason_as_soon_as_that_is_certain() {
         (None, "sesame", [None, Some((2, "the device sends no password"))]),
         (Some(Scheme::Md5), "Sesame", [None, Some((2, "wrong password"))]),
         (Some(Scheme::Basic), "Sesame", [Some((1, "wrong password")), Some((2, "wrong password"))]),
-        (Some(Scheme::Basic), "sesame", [None, Some((2, "the device sends its password in plain text, which requires TLS"))]),
+        (
+            Some(Scheme::Basic),
+            "sesame",
+            [None, Some((2, "the device sends its password in plain text, which requires TLS"))],
+        ),
     ] {
         let mut device = Device { scheme, password, ..Device::default() };
         let mut message = || {
@@ -221,8 +225,8 @@ fn large_values_are_chunked_in_both_directions() {
     for media_type in ["application/vnd.syncml+xml", "application/vnd.syncml+wbxml"] {
         let commands = format!("Get ./Log\nReplace ./Script={}\nGet ./DevInfo/Man", long('b'));
         let (lines, device) = play(Device { media_type, ..device() }, account(), &self::commands(&commands));
-        let answers: Vec<_> = lines.lines().filter(|line| line.starts_with("answer")).collect();
-        assert_eq!(answers, ["answer 1: 200 40000 bytes", "answer 2: 200", "answer 3: 200 ACME"]);
+        let responses: Vec<_> = lines.lines().filter(|line| line.starts_with("answer")).collect();
+        assert_eq!(responses, ["answer 1: 200 40000 bytes", "answer 2: 200", "answer 3: 200 ACME"]);
         assert!(lines.contains("SyncHdr=200 Results=213 Alert\n"), "{lines}");
         assert_eq!(device.tree["./Script"], long('b'));
     }
@@ -364,10 +368,10 @@ fn the_session_of_a_looping_device_is_aborted() {
 
 #[test]
 fn a_notification_has_the_digest_the_session_and_the_server() {
-    let octets = notification(&Account { next_nonce: "bjE=".to_owned(), ..account() }, 0x1234);
+    let bytes = notification(&Account { next_nonce: "bjE=".to_owned(), ..account() }, 0x1234);
     // Computed by an independent implementation.
     let expected = "7fde6f41153e03bf8a925334d199db1902d800000012340662616e79616e";
-    assert_eq!(octets.iter().map(|octet| format!("{octet:02x}")).collect::<String>(), expected);
+    assert_eq!(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), expected);
 }
 
 #[test]

@@ -108,12 +108,12 @@ pub(super) fn is_meta(name: &str) -> bool {
 
 /// Returns a message in WBXML.
 pub(super) fn write(element: &Element) -> Vec<u8> {
-    let mut octets = PREAMBLE.to_vec();
-    write_element(element, &mut 0, &mut octets);
-    octets
+    let mut bytes = PREAMBLE.to_vec();
+    write_element(element, &mut 0, &mut bytes);
+    bytes
 }
 
-fn write_element(element: &Element, page: &mut u8, octets: &mut Vec<u8>) {
+fn write_element(element: &Element, page: &mut u8, bytes: &mut Vec<u8>) {
     let position = |tags: &[&str]| tags.iter().position(|tag| *tag == element.name);
     let (new_page, index) = match position(&METINF) {
         Some(index) => (1, index),
@@ -121,37 +121,37 @@ fn write_element(element: &Element, page: &mut u8, octets: &mut Vec<u8>) {
     };
     if *page != new_page {
         *page = new_page;
-        octets.extend([SWITCH_PAGE, new_page]);
+        bytes.extend([SWITCH_PAGE, new_page]);
     }
     let tag = FIRST_TAG + index as u8;
     if element.content.is_empty() && element.children.is_empty() {
-        octets.push(tag);
+        bytes.push(tag);
         return;
     }
-    octets.push(tag | HAS_CONTENT);
+    bytes.push(tag | HAS_CONTENT);
     if element.content.contains(&0) {
-        octets.push(OPAQUE);
-        write_number(element.content.len() as u32, octets);
-        octets.extend(&element.content);
+        bytes.push(OPAQUE);
+        write_number(element.content.len() as u32, bytes);
+        bytes.extend(&element.content);
     } else if !element.content.is_empty() {
-        octets.push(INLINE_STRING);
-        octets.extend(&element.content);
-        octets.push(0);
+        bytes.push(INLINE_STRING);
+        bytes.extend(&element.content);
+        bytes.push(0);
     }
-    element.children.iter().for_each(|child| write_element(child, page, octets));
-    octets.push(END);
+    element.children.iter().for_each(|child| write_element(child, page, bytes));
+    bytes.push(END);
 }
 
 /// Writes seven bits per byte, most significant first. All bytes except the last have their high bit set.
-fn write_number(number: u32, octets: &mut Vec<u8>) {
+fn write_number(number: u32, bytes: &mut Vec<u8>) {
     let groups = (1..5).rev().filter(|group| number >> (7 * group) != 0);
-    octets.extend(groups.map(|group| (number >> (7 * group)) as u8 | 0x80));
-    octets.push(number as u8 & 0x7f);
+    bytes.extend(groups.map(|group| (number >> (7 * group)) as u8 | 0x80));
+    bytes.push(number as u8 & 0x7f);
 }
 
 /// Parses a message. The error describes the problem.
-pub(super) fn read(octets: &[u8]) -> Result<Element, &'static str> {
-    let mut reader = Reader { rest: octets, table: &[] };
+pub(super) fn read(bytes: &[u8]) -> Result<Element, &'static str> {
+    let mut reader = Reader { rest: bytes, table: &[] };
     if reader.octet()? > 0x03 {
         return Err("unsupported version; expected 1.0 to 1.3");
     }
@@ -219,22 +219,22 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], &'static str> {
-        let (octets, rest) = self.rest.split_at_checked(length).ok_or("unexpected end of the message")?;
+        let (bytes, rest) = self.rest.split_at_checked(length).ok_or("unexpected end of the message")?;
         self.rest = rest;
-        Ok(octets)
+        Ok(bytes)
     }
 
     fn octet(&mut self) -> Result<u8, &'static str> {
-        self.take(1).map(|octets| octets[0])
+        self.take(1).map(|bytes| bytes[0])
     }
 
     /// Reads what `write_number` writes.
     fn number(&mut self) -> Result<usize, &'static str> {
         let mut number = 0;
         for _ in 0..5 {
-            let octet = self.octet()?;
-            number = number << 7 | usize::from(octet & 0x7f);
-            if octet & 0x80 == 0 {
+            let byte = self.octet()?;
+            number = number << 7 | usize::from(byte & 0x7f);
+            if byte & 0x80 == 0 {
                 return Ok(number);
             }
         }
@@ -243,7 +243,7 @@ impl<'a> Reader<'a> {
 
     /// Reads the data that follows a text token.
     fn text(&mut self, token: u8) -> Result<Vec<u8>, &'static str> {
-        let until_zero = |octets: &'a [u8]| octets.split(|octet| *octet == 0).next().unwrap_or_default();
+        let until_zero = |bytes: &'a [u8]| bytes.split(|octet| *octet == 0).next().unwrap_or_default();
         let text = match token {
             INLINE_STRING => {
                 let text = until_zero(self.rest);
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_message_is_read_with_a_string_table_an_entity_and_opaque_data() {
-        let octets = [
+        let bytes = [
             &[0x02, 0x00, 0x00, 0x6a, 0x03][..],
             b"ab\0",
             &[0x6d, 0x6c, 0x5b, 0x83, 0x01, 0x02, 0x21, 0x01, 0x00, 0x01, 0x53, 0x03],
@@ -313,7 +313,7 @@ mod tests {
             ],
         );
         let message = Element::branch("SyncML", [header]);
-        assert_eq!(read(&octets), Ok(message.clone()));
+        assert_eq!(read(&bytes), Ok(message.clone()));
         assert_eq!(read(&write(&message)), Ok(message));
     }
 
@@ -325,10 +325,7 @@ mod tests {
         let cases: [(&str, &[u8]); 8] = [
             ("string outside the table", &[0x00, 0x6d, 0x83, 0x00, 0x01]),
             ("table longer than the message", &[0x7f, 0x6d, 0x01]),
-            (
-                "opaque data longer than the message",
-                &[0x00, 0x6d, 0xc3, 0x8f, 0xff, 0xff, 0xff, 0x7f, 0x01],
-            ),
+            ("opaque data longer than the message", &[0x00, 0x6d, 0xc3, 0x8f, 0xff, 0xff, 0xff, 0x7f, 0x01]),
             ("number of six bytes", &[0x80, 0x80, 0x80, 0x80, 0x80, 0x00]),
             ("attributes", &[0x00, 0xed, 0x01, 0x01]),
             ("text before the first element", &[0x00, 0x03, b'a', 0x00]),
@@ -344,9 +341,9 @@ mod tests {
     #[test]
     fn a_number_has_seven_bits_per_byte() {
         for number in [0, 0x7f, 0x80, 0x1201, 0x4000, u32::MAX] {
-            let mut octets = Vec::new();
-            write_number(number, &mut octets);
-            assert_eq!(Reader { rest: &octets, table: &[] }.number(), Ok(number as usize), "{octets:02x?}");
+            let mut bytes = Vec::new();
+            write_number(number, &mut bytes);
+            assert_eq!(Reader { rest: &bytes, table: &[] }.number(), Ok(number as usize), "{bytes:02x?}");
         }
         let mut identifier = Vec::new();
         write_number(0x1201, &mut identifier);

@@ -137,8 +137,8 @@ impl Work {
 
     /// Processes the report in a device's message.
     pub fn take(&mut self, report: &Report) {
-        let answers = report.answers.iter().flat_map(|answer| &answer.items);
-        for item in report.device_info.iter().chain(answers) {
+        let responses = report.answers.iter().flat_map(|answer| &answer.items);
+        for item in report.device_info.iter().chain(responses) {
             self.values.insert(item.uri.clone(), item.clone());
             if item.format == "node" && self.objects.contains(&item.uri) {
                 let leaves = item.data.split('/').filter(|name| !name.is_empty());
@@ -385,8 +385,8 @@ mod tests {
     }
 
     fn answer(exec: &Command, status: u16) -> Report {
-        let answer = Answer { id: exec.id, status: Some(status), items: Vec::new() };
-        Report { answers: vec![answer], ..Report::default() }
+        let response = Answer { id: exec.id, status: Some(status), items: Vec::new() };
+        Report { answers: vec![response], ..Report::default() }
     }
 
     #[test]

@@ -85,11 +85,18 @@ impl Resources {
             let [resource, kind, container, unit] = columns
                 .map(|column| column.and_then(|column| cells.get(column)).cloned().unwrap_or_default());
             let wrong = |cell: &str, why| TableError::Cell(line, cell.to_owned(), why);
-            let key = key(&resource)
-                .ok_or_else(|| wrong(&resource, "is not a valid resource; expected object and resource ids such as 3303/5700"))?;
+            let key = key(&resource).ok_or_else(|| {
+                wrong(
+                    &resource,
+                    "is not a valid resource; expected object and resource ids such as 3303/5700",
+                )
+            })?;
             let row = KINDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&kind));
             let (_, kind) = row.ok_or_else(|| {
-                wrong(&kind, "is not a valid type; expected integer, time, float, boolean, string, opaque or link")
+                wrong(
+                    &kind,
+                    "is not a valid type; expected integer, time, float, boolean, string, opaque or link",
+                )
             })?;
             let is_name = container.len() <= 64
                 && container.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));

@@ -149,14 +149,14 @@ fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, Payload
             Ok(Value::Text(text))
         }
         Header::Bytes(length) => {
-            let mut octets = Vec::new();
+            let mut bytes = Vec::new();
             let mut segments = decoder.bytes(length);
             while let Some(mut segment) = segments.pull().map_err(|_| INVALID_CBOR)? {
                 while let Some(part) = segment.pull(&mut buffer).map_err(|_| INVALID_CBOR)? {
-                    octets.extend_from_slice(part);
+                    bytes.extend_from_slice(part);
                 }
             }
-            Ok(Value::Opaque(octets))
+            Ok(Value::Opaque(bytes))
         }
         _ => Err(INVALID_CBOR),
     }

@@ -72,7 +72,12 @@ fn senml_base_values_are_resolved_before_names_are_parsed() {
     ] {
         check(112, "", &octets(cbor), "/3303/0/5700=Float(21.5)");
     }
-    check(112, "", &octets("9b00ffffffffffffff a1 00 7b00ffffffffffffff"), "the payload is not valid SenML in CBOR");
+    check(
+        112,
+        "",
+        &octets("9b00ffffffffffffff a1 00 7b00ffffffffffffff"),
+        "the payload is not valid SenML in CBOR",
+    );
     check(0, "/3/0/9", b"100", "/3/0/9=Integer(100)");
     check(41, "/3/0", b"<a/>", "Content-Format 41 is not supported");
 }

@@ -29,13 +29,13 @@ fn read_level(
 ) -> Result<(), PayloadError> {
     while let Some(&first) = rest.split_off_first() {
         let mut number = |length: u8| {
-            let octets = rest.split_off(..usize::from(length)).ok_or(MALFORMED)?;
-            Ok(octets.iter().fold(0_usize, |sum, octet| sum << 8 | usize::from(*octet)))
+            let bytes = rest.split_off(..usize::from(length)).ok_or(MALFORMED)?;
+            Ok(bytes.iter().fold(0_usize, |sum, octet| sum << 8 | usize::from(*octet)))
         };
         let id = u16::try_from(number(1 + (first >> 5 & 1))?).map_err(|_| MALFORMED)?;
         let length = match first >> 3 & 3 {
             0 => usize::from(first & 7),
-            octets => number(octets)?,
+            bytes => number(bytes)?,
         };
         let content = rest.split_off(..length).ok_or(MALFORMED)?;
         let level = match first >> 6 {
@@ -60,23 +60,23 @@ fn read_level(
 }
 
 /// Parses a value of the given type. If the type is unknown or does not match, it is inferred from the bytes.
-fn value(octets: &[u8], kind: Option<Kind>) -> Value {
+fn value(bytes: &[u8], kind: Option<Kind>) -> Value {
     let integer = || {
-        let first = i64::from(octets.first()?.cast_signed());
-        let number = octets[1..].iter().fold(first, |sum, octet| sum << 8 | i64::from(*octet));
-        matches!(octets.len(), 1 | 2 | 4 | 8).then_some(Value::Integer(number))
+        let first = i64::from(bytes.first()?.cast_signed());
+        let number = bytes[1..].iter().fold(first, |sum, octet| sum << 8 | i64::from(*octet));
+        matches!(bytes.len(), 1 | 2 | 4 | 8).then_some(Value::Integer(number))
     };
-    let float = || match *octets {
+    let float = || match *bytes {
         [a, b, c, d] => Some(widen(f32::from_be_bytes([a, b, c, d]))),
-        _ => Some(f64::from_be_bytes(octets.try_into().ok()?)),
+        _ => Some(f64::from_be_bytes(bytes.try_into().ok()?)),
     };
-    let text = || std::str::from_utf8(octets).ok().map(|text| text.trim_end_matches('\0').to_owned());
-    let typed = match (kind, octets) {
+    let text = || std::str::from_utf8(bytes).ok().map(|text| text.trim_end_matches('\0').to_owned());
+    let typed = match (kind, bytes) {
         (Some(Kind::Integer), _) => integer(),
         (Some(Kind::Float), _) => float().filter(|number| number.is_finite()).map(Value::Float),
         (Some(Kind::Boolean), [octet]) => Some(Value::Boolean(*octet != 0)),
         (Some(Kind::Text), _) => text().map(Value::Text),
-        (Some(Kind::Opaque), _) => Some(Value::Opaque(octets.to_vec())),
+        (Some(Kind::Opaque), _) => Some(Value::Opaque(bytes.to_vec())),
         (Some(Kind::Link), &[a, b, c, d]) => {
             Some(Value::Link(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])))
         }
@@ -84,10 +84,10 @@ fn value(octets: &[u8], kind: Option<Kind>) -> Value {
     };
     let printable = || {
         text()
-            .filter(|text| text.len() == octets.len() && !text.chars().any(char::is_control))
+            .filter(|text| text.len() == bytes.len() && !text.chars().any(char::is_control))
             .map(Value::Text)
     };
-    typed.or_else(printable).or_else(integer).unwrap_or_else(|| Value::Opaque(octets.to_vec()))
+    typed.or_else(printable).or_else(integer).unwrap_or_else(|| Value::Opaque(bytes.to_vec()))
 }
 
 /// Writes the resources of one object instance.
@@ -102,7 +102,7 @@ pub fn write(resources: &[(u16, Value)]) -> Vec<u8> {
             Value::Float(number) => number.to_be_bytes().to_vec(),
             Value::Boolean(value) => vec![u8::from(*value)],
             Value::Text(text) => text.clone().into_bytes(),
-            Value::Opaque(octets) => octets.clone(),
+            Value::Opaque(bytes) => bytes.clone(),
             Value::Link(object, instance) => [object.to_be_bytes(), instance.to_be_bytes()].concat(),
         };
         let length = (content.len() as u64).to_be_bytes();

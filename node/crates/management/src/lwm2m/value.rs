@@ -101,7 +101,7 @@ impl fmt::Display for Value {
             Value::Float(number) => write!(f, "{number}"),
             Value::Boolean(value) => write!(f, "{value}"),
             Value::Text(text) => f.write_str(text),
-            Value::Opaque(octets) => f.write_str(&HEXLOWER_PERMISSIVE.encode(octets)),
+            Value::Opaque(bytes) => f.write_str(&HEXLOWER_PERMISSIVE.encode(bytes)),
             Value::Link(object, instance) => write!(f, "{object}:{instance}"),
         }
     }

@@ -107,7 +107,10 @@ impl KeySettings {
         ];
         let Some(listen) = self.handover_listen else {
             return if files.iter().any(|(_, file)| file.is_some()) {
-                Err(setting_error("keys.handover_listen", "must be set with the other keys.handover_* settings"))
+                Err(setting_error(
+                    "keys.handover_listen",
+                    "must be set with the other keys.handover_* settings",
+                ))
             } else {
                 Ok(None)
             };

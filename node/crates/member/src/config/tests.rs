@@ -98,7 +98,10 @@ fn an_error_names_the_invalid_setting() {
         (&format!("{sound}[raft]\nsnapshot_after_entries = 0"), "raft.snapshot_after_entries: must not be 0"),
         (&format!("{sound}[storage]\nlog_bytes_max = 1"), "storage.log_bytes_max: is 1"),
         (&format!("{sound}[delivery]\nretry_max_ms = 1"), "delivery.retry_max_ms: must not be less"),
-        (&format!("{sound}[delivery]\ndeliveries_max = 0"), "delivery.deliveries_max: must be greater than 0"),
+        (
+            &format!("{sound}[delivery]\ndeliveries_max = 0"),
+            "delivery.deliveries_max: must be greater than 0",
+        ),
         (
             &format!(
                 "{SOUND}[tls]\nca = \"/absent.pem\"\ncertificate = \"/absent.pem\"\nkey = \"/absent.pem\""
@@ -118,8 +121,8 @@ fn an_error_names_the_invalid_setting() {
 
 #[test]
 fn the_key_handover_port_needs_all_its_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let kek = folder.path().join("kek");
+    let dir = tempfile::tempdir().unwrap();
+    let kek = dir.path().join("kek");
     fs::write(&kek, "5a".repeat(32)).unwrap();
     let port = format!(
         "{SOUND}{PLAIN}[keys]\nkek = {:?}\nhandover_listen = \"127.0.0.1:1\"\n",
@@ -142,8 +145,8 @@ fn options_override_the_file() {
         #[command(flatten)]
         node: Arguments,
     }
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("node.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("node.toml");
     fs::write(&file, format!("{SOUND}{PLAIN}admin = \"127.0.0.1:9\"\nzone = \"a\"\n")).unwrap();
     let with = |more: &[&str]| {
         let options = ["banyan", "--config", file.to_str().unwrap()].into_iter();

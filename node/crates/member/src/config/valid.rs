@@ -42,7 +42,8 @@ impl Config {
             return Err(setting_error("advertise", &why));
         }
         if self.plaintext == self.tls.is_some() {
-            let why = "set exactly one of [tls] and plaintext = true; `banyan certs` generates the files for [tls]";
+            let why =
+                "set exactly one of [tls] and plaintext = true; `banyan certs` generates the files for [tls]";
             return Err(setting_error("tls", why));
         }
         if self.worker_threads > 1_024 {

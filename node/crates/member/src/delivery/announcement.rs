@@ -14,7 +14,7 @@
 //! An SCL that is no longer registered is removed from sclList and from the record without a request.
 
 use super::{
-    attempt::{QueueAction, ATTEMPTS_MIN},
+    attempt::{ATTEMPTS_MIN, QueueAction},
     counters::CountedOutcome,
     dispatcher::DispatcherContext,
     source::{Source, SourceError},
@@ -113,7 +113,7 @@ impl<S: Source> Round<'_, S> {
             // The SCL's registration has ended.
             return self.done(&step, step.unregistered(), CountedOutcome::Refused).await;
         };
-        let (verdict, answer) = self.ask(&step, &link).await;
+        let (verdict, response) = self.ask(&step, &link).await;
         match verdict {
             Verdict::Done(done) => {
                 let fate = match done {
@@ -121,7 +121,7 @@ impl<S: Source> Round<'_, S> {
                     _ => CountedOutcome::Confirmed,
                 };
                 if fate == CountedOutcome::Refused {
-                    self.log_refusal(&step, &answer);
+                    self.log_refusal(&step, &response);
                 }
                 self.done(&step, done, fate).await
             }
@@ -129,19 +129,19 @@ impl<S: Source> Round<'_, S> {
                 let shard = self.source.shard().0;
                 let original = self.original;
                 let scl = &step.scl;
-                let status = answer.status;
-                tracing::warn!(shard, %original, scl, ?status, why = answer.info, "announcement abandoned after repeated failures");
+                let status = response.status;
+                tracing::warn!(shard, %original, scl, ?status, why = response.info, "announcement abandoned after repeated failures");
                 self.done(&step, step.given_up(), CountedOutcome::GivenUp).await
             }
             _ => {
                 let shard = self.source.shard().0;
                 let original = self.original;
                 let scl = &step.scl;
-                let status = answer.status;
-                tracing::debug!(shard, %original, scl, ?status, why = answer.info, "announcement failed, will retry");
+                let status = response.status;
+                tracing::debug!(shard, %original, scl, ?status, why = response.info, "announcement failed, will retry");
                 self.context.counters.count(CountedOutcome::Failed);
-                let after = answer.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
-                Ok(StepOutcome::Again { after, is_doubtful: announce::is_doubtful(&answer) })
+                let after = response.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
+                Ok(StepOutcome::Again { after, is_doubtful: announce::is_doubtful(&response) })
             }
         }
     }
@@ -165,9 +165,9 @@ impl<S: Source> Round<'_, S> {
                 return (Verdict::Again, waiting.into());
             }
         };
-        let answer = self.call(&uri, method, body).await;
-        match announce::judge(step, scl, link, &answer) {
-            _ if self.doubts(&answer) => (Verdict::Again, answer),
+        let response = self.call(&uri, method, body).await;
+        match announce::judge(step, scl, link, &response) {
+            _ if self.doubts(&response) => (Verdict::Again, response),
             Verdict::Verify => {
                 let annc = self.call(&step.uri(scl, link), Method::Retrieve, Body::None).await;
                 if self.doubts(&annc) {
@@ -176,12 +176,12 @@ impl<S: Source> Round<'_, S> {
                     (announce::verify(step, scl, link, &annc), annc)
                 }
             }
-            verdict => (verdict, answer),
+            verdict => (verdict, response),
         }
     }
 
-    fn doubts(&self, answer: &ResponsePrimitive) -> bool {
-        !self.believes && announce::is_doubtful(answer)
+    fn doubts(&self, response: &ResponsePrimitive) -> bool {
+        !self.believes && announce::is_doubtful(response)
     }
 
     async fn call(&self, uri: &str, method: Method, body: Body) -> ResponsePrimitive {
@@ -210,12 +210,12 @@ impl<S: Source> Round<'_, S> {
         Ok(StepOutcome::Done)
     }
 
-    fn log_refusal(&self, step: &Step, answer: &ResponsePrimitive) {
+    fn log_refusal(&self, step: &Step, response: &ResponsePrimitive) {
         let shard = self.source.shard().0;
         let original = self.original;
         let scl = &step.scl;
-        let status = answer.status;
-        tracing::info!(shard, %original, scl, ?status, why = answer.info, "announcement rejected by the remote SCL");
+        let status = response.status;
+        tracing::info!(shard, %original, scl, ?status, why = response.info, "announcement rejected by the remote SCL");
     }
 }
 

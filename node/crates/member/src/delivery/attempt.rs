@@ -3,8 +3,9 @@
 use super::{
     announcement,
     counters::CountedOutcome,
+    deferred, dependent,
     dispatcher::DispatcherContext,
-    deferred, dependent, ending, events,
+    ending, events,
     failures::Subscriber,
     local_contact, members, roots,
     source::{Source, SourceError},
@@ -172,8 +173,9 @@ async fn notify<S: Source>(
     let notify = members::listed(source, context, queue, head.at, notify).await;
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));
-    let is_overdue =
-        || source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
+    let is_overdue = || {
+        source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN
+    };
     let (fate, why_ended) = match send_to_contact(source, context, queue, entries, notify).await {
         Verdict::Taken => {
             context.counters.count(CountedOutcome::Confirmed);

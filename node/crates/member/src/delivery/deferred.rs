@@ -12,7 +12,7 @@
 //! request.
 
 use super::{
-    attempt::{Failure, QueueAction, ATTEMPTS_MIN, Verdict, run_on_edge},
+    attempt::{ATTEMPTS_MIN, Failure, QueueAction, Verdict, run_on_edge},
     counters::CountedOutcome,
     dispatcher::DispatcherContext,
     forward::{StoredRequest, forward},
@@ -60,15 +60,15 @@ pub(super) async fn carry_out<S: Source>(
         let stored = StoredRequest { place, entry, request, deferred: &deferred, forwarding, octets_max };
         return forward(source, context, stored, failures).await;
     }
-    let answer = match outcome(source, context, &deferred, entry, request).await {
-        Ok(answer) => answer,
+    let response = match outcome(source, context, &deferred, entry, request).await {
+        Ok(response) => response,
         Err(why) => {
             tracing::debug!(shard = shard.0, %place, ?why, "asynchronous request has an unknown outcome, will retry");
             context.counters.count(CountedOutcome::Failed);
             return Ok(QueueAction::Failed { retry_after: None });
         }
     };
-    keep(source, context, place, sequence, answer, octets_max).await
+    keep(source, context, place, sequence, response, octets_max).await
 }
 
 /// Replaces the request with its response.
@@ -113,17 +113,17 @@ async fn outcome<S: Source>(
 
 /// Encodes the response for storage. An oversized response loses its body; an oversized RETRIEVE response becomes an
 /// error.
-fn encode_within_limit(mut answer: ResponsePrimitive, octets_max: u64) -> Bytes {
-    let whole = convert::response_to_bytes(&answer);
-    if whole.len() as u64 <= octets_max || answer.body == Body::None {
+fn encode_within_limit(mut response: ResponsePrimitive, octets_max: u64) -> Bytes {
+    let whole = convert::response_to_bytes(&response);
+    if whole.len() as u64 <= octets_max || response.body == Body::None {
         return whole;
     }
-    answer.body = Body::None;
-    if answer.status == StatusCode::Ok && answer.resource_uri.is_none() {
+    response.body = Body::None;
+    if response.status == StatusCode::Ok && response.resource_uri.is_none() {
         let info = format!("the response is too large to store: {} bytes, limit {octets_max}", whole.len());
-        answer = Refusal::new(StatusCode::ServiceUnavailable, info).into();
+        response = Refusal::new(StatusCode::ServiceUnavailable, info).into();
     }
-    convert::response_to_bytes(&answer)
+    convert::response_to_bytes(&response)
 }
 
 /// Sends the response in `queue` to its contact.
@@ -220,23 +220,23 @@ async fn send_to_local_contact<S: Source>(
     contact: &str,
     entity: Entity,
     media: NotifyMedia,
-    answer: Bytes,
+    response: Bytes,
 ) -> Verdict {
-    let answer = match convert::response_from_bytes(answer) {
-        Ok(answer) => answer,
+    let response = match convert::response_from_bytes(response) {
+        Ok(response) => response,
         Err(_) => return Verdict::Hopeless("cannot decode the stored response"),
     };
     let format = match media {
         NotifyMedia::Xml => Format::Xml,
         NotifyMedia::Json => Format::Json,
     };
-    let body = Body::Message(response_notify_body(response_notify(format, "", &answer)));
+    let body = Body::Message(response_notify_body(response_notify(format, "", &response)));
     let request =
         RequestPrimitive { body, ..RequestPrimitive::new(Method::Notify, Path::scl_base(), entity) };
-    let answer = source.call(contact, request, Instant::now() + context.config.timeout).await;
-    match answer.status {
+    let response = source.call(contact, request, Instant::now() + context.config.timeout).await;
+    match response.status {
         // The contact does not accept responses, and never will.
-        StatusCode::BadRequest | StatusCode::MethodNotAllowed => Verdict::Gone(answer.info),
-        _ => local_contact::judge(answer),
+        StatusCode::BadRequest | StatusCode::MethodNotAllowed => Verdict::Gone(response.info),
+        _ => local_contact::judge(response),
     }
 }

@@ -1,7 +1,7 @@
 //! One attempt to deliver the head of a oneM2M event queue. An edge builds the notification and resolves its target.
 
 use super::{
-    attempt::{self, Failure, QueueAction, ATTEMPTS_MIN, Verdict},
+    attempt::{self, ATTEMPTS_MIN, Failure, QueueAction, Verdict},
     counters::CountedOutcome,
     dispatcher::DispatcherContext,
     failures::Subscriber,

@@ -12,8 +12,8 @@
 use super::{
     attempt::QueueAction,
     counters::CountedOutcome,
-    dispatcher::DispatcherContext,
     deferred::keep,
+    dispatcher::DispatcherContext,
     source::{Source, SourceError},
 };
 use crate::request::ForwardOutcome;
@@ -68,13 +68,15 @@ pub(super) async fn forward<S: Source>(
             ForwardOutcome::Answer(Refusal::new(StatusCode::InternalServerError, error.to_string()).into())
         }
     };
-    let answer = match forwarded {
-        ForwardOutcome::Answer(answer) => answer,
+    let response = match forwarded {
+        ForwardOutcome::Answer(response) => response,
         ForwardOutcome::Failed(why) if forced => {
             context.counters.count(CountedOutcome::Expired);
             timed_out(&why)
         }
-        ForwardOutcome::Wait(wait) => return Ok(QueueAction::Held(wait.min(time_left).min(CHECK_INTERVAL_MAX))),
+        ForwardOutcome::Wait(wait) => {
+            return Ok(QueueAction::Held(wait.min(time_left).min(CHECK_INTERVAL_MAX)));
+        }
         ForwardOutcome::Failed(why) => {
             tracing::debug!(shard = source.shard().0, %place, ?why, "stored request not forwarded, will retry");
             context.counters.count(CountedOutcome::Failed);
@@ -82,7 +84,7 @@ pub(super) async fn forward<S: Source>(
             return Ok(QueueAction::Tried(pause.min(time_left)));
         }
     };
-    keep(source, context, place, entry.sequence, answer, octets_max).await
+    keep(source, context, place, entry.sequence, response, octets_max).await
 }
 
 fn timed_out(why: &ResponsePrimitive) -> ResponsePrimitive {

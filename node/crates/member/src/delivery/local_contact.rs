@@ -69,7 +69,9 @@ async fn send<S: Source>(
     notify: outbox::Notify,
     deadline: Instant,
 ) -> Verdict {
-    let Some(creator) = notify.creator else { return Verdict::Hopeless("the subscription's creator is unknown") };
+    let Some(creator) = notify.creator else {
+        return Verdict::Hopeless("the subscription's creator is unknown");
+    };
     let format = match notify.media {
         NotifyMedia::Xml => Format::Xml,
         NotifyMedia::Json => Format::Json,
@@ -93,24 +95,24 @@ async fn send<S: Source>(
         ..RequestPrimitive::new(Method::Notify, Path::scl_base(), Entity(creator))
     };
     let leads_back = request.hops > HOPS_MAX;
-    let answer = source.call_as(&notify.contact, id, request, deadline).await;
-    if leads_back && answer.status == StatusCode::Forbidden {
-        return Verdict::Gone(answer.info);
+    let response = source.call_as(&notify.contact, id, request, deadline).await;
+    if leads_back && response.status == StatusCode::Forbidden {
+        return Verdict::Gone(response.info);
     }
-    if answer.status == StatusCode::Ok && !answer.info.is_empty() {
+    if response.status == StatusCode::Ok && !response.info.is_empty() {
         // Some instances could not keep their ids.
-        tracing::info!(subscription, contact = notify.contact, info = answer.info, "notification stored");
+        tracing::info!(subscription, contact = notify.contact, info = response.info, "notification stored");
     }
-    judge(answer)
+    judge(response)
 }
 
-pub(super) fn judge(answer: ResponsePrimitive) -> Verdict {
-    match answer.status {
+pub(super) fn judge(response: ResponsePrimitive) -> Verdict {
+    match response.status {
         StatusCode::Ok | StatusCode::Created | StatusCode::Accepted => Verdict::Taken,
-        StatusCode::Deleted | StatusCode::Expired => Verdict::Gone(format!("{:?}", answer.status)),
+        StatusCode::Deleted | StatusCode::Expired => Verdict::Gone(format!("{:?}", response.status)),
         status => Verdict::Failed(Failure {
-            why: format!("{status:?}: {}", answer.info),
-            retry_after: answer.retry_after_ms.map(|ms| Duration::from_millis(ms.into())),
+            why: format!("{status:?}: {}", response.info),
+            retry_after: response.retry_after_ms.map(|ms| Duration::from_millis(ms.into())),
             // The contact may be recreated, or the permission restored.
             is_refusal: matches!(
                 status,

@@ -49,7 +49,9 @@ pub(super) async fn listed<S: Source>(
                 _ => {}
             }
         }
-        _ => tracing::debug!(subscription = %queue, status = ?answer.status, "cannot list members, notifying without them"),
+        _ => {
+            tracing::debug!(subscription = %queue, status = ?answer.status, "cannot list members, notifying without them")
+        }
     }
     notify
 }
@@ -76,8 +78,8 @@ async fn new_members<S: Source>(
         filter: Ok(filter),
         ..RequestPrimitive::new(Method::Retrieve, Path::scl_base(), subscriber)
     };
-    let answer = source.call(&scl.address(&admit::discovery()), discover, deadline).await;
-    let Body::Representation(found) = &answer.body else { return Vec::new() };
+    let response = source.call(&scl.address(&admit::discovery()), discover, deadline).await;
+    let Body::Representation(found) = &response.body else { return Vec::new() };
     let Some(Value::List(uris)) = found.get("discoveryURI") else { return Vec::new() };
     let member = |uri: &String| {
         let path = scl.local_path(uri).filter(|path| path.parent().as_ref() == Some(collection))?;

@@ -31,14 +31,22 @@ impl OutboundClient for EdgeOutboundClient {
         let edges = self.edges.clone();
         Box::pin(async move {
             if time_left.is_zero() {
-                return Refusal::new(StatusCode::GatewayTimeout, "the deadline expired before the request was sent").into();
+                return Refusal::new(
+                    StatusCode::GatewayTimeout,
+                    "the deadline expired before the request was sent",
+                )
+                .into();
             }
             match tokio::time::timeout(time_left + EDGE_SLACK, edges.deliver(&job, time_left + EDGE_SLACK))
                 .await
             {
                 Ok(Some(result)) => answer(result),
                 Ok(None) => Refusal::new(StatusCode::ServiceUnavailable, "no edge responded").into(),
-                Err(_) => Refusal::new(StatusCode::GatewayTimeout, "timed out waiting for an edge with free capacity").into(),
+                Err(_) => Refusal::new(
+                    StatusCode::GatewayTimeout,
+                    "timed out waiting for an edge with free capacity",
+                )
+                .into(),
             }
         })
     }

@@ -74,9 +74,9 @@ async fn has_subscriptions<S: Source>(source: &S, context: &DispatcherContext) -
     let base = &source.scl().base;
     let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(base.clone()));
     let list = format!("{base}/subscriptions/subscriptionCollection");
-    let answer = source.call(&list, request, Instant::now() + context.config.timeout).await;
-    match answer.body {
+    let response = source.call(&list, request, Instant::now() + context.config.timeout).await;
+    match response.body {
         Body::Attribute { value: Value::References(subscriptions), .. } => Ok(!subscriptions.is_empty()),
-        _ => Err(SourceError::Failed(format!("{:?}: {}", answer.status, answer.info))),
+        _ => Err(SourceError::Failed(format!("{:?}: {}", response.status, response.info))),
     }
 }

@@ -3,7 +3,7 @@
 use super::source::{LeaderState, NotifyTiming, Source, SourceError};
 use crate::{
     clock,
-    request::{CheckedPage, RequestRouter, ForwardOutcome},
+    request::{CheckedPage, ForwardOutcome, RequestRouter},
     subtree::{Due, ShardError, ShardHandle},
 };
 use banyan_client::Client;

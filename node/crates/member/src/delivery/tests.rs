@@ -208,8 +208,8 @@ impl Source for List {
         let method = request.method;
         let entity = request.requesting_entity.0;
         state.log.push(format!("{method:?} {uri} as {entity}: {}", text("statusCode")));
-        let answer = state.answers.get_mut(uri).and_then(VecDeque::pop_front).unwrap_or(StatusCode::Ok);
-        ResponsePrimitive::status(answer)
+        let response = state.answers.get_mut(uri).and_then(VecDeque::pop_front).unwrap_or(StatusCode::Ok);
+        ResponsePrimitive::status(response)
     }
 
     fn deferred(&self, place: &Path) -> Result<Option<(DeferredRequest, u64)>, SourceError> {
@@ -437,16 +437,20 @@ impl Default for Scene {
 }
 
 impl Scene {
-    /// Runs until the outbox is empty and returns the events in order. Each line of `answers` has a contact and its
+    /// Runs until the outbox is empty and returns the events in order. Each line of `responses` has a contact and its
     /// responses, one word per attempt: a status, `-` for no response, or `lost` for an edge whose stream closes. The
     /// default is 200.
-    async fn play(self, text: &str, answers: &str) -> Vec<String> {
+    async fn play(self, text: &str, responses: &str) -> Vec<String> {
         let queues = outbox(text, self.creator);
-        let state = self.deliver(queues, answers).await;
+        let state = self.deliver(queues, responses).await;
         std::mem::take(&mut state.lock().log)
     }
 
-    async fn deliver(self, mut queues: BTreeMap<Path, Vec<OutboxEntry>>, answers: &str) -> Arc<Mutex<State>> {
+    async fn deliver(
+        self,
+        mut queues: BTreeMap<Path, Vec<OutboxEntry>>,
+        responses: &str,
+    ) -> Arc<Mutex<State>> {
         queues
             .extend(self.deferred.iter().map(|(place, known)| (place.clone(), vec![accepted(place, known)])));
         let told = queues.keys().map(|queue| (queue.clone(), SOON)).collect();
@@ -477,7 +481,7 @@ impl Scene {
             began: Instant::now(),
         };
         let mut later = self.later;
-        let mut answers: HashMap<String, VecDeque<String>> = answers
+        let mut responses: HashMap<String, VecDeque<String>> = responses
             .lines()
             .map(|line| {
                 let mut words = line.split_whitespace().map(str::to_owned);
@@ -505,9 +509,9 @@ impl Scene {
                         _ => String::new(),
                     };
                     edge_state.lock().log.push(format!("deliver {contact}{what}"));
-                    let answer = answers.get_mut(&contact).and_then(VecDeque::pop_front);
+                    let response = responses.get_mut(&contact).and_then(VecDeque::pop_front);
                     let mut result = DeliveryResult { job: job.job, ..DeliveryResult::default() };
-                    match answer.as_deref().unwrap_or("200") {
+                    match response.as_deref().unwrap_or("200") {
                         "lost" => break,
                         "-" => result.transport_error = "refused".to_owned(),
                         status => result.http_status = status.parse().unwrap(),
@@ -542,8 +546,8 @@ impl Scene {
     }
 }
 
-async fn check(text: &str, answers: &str, expected: &[&str]) {
-    assert_eq!(Scene::default().play(text, answers).await, expected);
+async fn check(text: &str, responses: &str, expected: &[&str]) {
+    assert_eq!(Scene::default().play(text, responses).await, expected);
 }
 
 #[tokio::test]
@@ -716,9 +720,9 @@ async fn a_contact_inside_this_scl_is_notified_on_behalf_of_the_subscriber() {
 #[tokio::test]
 async fn a_local_notification_is_retried_with_the_same_id() {
     let busy = [StatusCode::GatewayTimeout, StatusCode::ServiceUnavailable];
-    let answers = BTreeMap::from([("/m2m/s/4".to_owned(), VecDeque::from(busy))]);
+    let responses = BTreeMap::from([("/m2m/s/4".to_owned(), VecDeque::from(busy))]);
     let queues = outbox("s 4/ 5/", Some("/m2m/applications/na"));
-    let state = Scene { inside: answers, ..Scene::default() }.deliver(queues, "").await;
+    let state = Scene { inside: responses, ..Scene::default() }.deliver(queues, "").await;
     let id = |sequence| delivery_id(&subscription("s"), sequence, sequence);
     assert_eq!(state.lock().ids, [id(4), id(4), id(4), id(5)]);
 }
@@ -760,8 +764,8 @@ fn instances(first: u64, last: u64) -> BTreeMap<Path, Vec<OutboxEntry>> {
 #[tokio::test]
 async fn a_container_gets_each_instance_with_its_own_id_and_all_are_acknowledged_together() {
     let contact = "/m2m/containers/copy/contentInstances".to_owned();
-    let answers = VecDeque::from([StatusCode::Ok, StatusCode::ServiceUnavailable]);
-    let scene = Scene { inside: BTreeMap::from([(contact.clone(), answers)]), ..Scene::default() };
+    let responses = VecDeque::from([StatusCode::Ok, StatusCode::ServiceUnavailable]);
+    let scene = Scene { inside: BTreeMap::from([(contact.clone(), responses)]), ..Scene::default() };
     let state = scene.deliver(instances(1, 3), "").await;
     let id = |sequence| delivery_id(&subscription("s"), 1, sequence);
     let state = state.lock();
@@ -1037,14 +1041,14 @@ async fn a_job_goes_to_an_edge_with_the_required_capability() {
             let edges = super::Edges::default();
             let (mut jobs, results) = edges.connect(&ready);
             let job = DeliveryJob { needs: ability.into(), ..DeliveryJob::default() };
-            let answer = async {
+            let response = async {
                 let job = jobs.next().await.unwrap();
                 results.received(DeliveryResult { job: job.job, ..DeliveryResult::default() });
                 std::future::pending::<()>().await;
             };
             let result = tokio::select! {
                 result = edges.deliver(&job, PATIENCE) => result,
-                () = answer => None,
+                () = response => None,
             };
             let is_able = ability == EdgeAbility::Unspecified || can.contains(&ability);
             assert_eq!(result.is_some(), is_able, "{ready:?} {ability:?}");

@@ -208,7 +208,8 @@ impl Driver {
             body: Body::Representation(representation),
             ..RequestPrimitive::new(method, target.clone(), Entity(scl.base.clone()))
         };
-        let response = self.router.call(&scl.address(&target), request, Instant::now() + REQUEST_TIMEOUT).await;
+        let response =
+            self.router.call(&scl.address(&target), request, Instant::now() + REQUEST_TIMEOUT).await;
         match response.status {
             StatusCode::Ok | StatusCode::Created => Ok(()),
             status => Err(format!("{status:?} {}", response.info)),

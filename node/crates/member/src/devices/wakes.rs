@@ -145,7 +145,11 @@ async fn take(shard: &ShardHandle, schedule: &mut Schedule, changes: &mut watch:
                         Err(error) => {
                             let error = &error as &dyn std::error::Error;
                             let shard = shard.id().0;
-                            return tracing::debug!(shard, error, "cannot read the shard's device commands now");
+                            return tracing::debug!(
+                                shard,
+                                error,
+                                "cannot read the shard's device commands now"
+                            );
                         }
                     }
                     if after.is_none() || changes.has_changed().is_err() {

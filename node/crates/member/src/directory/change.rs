@@ -116,7 +116,9 @@ fn enable(view: &View, name: &str) -> Result<Option<Kind>, ChangeRefused> {
         return Ok(None);
     }
     if name == Feature::LinkIndexComplete.name() {
-        return Err(refused(format!("{name} cannot be enabled manually: the cluster enables it once the index is complete")));
+        return Err(refused(format!(
+            "{name} cannot be enabled manually: the cluster enables it once the index is complete"
+        )));
     }
     let mut features = view.state.members.iter().flat_map(|member| &member.features);
     let feature = features.find(|feature| feature.name == name).cloned().ok_or_else(|| {
@@ -167,7 +169,10 @@ fn move_replica(view: &View, shard: u64, from: NodeId, to: NodeId) -> Result<Opt
         (true, false) => {}
     }
     if is_split(&view.map.shards.shards, shard) {
-        return Err(refused(format!("shard {} is being split: wait until the split has finished", shard.id.0)));
+        return Err(refused(format!(
+            "shard {} is being split: wait until the split has finished",
+            shard.id.0
+        )));
     }
     if shard.moving {
         return Err(refused(format!("shard {} is moving: wait until the move has finished", shard.id.0)));

@@ -181,10 +181,10 @@ fn settings(config: &Config, founded_at_ms: i64) -> v1::Settings {
 
 /// Resolves the names in `join`. Returns their addresses, including this node's own, and whether every name resolved.
 pub(super) async fn resolved<N: Neighbours>(config: &Config, neighbours: &N) -> (BTreeSet<String>, bool) {
-    let answers = join_all(config.join.iter().map(|name| neighbours.resolve(name))).await;
+    let responses = join_all(config.join.iter().map(|name| neighbours.resolve(name))).await;
     let mut addresses = BTreeSet::new();
     let mut have_all = true;
-    for found in answers {
+    for found in responses {
         match found {
             Ok(found) => {
                 have_all &= !found.is_empty();
@@ -334,13 +334,14 @@ impl Directory {
     async fn contact_nodes<N: Neighbours>(&self, neighbours: &N, is_late: bool) -> ReachableNodes {
         let config = &self.inner.config;
         let others = config.founders.iter().filter(|founder| **founder != config.address).cloned();
-        let (founders, (members, have_all)) = futures_util::join!(self.identify_all(neighbours, others), async {
-            let (addresses, have_all) = resolved(config, neighbours).await;
-            (self.identify_all(neighbours, addresses).await, have_all)
-        });
+        let (founders, (members, have_all)) =
+            futures_util::join!(self.identify_all(neighbours, others), async {
+                let (addresses, have_all) = resolved(config, neighbours).await;
+                (self.identify_all(neighbours, addresses).await, have_all)
+            });
         let is_anybody_silent = !have_all || members.iter().any(|(_, said)| said.is_err());
         let answers = |said: Vec<(String, Result<v1::NodeInfo, NeighbourError>)>| {
-            let answer = |(address, said): (String, Result<v1::NodeInfo, NeighbourError>)| match said {
+            let response = |(address, said): (String, Result<v1::NodeInfo, NeighbourError>)| match said {
                 Ok(info) => Some((address, info)),
                 Err(error) => {
                     if is_late {
@@ -352,7 +353,7 @@ impl Directory {
                     None
                 }
             };
-            said.into_iter().filter_map(answer).collect()
+            said.into_iter().filter_map(response).collect()
         };
         ReachableNodes { founders: answers(founders), members: answers(members), is_anybody_silent }
     }
@@ -364,8 +365,8 @@ impl Directory {
         addresses: impl IntoIterator<Item = String>,
     ) -> Vec<(String, Result<v1::NodeInfo, NeighbourError>)> {
         let ask = |address: String| async move {
-            let answer = neighbours.identify(&address, self.info()).await;
-            (address, answer)
+            let response = neighbours.identify(&address, self.info()).await;
+            (address, response)
         };
         join_all(addresses.into_iter().map(ask)).await
     }
@@ -456,7 +457,10 @@ impl Directory {
             if leadership.borrow_and_update().ready {
                 let command = v1::directory_command::Kind::Found(self.founding_state(&founders)?);
                 if let Err(error) = propose(group, command).await {
-                    tracing::debug!(error = &error as &dyn std::error::Error, "failed to propose the initial cluster state");
+                    tracing::debug!(
+                        error = &error as &dyn std::error::Error,
+                        "failed to propose the initial cluster state"
+                    );
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 continue;
@@ -506,6 +510,6 @@ pub(super) async fn propose(
         // The receiver is gone when the node is stopping.
         let _ = sender.send(result);
     });
-    let answer = receiver.await.unwrap_or(Err(banyan_raft::ProposeError::Unknown))?;
-    Ok(answer == CHANGED)
+    let response = receiver.await.unwrap_or(Err(banyan_raft::ProposeError::Unknown))?;
+    Ok(response == CHANGED)
 }

@@ -57,21 +57,22 @@ pub async fn was_emptied<N: Neighbours>(
     loop {
         let (mut addresses, _) = resolved(config, neighbours).await;
         addresses.extend(config.founders.iter().cloned());
-        let answers = join_all(addresses.iter().map(|address| neighbours.emptied(address, question))).await;
+        let responses = join_all(addresses.iter().map(|address| neighbours.emptied(address, question))).await;
         // A member that does not respond is down or still starting. If none responds, this node starts anyway and
         // learns later that it was removed.
-        let answered = answers.into_iter().filter_map(|answer| match answer {
-            Ok(answer) => Some(answer),
+        let answered = responses.into_iter().filter_map(|response| match response {
+            Ok(response) => Some(response),
             Err(error) => {
                 tracing::debug!(error = &error as &dyn std::error::Error, "member did not respond");
                 None
             }
         });
-        let answers: Vec<v1::EmptiedAnswer> = answered.filter(|answer| answer.cluster == cluster).collect();
-        if answers.iter().all(|answer| !answer.emptied) {
+        let responses: Vec<v1::EmptiedAnswer> =
+            answered.filter(|response| response.cluster == cluster).collect();
+        if responses.iter().all(|response| !response.emptied) {
             return Ok(false);
         }
-        if answers.iter().all(|answer| answer.emptied && !answer.unsettled) {
+        if responses.iter().all(|response| response.emptied && !response.unsettled) {
             return Ok(true);
         }
         if Instant::now() >= until {

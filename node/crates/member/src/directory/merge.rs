@@ -61,7 +61,9 @@ pub(super) fn planned(state: &v1::DirectoryState, shards: &[Shard], shard: u64) 
         ([.., lower], [upper, ..]) => (lower, upper),
         (_, [_, next, ..]) => {
             let next = next.id.0;
-            return Err(format!("shard {shard} has the lowest slots, so there is no shard to merge it into: merge shard {next} instead"));
+            return Err(format!(
+                "shard {shard} has the lowest slots, so there is no shard to merge it into: merge shard {next} instead"
+            ));
         }
         _ => return Err(format!("shard {shard} is the only shard and cannot be merged")),
     };
@@ -207,7 +209,10 @@ impl Directory {
                 let is_overdue = since.elapsed() > CANCEL_AFTER;
                 let Some(command) = next_command(&view, merge, &reports, is_overdue) else { continue };
                 if let Err(error) = propose(group, command).await {
-                    tracing::debug!(error = &error as &dyn Error, "failed to propose a merge step; will retry");
+                    tracing::debug!(
+                        error = &error as &dyn Error,
+                        "failed to propose a merge step; will retry"
+                    );
                 }
             }
             sleep(pause).await;
@@ -236,12 +241,12 @@ impl Directory {
                 }
             }
         };
-        let answers = stream::iter(nodes.iter().copied().map(ask)).buffer_unordered(CONCURRENT_QUERIES_MAX);
+        let responses = stream::iter(nodes.iter().copied().map(ask)).buffer_unordered(CONCURRENT_QUERIES_MAX);
         let by_group = |replicas: Vec<v1::ReplicaReport>| {
             replicas.into_iter().map(|report| (report.group, report)).collect()
         };
-        answers
-            .filter_map(|answer| async move { answer.map(|(node, replicas)| (node, by_group(replicas))) })
+        responses
+            .filter_map(|response| async move { response.map(|(node, replicas)| (node, by_group(replicas))) })
             .collect()
             .await
     }

@@ -71,12 +71,12 @@ impl Replica for MetaGroup {
         }
         let mut newest = self.newest.lock();
         let mut next = newest.as_ref().map(|view| view.state.clone());
-        let mut answers = Vec::with_capacity(commands.len());
+        let mut responses = Vec::with_capacity(commands.len());
         for (at, command) in commands.iter().enumerate() {
             let before = next.as_ref().map(|state| state.epoch);
             next = apply(next, command.clone()).map_err(|error| Stop::at(at, error.to_string()))?;
             let is_changed = next.as_ref().map(|state| state.epoch) != before;
-            answers.push(Bytes::from_static(if is_changed { CHANGED } else { UNCHANGED }));
+            responses.push(Bytes::from_static(if is_changed { CHANGED } else { UNCHANGED }));
             let used = next.as_ref().map_or(&[][..], |state| &state.features);
             self.release.check(used).map_err(|outdated| Stop::at(at, outdated.to_string()))?;
         }
@@ -90,7 +90,7 @@ impl Replica for MetaGroup {
             self.history.lock().add(change);
             *newest = Some(Arc::new(view));
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     fn applied(&self) {

@@ -122,14 +122,14 @@ impl Directory {
                 let mut question = pin!(neighbours.replicas(&member.address));
                 let early = timeout(SLOW_AFTER, &mut question).await;
                 drop(place);
-                let answer = match early {
-                    Ok(answer) => answer,
+                let response = match early {
+                    Ok(response) => response,
                     Err(_) => question.await,
                 };
-                (*node, answer.map(|reply| (reply, asked_at, clock::now())))
+                (*node, response.map(|reply| (reply, asked_at, clock::now())))
             })
             .collect();
-        let answers: Vec<_> = questions.collect().await;
+        let responses: Vec<_> = questions.collect().await;
         let now = Instant::now();
         reports.last.retain(|node, _| view.map.members.contains_key(node));
         for node in view.map.members.keys() {
@@ -139,8 +139,8 @@ impl Directory {
         reports.unwell.clear();
         let mut clocks = ClockOffsets::from([(me, 0)]);
         let mine = (self.reply(), clock::now(), clock::now());
-        for (node, answer) in answers.into_iter().chain([(me, Ok(mine))]) {
-            match answer {
+        for (node, response) in responses.into_iter().chain([(me, Ok(mine))]) {
+            match response {
                 // A replacement node may have the address of a lost one; its response does not count for the lost node.
                 Ok((reply, ..)) if reply.node != 0 && reply.node != node.0 => {}
                 Ok((reply, asked_at, answered)) => {
@@ -281,15 +281,16 @@ impl Directory {
         let gone_after = self.inner.config.placement.node_gone_after;
         let standing = |(node, member): (&NodeId, &banyan_client::Member)| {
             let drains = view.state.draining.contains(&node.0);
-            let answers = reports.answers.contains_key(node);
-            let is_there = answers || reports.last.get(node).is_some_and(|last| last.elapsed() < gone_after);
+            let responses = reports.answers.contains_key(node);
+            let is_there =
+                responses || reports.last.get(node).is_some_and(|last| last.elapsed() < gone_after);
             let zone = member.zone.clone();
             let leads = !reports.unwell.contains(node);
             (
                 *node,
                 NodeEligibility {
                     zone,
-                    takes: answers && !drains && leads,
+                    takes: responses && !drains && leads,
                     keeps: is_there && !drains,
                     leads,
                 },

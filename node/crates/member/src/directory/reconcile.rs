@@ -64,15 +64,21 @@ impl Directory {
         }
     }
 
-    async fn reconcile_all(&self, local: &[&Shard], used: &[v1::Feature], transfers: &mut LeadershipTransfers) {
+    async fn reconcile_all(
+        &self,
+        local: &[&Shard],
+        used: &[v1::Feature],
+        transfers: &mut LeadershipTransfers,
+    ) {
         let led_shards: Vec<(&Shard, Group)> =
             local.iter().filter_map(|shard| Some((*shard, self.led(shard.id.0)?))).collect();
         let now = Instant::now();
         let is_up = |node: NodeId| self.inner.groups.is_up(node);
         let wait = self.inner.config.placement.leader_return;
         let due = transfers.due(led_shards.iter().map(|(shard, _)| *shard), self.node(), is_up, wait, now);
-        let tended =
-            led_shards.iter().map(|(shard, group)| self.reconcile_group(shard, group, due.contains(&shard.id), used));
+        let tended = led_shards
+            .iter()
+            .map(|(shard, group)| self.reconcile_group(shard, group, due.contains(&shard.id), used));
         stream::iter(tended).for_each_concurrent(CONCURRENT_GROUPS_MAX, |tended| tended).await;
     }
 
@@ -96,7 +102,10 @@ impl Directory {
                         "failed to record the enabled features in the group's log"
                     );
                 }
-                Err(_) => tracing::debug!(group = group.id().0, "timed out recording the enabled features in the group's log"),
+                Err(_) => tracing::debug!(
+                    group = group.id().0,
+                    "timed out recording the enabled features in the group's log"
+                ),
             }
         }
         let status = group.status();
@@ -129,7 +138,11 @@ impl Directory {
             // Another change is in progress, or there is a new leader: the next round sees the result.
             Ok(Err(ChangeError::InProgress | ChangeError::NotLeader { .. } | ChangeError::Stopped)) => {}
             Ok(Err(error)) => {
-                tracing::warn!(group = group.id().0, error = &error as &dyn Error, "group membership change failed");
+                tracing::warn!(
+                    group = group.id().0,
+                    error = &error as &dyn Error,
+                    "group membership change failed"
+                );
             }
             Err(_) => tracing::warn!(group = group.id().0, "group membership change timed out"),
         }
@@ -166,7 +179,11 @@ impl Directory {
             if idle.is_empty() {
                 return Ok(true);
             }
-            tracing::info!(group = group.id().0, nodes = names(idle.iter().copied()), "removing learners from the group");
+            tracing::info!(
+                group = group.id().0,
+                nodes = names(idle.iter().copied()),
+                "removing learners from the group"
+            );
             return group.remove_learners(idle).await.map(|()| false);
         }
         let has_log = |node: &NodeId| {

@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn metadata_is_stored_as_separate_records_once_the_feature_is_enabled() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let store = Store::open(folder.path(), banyan_storage::Config::default()).expect("a new store");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a new store");
         let stored = store.state(GroupId(GROUP));
         let release = Release::this();
         let used = [Feature::DirectoryRecords];

@@ -59,10 +59,8 @@ fn refused(why: impl Into<String>) -> RecoveryError {
 pub(super) fn given_up(store: &Store) -> Result<BTreeSet<u64>, DirectoryError> {
     let Some(bytes) = store.meta(GIVEN_UP) else { return Ok(BTreeSet::new()) };
     let stored = v1::GiveUpMembers::decode(bytes);
-    let stored = stored.map_err(|error| DirectoryError::Stored {
-        what: "list of lost members",
-        why: error.to_string(),
-    })?;
+    let stored = stored
+        .map_err(|error| DirectoryError::Stored { what: "list of lost members", why: error.to_string() })?;
     Ok(stored.nodes.into_iter().collect())
 }
 
@@ -103,8 +101,11 @@ impl Directory {
         let _only = inner.recovering.lock().await;
         self.check_cluster(request.cluster)?;
         let before = inner.given_up.borrow().clone();
-        let new: BTreeSet<u64> =
-            request.nodes.into_iter().filter(|node| !before.contains(node) && !self.is_removed_in_metadata(*node)).collect();
+        let new: BTreeSet<u64> = request
+            .nodes
+            .into_iter()
+            .filter(|node| !before.contains(node) && !self.is_removed_in_metadata(*node))
+            .collect();
         let Some(view) = self.views().borrow().clone() else {
             return Err(refused("this node has no cluster metadata yet"));
         };
@@ -135,7 +136,10 @@ impl Directory {
         if result.is_err() {
             inner.given_up.send_replace(before);
         } else {
-            tracing::warn!(nodes = names(new.iter().copied().map(NodeId)), "declared members permanently lost");
+            tracing::warn!(
+                nodes = names(new.iter().copied().map(NodeId)),
+                "declared members permanently lost"
+            );
         }
         inner.publish_peers();
         result
@@ -207,7 +211,9 @@ impl Directory {
         match timeout(ELECTION_TIMEOUT, leads).await {
             Ok(Ok(_)) => Ok(index),
             Ok(Err(_)) => Err(SurvivorError::Stopped.into()),
-            Err(_) => Err(refused("the replica is now its group's only member, but has not become leader yet")),
+            Err(_) => {
+                Err(refused("the replica is now its group's only member, but has not become leader yet"))
+            }
         }
     }
 
@@ -223,7 +229,9 @@ impl Directory {
             Box::new(|_| true)
         } else {
             // Once the lost members are removed, this node knows every move that was ever completed.
-            if let Some(node) = self.inner.given_up.borrow().iter().find(|node| !self.is_removed_in_metadata(**node)) {
+            if let Some(node) =
+                self.inner.given_up.borrow().iter().find(|node| !self.is_removed_in_metadata(**node))
+            {
                 return Err(refused(format!(
                     "node {node:016x} has not been removed from the member list yet: recover the metadata group first"
                 )));
@@ -253,7 +261,9 @@ impl Directory {
             {
                 let command = Kind::GiveUp(v1::GiveUpMembers { nodes });
                 match propose(group, command).await {
-                    Ok(_) => tracing::info!(epoch = view.state.epoch, "removed lost members from the member list"),
+                    Ok(_) => {
+                        tracing::info!(epoch = view.state.epoch, "removed lost members from the member list")
+                    }
                     Err(error) => tracing::debug!(%error, "failed to remove lost members; will retry"),
                 }
                 sleep(RETRY_DELAY).await;
@@ -320,7 +330,9 @@ async fn survivors<N: Neighbours>(
         }
         // Without this tie-breaker, two replicas that try concurrently would reject each other forever.
         if last == mine.last && node < me {
-            return Err(refused(format!("node {node} has the same log and a lower ID: the group must continue on that node")));
+            return Err(refused(format!(
+                "node {node} has the same log and a lower ID: the group must continue on that node"
+            )));
         }
         voters.insert(node);
     }

@@ -121,8 +121,12 @@ impl Directory {
 
     /// Asks the reachable nodes whether this node is still a member, before it takes part in any group. Otherwise it
     /// could form a quorum with other lost nodes and acknowledge writes that the rest of the cluster never sees.
-    pub(super) async fn check_membership_at_start<N: Neighbours>(&self, neighbours: &N) -> Result<(), DirectoryError> {
-        match timeout(MEMBERSHIP_CHECK_TIMEOUT, self.check_membership(neighbours, &self.silent_peers())).await {
+    pub(super) async fn check_membership_at_start<N: Neighbours>(
+        &self,
+        neighbours: &N,
+    ) -> Result<(), DirectoryError> {
+        match timeout(MEMBERSHIP_CHECK_TIMEOUT, self.check_membership(neighbours, &self.silent_peers())).await
+        {
             Ok(checked) => checked,
             // A machine that is down does not respond, and must not prevent the others from starting.
             Err(_) => Ok(()),
@@ -138,11 +142,11 @@ impl Directory {
     ) -> Result<(), DirectoryError> {
         let addresses: Vec<String> =
             nodes.iter().filter_map(|node| self.inner.peers.borrow().get(node).cloned()).collect();
-        let mut answers: FuturesUnordered<_> = addresses
+        let mut responses: FuturesUnordered<_> = addresses
             .into_iter()
             .map(|address| async move { (neighbours.join(&address, self.info()).await, address) })
             .collect();
-        while let Some((reply, address)) = answers.next().await {
+        while let Some((reply, address)) = responses.next().await {
             match reply {
                 Ok(reply) if reply.r#final => {
                     return Err(FoundingError::Refused { address, why: reply.why }.into());
@@ -177,7 +181,10 @@ impl Directory {
                 match neighbours.join(&address, self.info()).await {
                     Ok(reply) => (reply, address),
                     Err(error) => {
-                        tracing::warn!(error = &error as &dyn std::error::Error, "cannot update this node's member entry yet");
+                        tracing::warn!(
+                            error = &error as &dyn std::error::Error,
+                            "cannot update this node's member entry yet"
+                        );
                         return Ok(());
                     }
                 }

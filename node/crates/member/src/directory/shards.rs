@@ -270,7 +270,10 @@ impl Directory {
                 let voters: Vec<NodeId> = group.status().voters.into_iter().collect();
                 let keys = keys_group(voters.iter().take(factor));
                 if let Err(error) = propose(group, Kind::FoundKeys(keys)).await {
-                    tracing::debug!(error = &error as &dyn std::error::Error, "failed to propose the key group");
+                    tracing::debug!(
+                        error = &error as &dyn std::error::Error,
+                        "failed to propose the key group"
+                    );
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
@@ -336,7 +339,7 @@ fn record_to_bytes(record: ReplicaRecord) -> Vec<u8> {
 
 /// Parses the record. An unreadable record is an error, and never permits a removal.
 fn record_from_bytes(stored: Option<&[u8]>) -> Result<ReplicaRecord, DirectoryError> {
-    let number = |octets: &[u8]| octets.try_into().ok().map(u64::from_be_bytes);
+    let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_be_bytes);
     let record = match stored {
         None | Some([]) => Some(ReplicaRecord::Unknown),
         Some([0]) => Some(ReplicaRecord::Leaving),

@@ -195,7 +195,11 @@ impl Directory {
         }
         let Some(group) = self.led(id.0) else { return };
         if let Err(error) = self.reopen(shards, view, id).await {
-            tracing::debug!(shard = id.0, error = &*error as &dyn Error, "failed to reopen the shard; will retry");
+            tracing::debug!(
+                shard = id.0,
+                error = &*error as &dyn Error,
+                "failed to reopen the shard; will retry"
+            );
         }
         if let Err(error) = self.split(shards, id, &group, is_listed).await {
             tracing::debug!(shard = id.0, error = &*error as &dyn Error, "split step failed; will retry");
@@ -323,8 +327,9 @@ impl Directory {
     /// Returns the report on a shard that this node leads, for the metadata leader.
     pub(super) fn split_report(&self, shard: u64) -> Report {
         let splits = self.inner.splits.lock();
-        let is_due =
-            |(_, since, is_caught_up): &&(_, Instant, bool)| *is_caught_up || since.elapsed() >= CATCH_UP_TIMEOUT;
+        let is_due = |(_, since, is_caught_up): &&(_, Instant, bool)| {
+            *is_caught_up || since.elapsed() >= CATCH_UP_TIMEOUT
+        };
         Report {
             ready: splits.ready.get(&ShardId(shard)).filter(is_due).map(|(split, ..)| *split),
             size: splits.sizes.get(&ShardId(shard)).map(|(size, _)| *size),

@@ -72,7 +72,8 @@ impl Directory {
     /// The metadata group has no responsive leader.
     pub async fn may_stop<N: Neighbours>(&self, neighbours: &N) -> Result<bool, NeighbourError> {
         let me = self.node();
-        let nobody = || NeighbourError { address: "the metadata group".to_owned(), why: "no leader".to_owned() };
+        let nobody =
+            || NeighbourError { address: "the metadata group".to_owned(), why: "no leader".to_owned() };
         let leader = self.group().and_then(|group| group.leader()).ok_or_else(nobody)?;
         if leader == me {
             return self.allow_stop(me).ok_or_else(nobody);

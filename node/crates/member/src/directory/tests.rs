@@ -273,9 +273,8 @@ impl Cluster {
     }
 
     async fn start_failing(&mut self, id: u64, config: Config, fails_at: Option<u64>) {
-        let folder =
-            self.folders.entry(id).or_insert_with(|| tempfile::tempdir().unwrap()).path().join("data");
-        let store = Store::open(&folder, banyan_storage::Config::default()).unwrap();
+        let dir = self.folders.entry(id).or_insert_with(|| tempfile::tempdir().unwrap()).path().join("data");
+        let store = Store::open(&dir, banyan_storage::Config::default()).unwrap();
         let mut raft = banyan_raft::Config::default();
         raft.release = self.release.clone().unwrap_or(raft.release);
         let links = Links::new(raft.link_queue_bytes_max);
@@ -331,9 +330,9 @@ impl Cluster {
     }
 
     /// Writes a backup of the groups' state.
-    async fn back_up(&self, folder: &Path) {
+    async fn back_up(&self, dir: &Path) {
         let view = self.all_agree().await;
-        let mut draft = Draft::begin(Place::Folder(folder.to_owned())).await.unwrap();
+        let mut draft = Draft::begin(Place::Folder(dir.to_owned())).await.unwrap();
         for shard in view.map.shards.shards.iter().chain(&view.map.keys) {
             let copy = self.copy(shard.id.0).await;
             let name = format!("{}.snapshot", shard.id.0);
@@ -846,7 +845,10 @@ async fn initial_members_that_lost_their_disks_initialize_nothing_while_a_member
     }
     // A member starts a little later, and then knows only that it has a cluster.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(cluster.nodes.values().all(|node| node.directory.cluster() == 0), "no node initializes a cluster early");
+    assert!(
+        cluster.nodes.values().all(|node| node.directory.cluster() == 0),
+        "no node initializes a cluster early"
+    );
     cluster.start(4, same_for_all("d:1")).await;
     tokio::time::sleep(founding::JOIN_WAIT_MAX).await;
     for (id, node) in &cluster.nodes {
@@ -974,8 +976,8 @@ async fn a_joining_node_ignores_the_backup() {
 
 /// A backup of a cluster of three, and settings that restore it.
 async fn backed_up() -> (TempDir, u64, impl Fn(&str, &[&str]) -> Config) {
-    let folder = tempfile::tempdir().unwrap();
-    let backup = folder.path().join("backup");
+    let dir = tempfile::tempdir().unwrap();
+    let backup = dir.path().join("backup");
     let mut cluster = Cluster::founded().await;
     cluster.back_up(&backup).await;
     let number = cluster.all_agree().await.state.cluster;
@@ -985,7 +987,7 @@ async fn backed_up() -> (TempDir, u64, impl Fn(&str, &[&str]) -> Config) {
         founding: FoundingSettings::default(),
         ..config(address, founders)
     };
-    (folder, number, restoring)
+    (dir, number, restoring)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -1070,8 +1072,8 @@ async fn initial_members_with_and_without_a_backup_reject_each_other() {
 async fn restore_rejects_an_existing_cluster_and_conflicting_settings() {
     let (_folder, _, restoring) = backed_up().await;
     let refused = async |config: Config, founded: bool| {
-        let folder = tempfile::tempdir().unwrap();
-        let store = Store::open(&folder.path().join("data"), banyan_storage::Config::default()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("data"), banyan_storage::Config::default()).unwrap();
         if founded {
             let state = v1::DirectoryState { cluster: 9, ..Default::default() };
             store.put_meta("directory/founded", prost::Message::encode_to_vec(&state).into()).unwrap();

@@ -22,8 +22,8 @@ struct MockImporter {
 impl KeyImporter for MockImporter {
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>> {
         self.asked.lock().push(keys);
-        let answer = self.answers.lock().pop().expect("no import was expected");
-        Box::pin(async { answer.map(|why| v1::ImportedKeys { refused: vec![why.to_owned()] }) })
+        let response = self.answers.lock().pop().expect("no import was expected");
+        Box::pin(async { response.map(|why| v1::ImportedKeys { refused: vec![why.to_owned()] }) })
     }
 }
 
@@ -32,26 +32,26 @@ async fn send(importer: &Arc<MockImporter>, request: String) -> String {
     let mut socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let server = Server { config: limits(), ..Server::default() };
     let serving = server.serve(listener, Port { importer: importer.clone() }, std::future::pending());
-    let mut answer = String::new();
+    let mut response = String::new();
     let asking = async {
         socket.write_all(request.as_bytes()).await.unwrap();
-        socket.read_to_string(&mut answer).await.unwrap();
+        socket.read_to_string(&mut response).await.unwrap();
     };
     tokio::select! {
         () = serving => unreachable!("nobody stops it"),
         asked = timeout(Duration::from_secs(20), asking) => asked.expect("no response"),
     }
-    answer
+    response
 }
 
 async fn ask(importer: &Arc<MockImporter>, line: &str, body: &str) -> (u16, String) {
     let head = format!("{line} HTTP/1.1\r\nhost: h\r\nconnection: close\r\ncontent-length: {}", body.len());
-    let answer = send(importer, format!("{head}\r\n\r\n{body}")).await;
-    (answer[9..12].parse().unwrap(), answer)
+    let response = send(importer, format!("{head}\r\n\r\n{body}")).await;
+    (response[9..12].parse().unwrap(), response)
 }
 
-fn answers(answers: impl IntoIterator<Item = Result<&'static str, RequestError>>) -> Arc<MockImporter> {
-    Arc::new(MockImporter { answers: Mutex::new(answers.into_iter().collect()), ..MockImporter::default() })
+fn answers(responses: impl IntoIterator<Item = Result<&'static str, RequestError>>) -> Arc<MockImporter> {
+    Arc::new(MockImporter { answers: Mutex::new(responses.into_iter().collect()), ..MockImporter::default() })
 }
 
 fn sound() -> serde_json::Value {
@@ -64,8 +64,8 @@ fn sound() -> serde_json::Value {
 async fn a_key_is_imported_with_its_names_and_lifetime() {
     let importer = answers([Ok("")]);
     let begun = crate::clock::now().0;
-    let (status, answer) = ask(&importer, "POST /keys", &sound().to_string()).await;
-    assert_eq!(status, 201, "{answer}");
+    let (status, response) = ask(&importer, "POST /keys", &sound().to_string()).await;
+    assert_eq!(status, 201, "{response}");
     let asked = importer.asked.lock().pop().unwrap();
     assert!(asked.source.starts_with("handover 127.0.0.1:"), "{}", asked.source);
     let [key] = asked.keys.as_slice() else { panic!("one key") };
@@ -109,16 +109,16 @@ async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
     for (attribute, value) in bad {
         let mut body = sound();
         body[attribute] = value.clone();
-        let (status, answer) = ask(&importer, "POST /keys", &body.to_string()).await;
-        assert_eq!(status, 400, "{attribute} {value}: {answer}");
-        assert!(answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{value}: {answer}");
-        assert!(!answer.contains("2a2a") && !answer.contains("2g2g"), "{answer}");
+        let (status, response) = ask(&importer, "POST /keys", &body.to_string()).await;
+        assert_eq!(status, 400, "{attribute} {value}: {response}");
+        assert!(response.contains(&format!("\"attribute\":\"{attribute}\"")), "{value}: {response}");
+        assert!(!response.contains("2a2a") && !response.contains("2g2g"), "{response}");
     }
     for attribute in ["node_id", "index", "kmr"] {
         let mut body = sound();
         body.as_object_mut().unwrap().remove(attribute);
-        let (status, answer) = ask(&importer, "POST /keys", &body.to_string()).await;
-        assert!(status == 400 && answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{answer}");
+        let (status, response) = ask(&importer, "POST /keys", &body.to_string()).await;
+        assert!(status == 400 && response.contains(&format!("\"attribute\":\"{attribute}\"")), "{response}");
     }
     let mut more = sound();
     more["colour"] = "red".into();
@@ -136,10 +136,13 @@ async fn key_group_results_map_to_http_statuses() {
         ("scl_id: gw belongs to another node", Some("scl_id")),
     ];
     for (why, attribute) in refused {
-        let (status, answer) = ask(&answers([Ok(why)]), "POST /keys", &sound().to_string()).await;
-        assert_eq!(status, 409, "{why}: {answer}");
+        let (status, response) = ask(&answers([Ok(why)]), "POST /keys", &sound().to_string()).await;
+        assert_eq!(status, 409, "{why}: {response}");
         let named = attribute.map(|name| format!("\"attribute\":\"{name}\""));
-        assert!(named.map_or(!answer.contains("attribute"), |named| answer.contains(&named)), "{answer}");
+        assert!(
+            named.map_or(!response.contains("attribute"), |named| response.contains(&named)),
+            "{response}"
+        );
     }
     let after = Duration::from_secs(7);
     let failures = [
@@ -148,8 +151,8 @@ async fn key_group_results_map_to_http_statuses() {
         (RequestError::Refused("keys.kek is not set".to_owned()), "Retry-After: 5\r\n"),
     ];
     for (failure, after) in failures {
-        let (status, answer) = ask(&answers([Err(failure)]), "POST /keys", &sound().to_string()).await;
-        assert!(status == 503 && answer.contains(after), "{answer}");
+        let (status, response) = ask(&answers([Err(failure)]), "POST /keys", &sound().to_string()).await;
+        assert!(status == 503 && response.contains(after), "{response}");
     }
 }
 
@@ -158,13 +161,13 @@ async fn other_requests_are_rejected_before_the_body_is_parsed() {
     let importer = answers([]);
     assert_eq!(ask(&importer, "POST /", "").await.0, 404);
     assert_eq!(ask(&importer, "GET /keys/1", "").await.0, 404);
-    let (status, answer) = ask(&importer, "GET /keys", "").await;
-    assert!(status == 405 && answer.contains("Allow: POST\r\n"), "{answer}");
+    let (status, response) = ask(&importer, "GET /keys", "").await;
+    assert!(status == 405 && response.contains("Allow: POST\r\n"), "{response}");
     let large = format!("{}{}", sound(), " ".repeat(BODY_MAX));
     assert_eq!(ask(&importer, "POST /keys", &large).await.0, 413);
     // The same body without a declared length.
     let head = "POST /keys HTTP/1.1\r\nhost: h\r\nconnection: close\r\ntransfer-encoding: chunked";
-    let answer = send(&importer, format!("{head}\r\n\r\n{:x}\r\n{large}\r\n0\r\n\r\n", large.len())).await;
-    assert_eq!(&answer[9..12], "413", "{answer}");
+    let response = send(&importer, format!("{head}\r\n\r\n{:x}\r\n{large}\r\n0\r\n\r\n", large.len())).await;
+    assert_eq!(&response[9..12], "413", "{response}");
     assert_eq!(importer.asked.lock().len(), 0);
 }

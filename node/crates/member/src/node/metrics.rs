@@ -19,14 +19,18 @@ type PerGroup = (&'static str, &'static str, fn(&GroupStatus) -> u64);
 
 const PER_GROUP: [PerGroup; 5] = [
     ("group_term", "Raft term.", |group| group.term),
-    ("group_applied_index", "Index of the last applied log entry.", |group| group.applied_index.unwrap_or_default()),
+    ("group_applied_index", "Index of the last applied log entry.", |group| {
+        group.applied_index.unwrap_or_default()
+    }),
     ("group_committed_index", "Index of the last log entry known to be committed.", |group| {
         group.committed_index.unwrap_or_default()
     }),
     ("group_proposals_in_flight", "Proposals awaiting their outcome.", |group| {
         group.proposals_in_flight as u64
     }),
-    ("group_stopped", "1 if the replica has stopped; see the log.", |group| u64::from(group.stopped.is_some())),
+    ("group_stopped", "1 if the replica has stopped; see the log.", |group| {
+        u64::from(group.stopped.is_some())
+    }),
 ];
 
 impl NodeMonitor {
@@ -112,8 +116,7 @@ impl NodeMonitor {
         let refused = router.refused().all().chain(shards.refused.all());
         let help = "Requests rejected because of overload, by the setting whose limit was reached.";
         page.counts("requests_refused", help, "limit", refused)?;
-        let help =
-            "Lookups of accessRights from other shards and SCLs, by cache result.";
+        let help = "Lookups of accessRights from other shards and SCLs, by cache result.";
         page.counts("rights_lookups", help, "result", self.rights.looked_up().all())
     }
 
@@ -121,16 +124,16 @@ impl NodeMonitor {
         let stats: Stats = self.store.stats();
         let Histograms { log_write, log_batch, state_write } = self.store.histograms();
         page.counter("log_syncs", "Syncs of the Raft log to disk.", stats.log_syncs)?;
-        page.histogram(
-            "log_write_seconds",
-            "Time to write and sync one batch of log entries.",
-            log_write,
-        )?;
+        page.histogram("log_write_seconds", "Time to write and sync one batch of log entries.", log_write)?;
         page.histogram("log_batch_entries", "Entries per log batch, across all groups.", log_batch)?;
         page.counter("log_entry_bytes", "Bytes of log entries written.", stats.log_entry_bytes)?;
         page.gauge("log_queue_bytes", "Bytes of log writes queued for the disk.", stats.log_queue_bytes)?;
         page.gauge("log_disk_bytes", "Size of the log files in bytes.", stats.log_disk_bytes)?;
-        page.histogram("state_write_seconds", "Time to write one batch of changes to the state.", state_write)?;
+        page.histogram(
+            "state_write_seconds",
+            "Time to write one batch of changes to the state.",
+            state_write,
+        )?;
         page.gauge("overlay_bytes", "Bytes of applied changes in memory.", stats.overlay_bytes)?;
         page.counter("overlay_waits", "Commits that waited for state writes to disk.", stats.overlay_waits)?;
         page.gauge("state_disk_bytes", "Size of the state files in bytes.", stats.state_disk_bytes)?;
@@ -160,19 +163,19 @@ impl NodeMonitor {
         let age_ms = all.oldest.map_or(0, |oldest| clock::now().0.saturating_sub(oldest.0).max(0));
         page.gauge("outbox_queues", "Non-empty outbox queues, such as those of subscriptions.", all.queues)?;
         page.gauge("outbox_entries", "Outbox entries awaiting delivery.", all.entries)?;
-        page.gauge(
-            "outbox_oldest_age_seconds",
-            "Age of the oldest outbox entry.",
-            age_ms as f64 / 1e3,
-        )?;
+        page.gauge("outbox_oldest_age_seconds", "Age of the oldest outbox entry.", age_ms as f64 / 1e3)?;
         let requests = stored.iter().map(|(category, (requests, _))| (*category, *requests));
         page.gauges(
             "saf_requests",
             "Requests stored for other SCLs, by category.",
             by("category", requests),
         )?;
-        let octets = stored.iter().map(|(category, (_, octets))| (*category, *octets));
-        page.gauges("saf_bytes", "Bytes of requests stored for other SCLs, by category.", by("category", octets))
+        let bytes = stored.iter().map(|(category, (_, bytes))| (*category, *bytes));
+        page.gauges(
+            "saf_bytes",
+            "Bytes of requests stored for other SCLs, by category.",
+            by("category", bytes),
+        )
     }
 }
 

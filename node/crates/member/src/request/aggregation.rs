@@ -7,7 +7,7 @@
 //! This module keeps no state. The aggregation's name is derived from the request, so that a retry finds the
 //! aggregation. The name also marks the members' subscriptions, which links them to the aggregation.
 
-use super::{RequestRouter, OpenRequest, call::Location};
+use super::{OpenRequest, RequestRouter, call::Location};
 use crate::subtree::ShardHandle;
 use banyan_model::{
     Body, Method, Operation, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
@@ -133,7 +133,8 @@ impl RequestRouter {
             Err(_) => return Err(unavailable()),
         }
         let Some(scl) = self.scl() else { return Err(unavailable()) };
-        let contact = Contact::new(&scl, self.inner.config.public_uri.as_deref(), &aggregation::endpoint(&path));
+        let contact =
+            Contact::new(&scl, self.inner.config.public_uri.as_deref(), &aggregation::endpoint(&path));
         Ok(Aggregation::Begun { path, contact })
     }
 
@@ -154,11 +155,11 @@ impl RequestRouter {
         for path in aggregations {
             let update = RequestPrimitive { group_request: None, ..request.clone() };
             let part = group::part_id(id, path, "the aggregation");
-            let answer = self.call_as(&scl.address(path), part, update, deadline).await;
-            if is_failure(&answer) {
-                return Err(answer);
+            let response = self.call_as(&scl.address(path), part, update, deadline).await;
+            if is_failure(&response) {
+                return Err(response);
             }
-            changed |= answer.status == StatusCode::Ok;
+            changed |= response.status == StatusCode::Ok;
         }
         if changed {
             validate::for_members(request, None);
@@ -170,7 +171,7 @@ impl RequestRouter {
     pub(super) async fn settle(
         &self,
         aggregation: &Aggregation,
-        answers: &[ResponsePrimitive],
+        responses: &[ResponsePrimitive],
         shard: &ShardHandle,
         deadline: Instant,
     ) {
@@ -181,11 +182,13 @@ impl RequestRouter {
         let ended = match aggregation {
             // A member that timed out may still have created the subscription.
             Aggregation::Begun { path, .. }
-                if !answers.iter().any(|answer| succeeded(answer) || is_unknown(answer)) =>
+                if !responses.iter().any(|answer| succeeded(answer) || is_unknown(answer)) =>
             {
                 std::slice::from_ref(path)
             }
-            Aggregation::Ending(paths) if answers.iter().any(succeeded) && answers.iter().all(is_gone) => {
+            Aggregation::Ending(paths)
+                if responses.iter().any(succeeded) && responses.iter().all(is_gone) =>
+            {
                 paths
             }
             _ => &[],
@@ -200,16 +203,17 @@ impl RequestRouter {
     }
 }
 
-fn is_unknown(answer: &ResponsePrimitive) -> bool {
-    matches!(answer.status, StatusCode::RequestTimeout | StatusCode::GatewayTimeout)
+fn is_unknown(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::RequestTimeout | StatusCode::GatewayTimeout)
 }
 
 /// Returns true if the same request may succeed later.
-fn is_failure(answer: &ResponsePrimitive) -> bool {
+fn is_failure(response: &ResponsePrimitive) -> bool {
     let failures = [StatusCode::InternalServerError, StatusCode::BadGateway, StatusCode::ServiceUnavailable];
-    is_unknown(answer) || failures.contains(&answer.status)
+    is_unknown(response) || failures.contains(&response.status)
 }
 
 fn unavailable() -> ResponsePrimitive {
-    Refusal::new(StatusCode::ServiceUnavailable, "the aggregation is temporarily unavailable; retry later").into()
+    Refusal::new(StatusCode::ServiceUnavailable, "the aggregation is temporarily unavailable; retry later")
+        .into()
 }

@@ -1,7 +1,7 @@
 //! Queries to all shards: how this node sends them, and how it responds for the shards that it leads
 //! (docs/decisions/0081-nodes-answer-for-their-sleeping-shards.md).
 
-use super::{RequestRouter, Kind, ResponsibleShard, internal::routed, pending};
+use super::{Kind, RequestRouter, ResponsibleShard, internal::routed, pending};
 use crate::{
     directory::View,
     subtree::{ShardError, ShardHandle},
@@ -44,13 +44,13 @@ impl RequestRouter {
         let mut views = self.inner.views.clone();
         loop {
             let shards = extents(&views.borrow_and_update());
-            let answer = ask(shards.clone()).await;
-            if answer.is_err() {
+            let response = ask(shards.clone()).await;
+            if response.is_err() {
                 // The queried shard may have learned of the split before this node.
                 let _ = tokio::time::timeout(MAP_PROPAGATION_TIMEOUT, views.changed()).await;
             }
             if extents(&views.borrow()) == shards {
-                return answer;
+                return response;
             }
         }
     }
@@ -73,17 +73,17 @@ impl RequestRouter {
         let nodes_max = self.inner.config.gather_max;
         let ask = |places| self.inner.client.ask_shards(question, places, nodes_max, deadline.into());
         let own_answers = self.answer_shards(question, own_places.iter().map(Into::into).collect(), deadline);
-        let (answers, own_answers) = join(ask(other_places), own_answers).await;
-        let mut answers = answers?;
+        let (responses, own_answers) = join(ask(other_places), own_answers).await;
+        let mut responses = responses?;
         let mut failures = Vec::new();
         for (place, answer) in own_places.into_iter().zip(own_answers) {
             match answer {
-                What::Members(_) | What::Discovered(_) => answers.push((place.shard, answer)),
+                What::Members(_) | What::Discovered(_) => responses.push((place.shard, answer)),
                 _ => failures.push(place),
             }
         }
-        answers.extend(ask(failures).await?);
-        Ok(answers)
+        responses.extend(ask(failures).await?);
+        Ok(responses)
     }
 
     /// Responds to another process's query for the shards that this node leads.
@@ -102,9 +102,9 @@ impl RequestRouter {
         };
         let router = self.clone();
         crate::task::spawn(async move {
-            let answers = router.answer_shards(&question, shards, deadline).await;
-            let answers = answers.into_iter().map(|what| v1::Answer { correlation: 0, what: Some(what) });
-            ticket.answer(What::ShardAnswers(v1::ShardAnswers { answers: answers.collect() }));
+            let responses = router.answer_shards(&question, shards, deadline).await;
+            let responses = responses.into_iter().map(|what| v1::Answer { correlation: 0, what: Some(what) });
+            ticket.answer(What::ShardAnswers(v1::ShardAnswers { answers: responses.collect() }));
         });
     }
 
@@ -124,19 +124,19 @@ impl RequestRouter {
             let shard = shard.and_then(|_| confirmations.next());
             async move {
                 let shard = shard.unwrap_or(Err(ShardError::NotLeader { leader: None }));
-                let answer = async { self.answer_shard(&shard?, question, place, deadline).await };
-                answer.await.unwrap_or_else(|error| responsible.encode(Err(error)))
+                let response = async { self.answer_shard(&shard?, question, place, deadline).await };
+                response.await.unwrap_or_else(|error| responsible.encode(Err(error)))
             }
         });
         let reads: Vec<_> = reads.collect();
         let mut reads = stream::iter(reads).buffered(self.inner.config.gather_per_node_max);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut uris = 0;
-        while let Some(answer) = reads.next().await {
-            if let What::Discovered(matches) = &answer {
+        while let Some(response) = reads.next().await {
+            if let What::Discovered(matches) = &response {
                 uris += matches.uris.len();
             }
-            answers.push(answer);
+            responses.push(response);
             if let internal::Kind::Discover(discover) = question
                 && (uris >= discover.limit as usize || start.elapsed() > DISCOVERY_TIME_MAX)
             {
@@ -144,7 +144,7 @@ impl RequestRouter {
             }
             tokio::task::consume_budget().await;
         }
-        answers
+        responses
     }
 
     /// Returns this node's replica of a shard, if its map has the shard with the same last slot.
@@ -165,7 +165,7 @@ impl RequestRouter {
         place: v1::ShardPlace,
         deadline: Instant,
     ) -> Result<What, ShardError> {
-        let answer = match question {
+        let response = match question {
             internal::Kind::Discover(discover) => {
                 discover_in(shard, v1::Discover { from: place.from, ..discover.clone() }, deadline).await?
             }
@@ -173,7 +173,7 @@ impl RequestRouter {
         };
         // Checked after the read: a read that precedes the loss of slots includes all of them.
         if shard.reaches(Slot(place.last_slot)) {
-            Ok(answer)
+            Ok(response)
         } else {
             Err(ShardError::NotLeader { leader: None })
         }
@@ -223,7 +223,10 @@ pub(super) async fn discover_in(
 
 /// Returns the error for a shard response that does not match the query.
 pub(super) fn unexpected_response() -> RequestError {
-    RequestError::Answer(ConversionError::Unknown { what: "response", value: "does not match the query".to_owned() })
+    RequestError::Answer(ConversionError::Unknown {
+        what: "response",
+        value: "does not match the query".to_owned(),
+    })
 }
 
 fn scls(references: Vec<NamedReference>) -> What {

@@ -68,17 +68,17 @@ impl RequestRouter {
             Location::Here(path) => {
                 request.target = path;
                 let repetition = request.clone();
-                let answer = match self.call_here(&request, id, deadline).await {
-                    Some(answer) => answer,
+                let response = match self.call_here(&request, id, deadline).await {
+                    Some(response) => response,
                     None => {
-                        let answer = self.inner.client.submit_as(id, request, deadline.into()).await;
-                        answer.unwrap_or_else(|error| error.response())
+                        let response = self.inner.client.submit_as(id, request, deadline.into()).await;
+                        response.unwrap_or_else(|error| error.response())
                     }
                 };
-                match &answer.retarget {
+                match &response.retarget {
                     // The request is to be retargeted to another SCL or an application.
                     Some(uri) => self.call_outside(uri, repetition, deadline).await,
-                    None => answer,
+                    None => response,
                 }
             }
             Location::Elsewhere if Uri::parse(uri).is_some() => {
@@ -106,11 +106,11 @@ impl RequestRouter {
         let responsible = self.responsible_for(&request.subtree()?)?;
         self.inner.shards.get(responsible.shard).filter(|shard| shard.group().serves_reads().is_ok())?;
         let (sender, receiver) = oneshot::channel();
-        let answer = Box::new(move |what| {
+        let response = Box::new(move |what| {
             // The caller may have gone.
             let _ = sender.send(what);
         });
-        self.route_to_shard(request.clone(), responsible.shard, id, deadline, answer);
+        self.route_to_shard(request.clone(), responsible.shard, id, deadline, response);
         match receiver.await {
             Ok(What::Response(bytes)) => convert::response_from_bytes(bytes).ok(),
             _ => None,
@@ -135,7 +135,11 @@ impl RequestRouter {
     ) -> ResponsePrimitive {
         match self.inner.outside.get() {
             Some(outside) => outside.exchange(uri.to_owned(), request, deadline).await,
-            None => Refusal::new(StatusCode::ServiceUnavailable, "outbound requests are not available yet; retry later").into(),
+            None => Refusal::new(
+                StatusCode::ServiceUnavailable,
+                "outbound requests are not available yet; retry later",
+            )
+            .into(),
         }
     }
 }

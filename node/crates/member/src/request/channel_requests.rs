@@ -9,7 +9,7 @@
 //! Invariants: only the channel's owner can respond; responses to requests that are no longer pending are rejected;
 //! these requests count against the same limit as other requests.
 
-use super::{RequestRouter, Kind, OpenRequest, pending, response_of};
+use super::{Kind, OpenRequest, RequestRouter, pending, response_of};
 use crate::subtree::{ShardHandle, Write};
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -96,7 +96,9 @@ impl RequestRouter {
         crate::task::spawn(async move {
             ticket.answer(match shard.admit(&request, deadline).await {
                 Ok(Ok((admission, _))) => match admission.target {
-                    Target::Answer { channel } => response_of(&deliver_channel_response(&shard, &channel, request)),
+                    Target::Answer { channel } => {
+                        response_of(&deliver_channel_response(&shard, &channel, request))
+                    }
                     _ => response_of(&Refusal::not_found().into()),
                 },
                 Ok(Err(refusal)) => response_of(&refusal.into()),
@@ -106,16 +108,24 @@ impl RequestRouter {
     }
 }
 
-fn deliver_channel_response(shard: &ShardHandle, channel: &Path, request: RequestPrimitive) -> ResponsePrimitive {
-    let answer = match request.body {
+fn deliver_channel_response(
+    shard: &ShardHandle,
+    channel: &Path,
+    request: RequestPrimitive,
+) -> ResponsePrimitive {
+    let response = match request.body {
         Body::Message(message) if message.name == "ResponseNotify" => message,
         Body::Malformed(refusal) => return refusal.into(),
         _ => return Refusal::new(StatusCode::BadRequest, "the body must be a responseNotify").into(),
     };
     let Some(correlation) = request.correlation else {
-        return Refusal::attribute("X-etsi-correlationID", "missing; it must identify the request that this response belongs to").into();
+        return Refusal::attribute(
+            "X-etsi-correlationID",
+            "missing; it must identify the request that this response belongs to",
+        )
+        .into();
     };
-    if shard.answer(channel, &correlation.id, answer) {
+    if shard.answer(channel, &correlation.id, response) {
         ResponsePrimitive::status(StatusCode::Ok)
     } else {
         Refusal::new(StatusCode::NotFound, "no pending request has this correlationID").into()

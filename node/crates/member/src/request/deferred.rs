@@ -5,7 +5,9 @@
 //! entry and is reported as accepted once the entry is committed. Its target is neither read nor authorized until the
 //! request is executed.
 
-use super::{RequestRouter, Kind, RoutedRequest, fan_out::delayed, parameter_changes::may_change_device, response_of};
+use super::{
+    Kind, RequestRouter, RoutedRequest, fan_out::delayed, parameter_changes::may_change_device, response_of,
+};
 use crate::clock;
 use banyan_model::{
     Body, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, Value,
@@ -23,7 +25,10 @@ impl RequestRouter {
         let RoutedRequest { mut request, shard, responsible, deadline, answer, .. } = routed;
         request.correlation = None;
         if request.readings_query().is_some() {
-            let refusal = Refusal::new(StatusCode::NotImplemented, "readings: cannot be queried in an asynchronous request");
+            let refusal = Refusal::new(
+                StatusCode::NotImplemented,
+                "readings: cannot be queried in an asynchronous request",
+            );
             return answer(response_of(&refusal.into()));
         }
         if !shard.group().uses(Feature::Readings) {
@@ -130,19 +135,19 @@ impl RequestRouter {
         deadline: Instant,
     ) -> Result<ResponsePrimitive, ResponsePrimitive> {
         let repetition = request.clone();
-        let answer = match self.call_here(&request, id, deadline).await {
-            Some(answer) => answer,
+        let response = match self.call_here(&request, id, deadline).await {
+            Some(response) => response,
             None => {
                 let result = self.inner.client.submit_as(id, request, deadline.into()).await;
                 result.map_err(|error| error.response())?
             }
         };
-        match &answer.retarget {
+        match &response.retarget {
             Some(uri) => Ok(self.call_outside(uri, repetition, deadline).await),
-            None if answer.status == StatusCode::RequestTimeout && tolerated(&repetition).is_some() => {
-                Err(answer)
+            None if response.status == StatusCode::RequestTimeout && tolerated(&repetition).is_some() => {
+                Err(response)
             }
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 }

@@ -52,7 +52,10 @@ impl RequestRouter {
         deadline: Instant,
     ) -> Result<(), Refusal> {
         let not_now = |_| {
-            Refusal::new(StatusCode::ServiceUnavailable, "the action has started but has not reached the device")
+            Refusal::new(
+                StatusCode::ServiceUnavailable,
+                "the action has started but has not reached the device",
+            )
         };
         let address = shard.scl().address(action);
         let outcome = match shard.device_action(action).map_err(not_now)? {
@@ -72,11 +75,11 @@ impl RequestRouter {
                     body: Body::Attribute { name: "execReqArgs".to_owned(), value },
                     ..RequestPrimitive::new(Method::Execute, target.clone(), Entity(shard.scl().base.clone()))
                 };
-                let answer = self.call_as(&shard.scl().address(&target), id, request, deadline).await;
-                match answer.status {
+                let response = self.call_as(&shard.scl().address(&target), id, request, deadline).await;
+                match response.status {
                     // Completion is reported later.
                     StatusCode::Accepted => return Ok(()),
-                    status => Err(Refusal::new(status, answer.info)),
+                    status => Err(Refusal::new(status, response.info)),
                 }
             }
         };

@@ -60,7 +60,8 @@ impl RequestRouter {
         let (skipped, wanted) =
             search.filter.as_ref().map_or((0, None), |filter| (filter.skipped, filter.results_max));
         if skipped > SKIPPED_MAX {
-            let why = format_args!("must be at most {SKIPPED_MAX}, but is {skipped}; use cra to page by time");
+            let why =
+                format_args!("must be at most {SKIPPED_MAX}, but is {skipped}; use cra to page by time");
             return Refusal::attribute("ofst", why).into();
         }
         let wanted = wanted.unwrap_or(usize::MAX).min(self.inner.config.discovered_max);

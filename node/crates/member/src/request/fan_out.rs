@@ -13,7 +13,8 @@
 pub(super) mod delayed;
 
 use super::{
-    RequestRouter, OpenRequest, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart, response_of,
+    OpenRequest, RequestRouter, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart,
+    response_of,
 };
 use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
@@ -138,19 +139,19 @@ impl RequestRouter {
             id,
             deadline: deadline - (time_left / 10).min(MARGIN_MAX),
         };
-        let answers = fan_out.ask_all().await;
-        self.settle(&fan_out.aggregation, &answers, shard, deadline).await;
+        let responses = fan_out.ask_all().await;
+        self.settle(&fan_out.aggregation, &responses, shard, deadline).await;
         if deletes {
             let members_gone: Vec<String> = fan_out
                 .members
                 .iter()
-                .zip(&answers)
+                .zip(&responses)
                 .filter(|(_, answer)| answer.status == StatusCode::Ok)
                 .map(|(member, _)| member.clone())
                 .collect();
             self.remove(group, members_gone, shard, deadline).await;
         }
-        fan_out.aggregate(answers)
+        fan_out.aggregate(responses)
     }
 
     /// Removes members that were deleted through the group from its member list. If that fails, the group lists
@@ -174,20 +175,23 @@ impl FanOut<'_> {
     /// Sends all requests and returns the responses in the order of the members.
     async fn ask_all(&self) -> Vec<ResponsePrimitive> {
         let concurrency = self.router.inner.config.fan_out_concurrency.max(1);
-        let mut answers: Vec<(usize, ResponsePrimitive)> = stream::iter(0..self.members.len())
+        let mut responses: Vec<(usize, ResponsePrimitive)> = stream::iter(0..self.members.len())
             .map(|at| async move { (at, self.ask(&self.members[at]).await) })
             .buffer_unordered(concurrency)
             .collect()
             .await;
-        answers.sort_by_key(|(at, _)| *at);
-        answers.into_iter().map(|(_, answer)| answer).collect()
+        responses.sort_by_key(|(at, _)| *at);
+        responses.into_iter().map(|(_, answer)| answer).collect()
     }
 
     async fn ask(&self, member: &str) -> ResponsePrimitive {
         let uri = self.part.uri(member);
         if self.part.request.onem2m.is_some() && self.router.local(&uri).is_none() {
-            return Refusal::new(StatusCode::NotImplemented, "a oneM2M request cannot be sent to members on other SCLs")
-                .into();
+            return Refusal::new(
+                StatusCode::NotImplemented,
+                "a oneM2M request cannot be sent to members on other SCLs",
+            )
+            .into();
         }
         let exchange = async {
             // Requests that expand another group acquire no permit: they wait for subrequests that need one, which
@@ -211,12 +215,12 @@ impl FanOut<'_> {
         }
     }
 
-    fn aggregate(&self, answers: Vec<ResponsePrimitive>) -> ResponsePrimitive {
+    fn aggregate(&self, responses: Vec<ResponsePrimitive>) -> ResponsePrimitive {
         let mut room = self.router.inner.config.fan_out_bytes_max;
         let statuses = self
             .members
             .iter()
-            .zip(answers)
+            .zip(responses)
             .map(|(member, answer)| {
                 let status = self.part.status(member, answer, &mut room);
                 ("status", Value::Struct(status))
@@ -244,27 +248,27 @@ impl<'a> MemberRequest<'a> {
 
     /// Returns one member's entry in the response. If the size limit is reached, a RETRIEVE reports an error instead of
     /// the content, and a write reports only its status.
-    fn status(&self, member: &str, mut answer: ResponsePrimitive, room: &mut usize) -> Struct {
-        let mut document = self.document(&answer);
+    fn status(&self, member: &str, mut response: ResponsePrimitive, room: &mut usize) -> Struct {
+        let mut document = self.document(&response);
         if document.as_ref().is_some_and(|(_, bytes)| bytes.len() > *room) {
             document = None;
             if self.request.method == Method::Retrieve {
                 let info = "the aggregated response reached its size limit (request.fan_out_bytes_max)";
-                answer = Refusal::new(StatusCode::Forbidden, info).into();
+                response = Refusal::new(StatusCode::Forbidden, info).into();
             }
         }
         let text = |text: &str| Value::Text(text.to_owned());
-        let name = match answer.status {
+        let name = match response.status {
             // This field is a free-form string, unlike in `notify` (docs/standard/sources.md D-2).
             StatusCode::Created => "STATUS_CREATED",
             status => status_name(status),
         };
         let mut fields = vec![("id", text(member)), ("statusCode", text(name))];
-        let format = (!matches!(answer.body, Body::Raw { .. })).then_some(self.format);
-        fields.extend(answer.etag.map(|etag| ("eTag", Value::Text(entity_tag(&etag, format)))));
-        let resource = answer.resource_uri.unwrap_or_else(|| self.uri(member));
+        let format = (!matches!(response.body, Body::Raw { .. })).then_some(self.format);
+        fields.extend(response.etag.map(|etag| ("eTag", Value::Text(entity_tag(&etag, format)))));
+        let resource = response.resource_uri.unwrap_or_else(|| self.uri(member));
         fields.push(("resourceURI", Value::Text(resource)));
-        fields.extend(answer.last_modified.map(|at| ("lastModifiedTime", Value::Datetime(at))));
+        fields.extend(response.last_modified.map(|at| ("lastModifiedTime", Value::Datetime(at))));
         if let Some((content_type, bytes)) = document {
             *room -= bytes.len();
             fields.push(("resultBody", Value::Binary { content_type: Some(content_type), bytes }));
@@ -273,21 +277,21 @@ impl<'a> MemberRequest<'a> {
     }
 
     /// Returns the member's response as it would have been sent over HTTP.
-    fn document(&self, answer: &ResponsePrimitive) -> Option<(String, Bytes)> {
+    fn document(&self, response: &ResponsePrimitive) -> Option<(String, Bytes)> {
         if self.request.onem2m.is_some() {
             // The edge converts the response to its oneM2M representation.
-            return Some(("application/x-protobuf".to_owned(), convert::response_to_bytes(answer)));
+            return Some(("application/x-protobuf".to_owned(), convert::response_to_bytes(response)));
         }
-        if let Body::Raw { content_type, bytes } = &answer.body {
+        if let Body::Raw { content_type, bytes } = &response.body {
             return Some((content_type.clone(), bytes.clone()));
         }
         let ours = self.format.media_type().to_owned();
-        if let Some(bytes) = encode_body(self.format, &answer.body) {
+        if let Some(bytes) = encode_body(self.format, &response.body) {
             return Some((ours, bytes));
         }
-        match answer.status {
+        match response.status {
             StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::NotModified => None,
-            status => Some((ours, error_info(self.format, status, &answer.info))),
+            status => Some((ours, error_info(self.format, status, &response.info))),
         }
     }
 }

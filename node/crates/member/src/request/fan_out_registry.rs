@@ -141,26 +141,26 @@ impl FanOutRecords {
     }
 
     fn forget_answer(&mut self, key: (u64, u64)) {
-        if let Some(answer) = self.answers.remove(&key) {
-            self.answers_bytes -= answer.borrow().as_ref().map_or(0, Bytes::len);
+        if let Some(response) = self.answers.remove(&key) {
+            self.answers_bytes -= response.borrow().as_ref().map_or(0, Bytes::len);
         }
     }
 }
 
 impl RunningFanOut {
     /// Stores the response and passes it to waiting retries.
-    pub(super) fn end(self, answer: Bytes) {
+    pub(super) fn end(self, response: Bytes) {
         let mut records = self.fanned.records.lock();
-        let fits = records.answers_bytes + answer.len() <= RESPONSES_BYTES_MAX
+        let fits = records.answers_bytes + response.len() <= RESPONSES_BYTES_MAX
             && records.answers.len() <= self.fanned.max;
         if fits {
-            records.answers_bytes += answer.len();
+            records.answers_bytes += response.len();
             records.forget_at(Instant::now() + KEEP, Key::Answer(self.key));
-            self.answer.send_replace(Some(answer));
+            self.answer.send_replace(Some(response));
         } else {
             records.answers.remove(&self.key);
             drop(records);
-            self.answer.send_replace(Some(answer));
+            self.answer.send_replace(Some(response));
         }
     }
 }
@@ -176,7 +176,7 @@ impl Drop for RunningFanOut {
 impl FanOutWaiter {
     /// Waits for the response; `None` if the fan-out was dropped without one.
     pub(super) async fn wait(mut self) -> Option<Bytes> {
-        self.0.wait_for(Option::is_some).await.ok().and_then(|answer| answer.clone())
+        self.0.wait_for(Option::is_some).await.ok().and_then(|response| response.clone())
     }
 }
 

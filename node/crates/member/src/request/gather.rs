@@ -107,8 +107,8 @@ impl RequestRouter {
                 r#type: member_type.map(|member_type| member_type.name().to_owned()),
             });
             let places = shards.into_iter().map(Into::into).collect();
-            let answers = self.ask_shards(&question, places, deadline).await?;
-            let parts = answers.into_iter().map(|(_, answer)| match answer {
+            let responses = self.ask_shards(&question, places, deadline).await?;
+            let parts = responses.into_iter().map(|(_, answer)| match answer {
                 What::Members(members) => Ok(convert::members(members)?),
                 _ => Err(unexpected_response()),
             });

@@ -1,7 +1,7 @@
 //! Queries between nodes that serve requests to the tree.
 
 use super::{
-    ClaimedShard, RequestRouter, Kind,
+    ClaimedShard, Kind, RequestRouter,
     all_shards::{MEMBERS_MAX, discover_in},
     busy, pending, response_of,
 };
@@ -52,16 +52,16 @@ impl RequestRouter {
         claimed: ClaimedShard,
         id: RequestId,
         deadline: Instant,
-        answer: pending::Answer,
+        response: pending::Answer,
     ) {
         let asks_majority = self.inner.config.majority_reads && is_read(&question);
         let shard = self.inner.shards.get(claimed.shard).filter(|_| asks_majority);
         let Some((shard, responsible)) = shard.zip(self.shard_in_map(claimed.shard)) else {
-            return self.answer_internal(question, claimed, id, deadline, answer);
+            return self.answer_internal(question, claimed, id, deadline, response);
         };
         let slot = SubtreeRoot::SclBase.slot();
-        self.confirm_leadership(shard, responsible, slot, deadline, answer, move |router, answer| {
-            router.answer_internal(question, claimed, id, deadline, answer);
+        self.confirm_leadership(shard, responsible, slot, deadline, response, move |router, response| {
+            router.answer_internal(question, claimed, id, deadline, response);
         });
     }
 
@@ -235,7 +235,9 @@ impl RequestRouter {
                 Ok(answer) => What::Keys(answer.into()),
                 Err(KeysError::NotLeader { leader }) => not_leader(leader),
                 Err(KeysError::Busy(why)) => busy(retry_after, why),
-                Err(KeysError::Unknown) => What::OutcomeUnknown("the change to the keys may or may not have been applied".to_owned()),
+                Err(KeysError::Unknown) => {
+                    What::OutcomeUnknown("the change to the keys may or may not have been applied".to_owned())
+                }
                 Err(KeysError::Refused(why) | KeysError::Unable(why)) => refused_keys(why),
             });
         });
@@ -271,7 +273,9 @@ impl RequestRouter {
             {
                 (path.subtree(), id, Operation::Update { path, representation, conditions })
             }
-            Some(Ok(_)) => return answer(What::Refused("only the shard leader may issue this operation".to_owned())),
+            Some(Ok(_)) => {
+                return answer(What::Refused("only the shard leader may issue this operation".to_owned()));
+            }
             Some(Err(error)) => return answer(What::Refused(error.to_string())),
             None => return answer(What::Refused("the command has no operation".to_owned())),
         };
@@ -283,7 +287,11 @@ impl RequestRouter {
             match shard.has_dependent(dependent) {
                 Ok(true) => return answer(response_of(&ResponsePrimitive::status(StatusCode::Ok))),
                 Ok(false) if shard.group().uses(Feature::Dependents) => {}
-                Ok(false) => return answer(What::Refused("the feature for dependent shards is not enabled yet".to_owned())),
+                Ok(false) => {
+                    return answer(What::Refused(
+                        "the feature for dependent shards is not enabled yet".to_owned(),
+                    ));
+                }
                 Err(error) => return answer(responsible.encode(Err(error))),
             }
         }

@@ -3,7 +3,7 @@
 //! Each step is idempotent and runs after the issuer's permissions are checked and before the write. The step of an
 //! acknowledged write has therefore run, whichever node fails in between.
 
-use super::{RequestRouter, OpenRequest, busy, response_of};
+use super::{OpenRequest, RequestRouter, busy, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_client::RequestError;
 use banyan_model::{
@@ -138,10 +138,7 @@ impl RequestRouter {
             }
             Err(error) => {
                 warn!(scl = %request.target, %error, "failed to revoke credentials; the scl was not deleted");
-                Ok(Some(busy(
-                    self.inner.config.retry_after,
-                    "failed to revoke the scl's credentials",
-                )))
+                Ok(Some(busy(self.inner.config.retry_after, "failed to revoke the scl's credentials")))
             }
         }
     }

@@ -5,7 +5,7 @@
 //! nothing. The results go into the log together with the write. A member may disappear at any time afterward: a group
 //! guarantees only the state at the time of writing.
 
-use super::{RequestRouter, OpenRequest, call::Location, response_of};
+use super::{OpenRequest, RequestRouter, call::Location, response_of};
 use crate::subtree::Write;
 use banyan_codec::status_name;
 use banyan_model::{
@@ -214,8 +214,8 @@ impl RequestRouter {
         if let Some(Ok(resource)) = self.inner.shards.owner(path).map(|shard| shard.resource(path)) {
             return Ok(resource.map(|resource| resource.representation));
         }
-        let answer = self.inner.client.access_right(path, until.into()).await;
-        answer.map_err(|error| error.response())
+        let response = self.inner.client.access_right(path, until.into()).await;
+        response.map_err(|error| error.response())
     }
 
     /// Queries another SCL on behalf of the issuer, which may have permissions there that this SCL lacks. The other SCL
@@ -223,8 +223,8 @@ impl RequestRouter {
     async fn check_remote_member(&self, member: &str, entity: &Entity, until: Instant) -> MemberCheck {
         let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), entity.clone());
         let answered = tokio::time::timeout_at(until.into(), self.call(member, request, until)).await;
-        let Ok(answer) = answered else { return MemberCheck::Unknown };
-        match (answer.status, answer.body) {
+        let Ok(response) = answered else { return MemberCheck::Unknown };
+        match (response.status, response.body) {
             (StatusCode::Ok, Body::Representation(found)) => MemberCheck::Is(found.resource_type),
             (StatusCode::Ok, _) => MemberCheck::Exists,
             // Unreachable or not permitted: the member is kept, and is contacted when the group is used.

@@ -5,7 +5,7 @@
 //! rejected create releases it immediately. If a leader fails in between, the next create of that name releases it
 //! after `claim::LAPSE_MS`.
 
-use super::{RequestRouter, Kind, OpenRequest, RoutedRequest, response_of};
+use super::{Kind, OpenRequest, RequestRouter, RoutedRequest, response_of};
 use crate::{clock, subtree::Write};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive,
@@ -150,7 +150,7 @@ impl RequestRouter {
         deadline: Instant,
     ) -> Result<(), ResponsePrimitive> {
         let taken = |why: &str| Refusal::new(StatusCode::Conflict, format!("rn: {name} {why}"));
-        let patience = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
+        let timeout = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         loop {
             match self.holder(name, deadline).await? {
                 Holder::Resource => return Err(taken("is already in use").into()),
@@ -162,7 +162,7 @@ impl RequestRouter {
                     }
                 }
             }
-            if Instant::now() >= patience {
+            if Instant::now() >= timeout {
                 return Err(taken(
                     "is reserved by another create; if that create failed, the name is released within 30 s",
                 )
@@ -175,13 +175,13 @@ impl RequestRouter {
     async fn holder(&self, name: &str, deadline: Instant) -> Result<Holder, ResponsePrimitive> {
         let mut question = RequestPrimitive::new(Method::Retrieve, claim::place(name), Entity(String::new()));
         question.onem2m = Some(Box::new(OneM2mRequest::from(Purpose::Name)));
-        let answer =
+        let response =
             self.inner.client.submit(question, deadline.into()).await.map_err(|error| error.response())?;
-        match (answer.status, answer.etag.as_deref().and_then(|token| token.parse().ok())) {
+        match (response.status, response.etag.as_deref().and_then(|token| token.parse().ok())) {
             (StatusCode::Ok, _) => Ok(Holder::Resource),
             (StatusCode::NotFound, Some(token)) => Ok(Holder::Absent { token }),
             (StatusCode::NotFound, None) => Ok(Holder::None),
-            _ => Err(answer),
+            _ => Err(response),
         }
     }
 
@@ -199,7 +199,11 @@ impl RequestRouter {
             runtime.spawn(async move {
                 let release = Operation::ReleaseName { name: name.clone(), token };
                 if let Err(failure) = router.operate_on_name(&name, &release, deadline).await {
-                    tracing::debug!(name, why = failure.info, "failed to release a name; it stays reserved until the reservation expires");
+                    tracing::debug!(
+                        name,
+                        why = failure.info,
+                        "failed to release a name; it stays reserved until the reservation expires"
+                    );
                 }
                 ticket.answer(responsible.encode(outcome));
             });

@@ -1,7 +1,7 @@
 //! oneM2M requests: their names are resolved to a path, after which most are handled like any other request
 //! (docs/decisions/0080).
 
-use super::{RequestRouter, Kind, RoutedRequest, response_of};
+use super::{Kind, RequestRouter, RoutedRequest, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
     Body, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode,

@@ -8,7 +8,7 @@
 //! as a pending request of this node, so their number is limited.
 
 use super::{
-    RequestRouter, OpenRequest,
+    OpenRequest, RequestRouter,
     pending::{self, Kind},
     response_of,
     waiting_changes::DeviceOutcome,
@@ -125,20 +125,22 @@ impl RequestRouter {
             Ok(Ok(DeviceOutcome { fault: Some(fault), .. })) => {
                 Err(Refusal::new(StatusCode::BadRequest, fault))
             }
-            Ok(Err(_)) | Err(_) => Err(match self.inner.parameter_changes.abandon_attempt(&mgmt_objs, number) {
-                None => {
-                    let info = "the change is queued until the device opens a session";
-                    Refusal::new(StatusCode::RequestTimeout, info)
-                }
-                Some(true) => {
-                    let info = "the device received the new values but has not responded; they may still take effect";
-                    Refusal::new(StatusCode::RequestTimeout, info)
-                }
-                Some(false) => {
-                    let info = "the device did not open a session in time; nothing was changed";
-                    Refusal::new(StatusCode::GatewayTimeout, info)
-                }
-            }),
+            Ok(Err(_)) | Err(_) => {
+                Err(match self.inner.parameter_changes.abandon_attempt(&mgmt_objs, number) {
+                    None => {
+                        let info = "the change is queued until the device opens a session";
+                        Refusal::new(StatusCode::RequestTimeout, info)
+                    }
+                    Some(true) => {
+                        let info = "the device received the new values but has not responded; they may still take effect";
+                        Refusal::new(StatusCode::RequestTimeout, info)
+                    }
+                    Some(false) => {
+                        let info = "the device did not open a session in time; nothing was changed";
+                        Refusal::new(StatusCode::GatewayTimeout, info)
+                    }
+                })
+            }
         }
     }
 

@@ -5,7 +5,7 @@
 //! no message arrives. A delivered message stays in the channel until the edge confirms that the poller has received it
 //! ([`RequestRouter::confirm_message`]).
 
-use super::{RequestRouter, Kind, pending, response_of};
+use super::{Kind, RequestRouter, pending, response_of};
 use crate::subtree::{PollResult, ShardError, ShardHandle};
 use banyan_model::{
     Body, Operation, Path, RequestPrimitive, ResponsePrimitive, StatusCode, channel, placement::ShardId,

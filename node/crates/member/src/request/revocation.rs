@@ -4,7 +4,7 @@
 //! resources, and of the groups and SCLs that those accessRights list as holders. From then on, their shards notify it
 //! of every change (docs/decisions/0073), so no change is missed between two checks.
 
-use super::{ClaimedShard, RequestRouter, Kind, busy, pending};
+use super::{ClaimedShard, Kind, RequestRouter, busy, pending};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_client::RequestError;
 use banyan_model::{

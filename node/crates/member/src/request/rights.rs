@@ -11,7 +11,7 @@
 //! edge can send the query. A subscription is not deleted because its accessRight is unavailable; its notifications
 //! wait.
 
-use super::{Config, RequestRouter, OutboundClient};
+use super::{Config, OutboundClient, RequestRouter};
 use crate::subtree::{Lease, LeaseFuture, Rights, RightsError, Shards, Source, WeakShards};
 use banyan_client::{Client, RequestError};
 use banyan_metrics::counters;
@@ -132,8 +132,8 @@ impl Rights for RightsCache {
         Box::pin(async move {
             let mut asking = asking;
             let answered = asking.wait_for(Option::is_some).await;
-            match answered.ok().and_then(|answer| answer.clone()) {
-                Some(answer) => answer,
+            match answered.ok().and_then(|response| response.clone()) {
+                Some(response) => response,
                 None => Err(RightsError { of, why: "the query was dropped".to_owned() }),
             }
         })
@@ -161,7 +161,7 @@ impl Inner {
         if let Some(asking) = leases.asking.get(source) {
             return asking.clone();
         }
-        let (answer, asking) = watch::channel(None);
+        let (response, asking) = watch::channel(None);
         leases.asking.insert(source.clone(), asking.clone());
         drop(leases);
         let this = self.clone();
@@ -181,7 +181,7 @@ impl Inner {
                     leases.remember(source, lease.clone(), this.generation_max);
                 }
             }
-            answer.send_replace(Some(result));
+            response.send_replace(Some(result));
         });
         asking
     }
@@ -219,18 +219,18 @@ impl Inner {
             return Ok(Lease { representation: None, asked: start, until, is_unsure: false });
         }
         let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(scl.base.clone()));
-        let answer = outside.exchange(uri.to_owned(), request, Instant::now() + self.timeout).await;
+        let response = outside.exchange(uri.to_owned(), request, Instant::now() + self.timeout).await;
         // Only the SCL's own rejection counts: a proxy's error page has no reason, and a connection failure has another
         // status.
-        let is_own_refusal = !answer.info.is_empty()
+        let is_own_refusal = !response.info.is_empty()
             && matches!(
-                answer.status,
+                response.status,
                 StatusCode::NotFound
                     | StatusCode::PermissionDenied
                     | StatusCode::Forbidden
                     | StatusCode::Deleted
             );
-        let representation = match (answer.status, answer.body) {
+        let representation = match (response.status, response.body) {
             (StatusCode::Ok, Body::Representation(representation)) => Some(Arc::new(representation)),
             (StatusCode::ServiceUnavailable, _) => return Err(failed("no edge can send the request")),
             (status, _) => {

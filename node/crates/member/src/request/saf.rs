@@ -126,22 +126,22 @@ impl RequestRouter {
         request.rcat = Some(forwarding.rcat);
         request.trpdt = Some(Trpdt::After(XsdDuration { negative: false, months: 0, millis: ms_left }));
         request.correlation = Some(Correlation { id, contact: None });
-        let answer = self.ask_until(&uri, request, deadline).await;
-        let failed = is_transient(&answer);
+        let response = self.ask_until(&uri, request, deadline).await;
+        let failed = is_transient(&response);
         if let Some(network) = network {
             self.inner.targets.record_try(&forwarding.target, &network, policy, failed, clock::now());
         }
-        if failed { ForwardOutcome::Failed(answer) } else { ForwardOutcome::Answer(answer) }
+        if failed { ForwardOutcome::Failed(response) } else { ForwardOutcome::Answer(response) }
     }
 
     /// Sends a request, and repeats it while the other SCL only reports it as accepted.
     async fn ask_until(&self, uri: &str, request: RequestPrimitive, deadline: Instant) -> ResponsePrimitive {
         let mut pause = POLL_INTERVAL_MIN;
         loop {
-            let answer = self.call_outside(uri, request.clone(), deadline).await;
+            let response = self.call_outside(uri, request.clone(), deadline).await;
             let next_try = Instant::now() + pause;
-            if !answer.is_pending() || next_try >= deadline {
-                return answer;
+            if !response.is_pending() || next_try >= deadline {
+                return response;
             }
             tokio::time::sleep_until(next_try.into()).await;
             pause = (pause * 2).min(POLL_INTERVAL_MAX);
@@ -175,8 +175,8 @@ impl RequestRouter {
             Some(routed) => {
                 let mut parts = Vec::new();
                 for place in policy::places(&routed.scl) {
-                    let answer = client.policies(&place, deadline.into()).await;
-                    parts = answer.map_err(|error| error.response())?;
+                    let response = client.policies(&place, deadline.into()).await;
+                    parts = response.map_err(|error| error.response())?;
                     if !parts.is_empty() {
                         break;
                     }
@@ -215,13 +215,13 @@ impl Targets {
 
 /// Returns true if a retry may give a different result: the SCL was unreachable or has no response yet. If the outcome
 /// is unknown (REQUEST_TIMEOUT, which may also come from this cluster), a retry with the same id returns the outcome.
-fn is_transient(answer: &ResponsePrimitive) -> bool {
+fn is_transient(response: &ResponsePrimitive) -> bool {
     let is_unanswered = matches!(
-        answer.status,
+        response.status,
         StatusCode::RequestTimeout
             | StatusCode::BadGateway
             | StatusCode::GatewayTimeout
             | StatusCode::ServiceUnavailable
     );
-    is_unanswered || answer.is_pending()
+    is_unanswered || response.is_pending()
 }

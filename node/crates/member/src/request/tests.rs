@@ -91,9 +91,9 @@ impl Node {
     fn submit(&self, submission: v1::Submission, internal: bool) -> oneshot::Receiver<What> {
         let (tell, told) = oneshot::channel();
         let correlation = submission.correlation;
-        self.router.submit(submission, internal, move |answer| {
-            assert_eq!(answer.correlation, correlation);
-            tell.send(answer.what.unwrap()).ok();
+        self.router.submit(submission, internal, move |response| {
+            assert_eq!(response.correlation, correlation);
+            tell.send(response.what.unwrap()).ok();
         });
         told
     }
@@ -228,10 +228,10 @@ async fn a_retried_request_is_applied_once_and_gets_the_same_response() {
     // Two concurrent requests, and one after both have completed.
     let first = node.send(&create, id, DEADLINE_MS);
     let second = node.send(&create, id, DEADLINE_MS);
-    let answers =
+    let responses =
         [first.await.unwrap(), second.await.unwrap(), node.send(&create, id, DEADLINE_MS).await.unwrap()];
-    assert_eq!(answers[0], answers[1]);
-    assert_eq!(answers[0], answers[2]);
+    assert_eq!(responses[0], responses[1]);
+    assert_eq!(responses[0], responses[2]);
     let container = node.ask(&retrieve("/containers/c/contentInstances")).await;
     assert_eq!(representation(container).long("currentNrOfInstances"), Some(1));
 
@@ -552,8 +552,8 @@ async fn unreadable_state_stops_the_replica() {
     let mut batch = Batch::default();
     batch.put(key, Bytes::from_static(&[0xff, 0xff]), false);
     node.store.state(GroupId(1)).commit(batch);
-    let answer = node.send(&retrieve("/containers/c"), new_id(), DEADLINE_MS).await.unwrap();
-    assert_eq!(answer, What::NotLeader(v1::NotLeader { shard: 1, leader: 0, map_epoch: 1 }));
+    let response = node.send(&retrieve("/containers/c"), new_id(), DEADLINE_MS).await.unwrap();
+    assert_eq!(response, What::NotLeader(v1::NotLeader { shard: 1, leader: 0, map_epoch: 1 }));
     let shard = node.shard_of("/containers/c");
     until("the replica has stopped", || shard.group().status().stopped.is_some()).await;
     let after = node.send(&create_container("d"), new_id(), DEADLINE_MS).await.unwrap();
@@ -569,9 +569,9 @@ async fn a_request_for_another_node_is_redirected() {
     for name in (0..32).map(|n| format!("c{n}")) {
         let owner = map.shard_of(path_of(&format!("/containers/{name}")).subtree().slot()).unwrap();
         for request in [create_container(&name), retrieve(&format!("/containers/{name}"))] {
-            let answer = node.send(&request, new_id(), DEADLINE_MS).await.unwrap();
+            let response = node.send(&request, new_id(), DEADLINE_MS).await.unwrap();
             assert_eq!(
-                answer,
+                response,
                 What::NotLeader(v1::NotLeader { shard: owner.id.0, leader: 0, map_epoch: map.epoch })
             );
         }
@@ -580,8 +580,8 @@ async fn a_request_for_another_node_is_redirected() {
     assert_eq!(asked.len(), 2, "both shards were addressed");
 
     node.views.send_replace(None);
-    let answer = node.send(&create_container("c"), new_id(), DEADLINE_MS).await.unwrap();
-    assert_eq!(answer, What::NotLeader(v1::NotLeader { shard: 0, leader: 0, map_epoch: 0 }));
+    let response = node.send(&create_container("c"), new_id(), DEADLINE_MS).await.unwrap();
+    assert_eq!(response, What::NotLeader(v1::NotLeader { shard: 0, leader: 0, map_epoch: 0 }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

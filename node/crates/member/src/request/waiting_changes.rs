@@ -102,7 +102,7 @@ impl WaitingChanges {
             return false;
         };
         let unheard = match change.answer.take() {
-            Some(answer) => answer.send(outcome).err(),
+            Some(response) => response.send(outcome).err(),
             None => Some(outcome),
         };
         let is_kept = unheard.is_some() && change.request.is_some();

@@ -82,7 +82,7 @@ impl Admin for Service {
             Some(place_question::Kind::Leave(members)) => self.directory.leave(members).await,
             _ => self.directory.change(question).await.map(|()| 0),
         };
-        let answer = match changed {
+        let response = match changed {
             Ok(remaining) => v1::PlaceAnswer {
                 remaining: u32::try_from(remaining).unwrap_or(u32::MAX),
                 epoch: self.directory.views().borrow().as_ref().map_or(0, |view| view.state.epoch),
@@ -96,7 +96,7 @@ impl Admin for Service {
             Err(ChangeRefused::Refused(refused)) => v1::PlaceAnswer { refused, ..Default::default() },
             Err(error @ ChangeRefused::Unknown(_)) => return Err(Status::unavailable(error.to_string())),
         };
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn stored(
@@ -118,9 +118,10 @@ impl Admin for Service {
 
     async fn keys(&self, request: Request<v1::KeysQuestion>) -> Result<Response<v1::KeysAnswer>, Status> {
         self.guard.node(&request)?;
-        let kind = request.into_inner().kind.ok_or_else(|| Status::invalid_argument("the key request is empty"))?;
+        let kind =
+            request.into_inner().kind.ok_or_else(|| Status::invalid_argument("the key request is empty"))?;
         match self.client.operate_keys(kind, tokio::time::Instant::now() + KEYS_TIMEOUT).await {
-            Ok(answer) => Ok(Response::new(answer)),
+            Ok(response) => Ok(Response::new(response)),
             Err(RequestError::Refused(why)) => Err(Status::failed_precondition(why)),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }

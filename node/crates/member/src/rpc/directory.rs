@@ -105,7 +105,10 @@ impl directory_server::Directory for Service {
     async fn may_stop(&self, request: Request<v1::StopQuestion>) -> Result<Response<v1::StopAnswer>, Status> {
         self.guard.node(&request)?;
         let node = NodeId(request.into_inner().node);
-        let allowed = self.directory.allow_stop(node).ok_or(Status::unavailable("this node does not lead the metadata group"))?;
+        let allowed = self
+            .directory
+            .allow_stop(node)
+            .ok_or(Status::unavailable("this node does not lead the metadata group"))?;
         Ok(Response::new(v1::StopAnswer { allowed }))
     }
 

@@ -57,11 +57,11 @@ impl Remote {
             let channel = banyan_client::connect(address, self.tls.as_ref()).await?;
             Ok::<_, RpcError>(question(client(channel)).await?)
         };
-        let answer = match timeout(TIMEOUT, exchange).await {
-            Ok(answer) => answer,
+        let response = match timeout(TIMEOUT, exchange).await {
+            Ok(response) => response,
             Err(_) => Err(RpcError::Timeout),
         };
-        answer.map_err(|error| NeighbourError { address: address.to_owned(), why: with_causes(&error) })
+        response.map_err(|error| NeighbourError { address: address.to_owned(), why: with_causes(&error) })
     }
 }
 
@@ -119,7 +119,7 @@ impl Neighbours for Remote {
     async fn may_stop(&self, address: &str, node: NodeId) -> Result<bool, NeighbourError> {
         self.ask(address, |mut leader| async move {
             match leader.may_stop(v1::StopQuestion { node: node.0 }).await {
-                Ok(answer) => Ok(answer.into_inner().allowed),
+                Ok(response) => Ok(response.into_inner().allowed),
                 // An older release does not implement this RPC.
                 Err(status) if status.code() == Code::Unimplemented => Ok(true),
                 Err(status) => Err(status),

@@ -68,7 +68,9 @@ pub(super) async fn greeted(
     let first = timeout(HELLO_TIMEOUT, frames.message())
         .await
         .map_err(|_| Status::deadline_exceeded("timed out waiting for the Hello frame"))??;
-    let hello = first.and_then(|frame| frame.hello).ok_or(Status::invalid_argument("the first frame must be Hello"))?;
+    let hello = first
+        .and_then(|frame| frame.hello)
+        .ok_or(Status::invalid_argument("the first frame must be Hello"))?;
     let cluster = directory.cluster();
     if cluster == 0 {
         return Err(Status::unavailable("the cluster is not initialized yet"));
@@ -90,7 +92,8 @@ pub(super) async fn greeted(
     }
     // Checked before the connection is registered, because it would replace a working connection to the same peer.
     if hello.to != 0 && hello.to != directory.node().0 {
-        let why = format!("node ID mismatch: dialed {}, but this is node {}", NodeId(hello.to), directory.node());
+        let why =
+            format!("node ID mismatch: dialed {}, but this is node {}", NodeId(hello.to), directory.node());
         return Err(Status::failed_precondition(why));
     }
     if directory.is_removed(NodeId(hello.node)) {

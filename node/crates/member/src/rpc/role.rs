@@ -33,8 +33,9 @@ impl Guard {
         }
         let certificates = request.peer_certs();
         let leaf = certificates.as_ref().and_then(|chain| chain.first());
-        leaf.and_then(role_of)
-            .ok_or_else(|| Status::permission_denied("the client certificate is neither a node nor an edge certificate"))
+        leaf.and_then(role_of).ok_or_else(|| {
+            Status::permission_denied("the client certificate is neither a node nor an edge certificate")
+        })
     }
 
     /// Rejects clients that are not a node.

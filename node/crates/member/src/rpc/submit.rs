@@ -38,12 +38,12 @@ impl Submit for Service {
     ) -> Result<Response<Self::StreamStream>, Status> {
         let internal = self.guard.role(&request)? == Role::Node;
         // The channel's capacity equals the number of permits, so sending a response never blocks.
-        let (answers, answered) = mpsc::channel(IN_FLIGHT_MAX + POLLS_MAX);
+        let (responses, answered) = mpsc::channel(IN_FLIGHT_MAX + POLLS_MAX);
         crate::task::spawn(read(
             request.into_inner(),
             self.router.clone(),
             internal,
-            answers,
+            responses,
             self.stopping.clone(),
         ));
         Ok(Response::new(frames(answered).map(Ok).boxed()))
@@ -55,7 +55,7 @@ async fn read(
     mut frames: Streaming<v1::SubmitFrame>,
     router: RequestRouter,
     internal: bool,
-    answers: mpsc::Sender<OutgoingResponse>,
+    responses: mpsc::Sender<OutgoingResponse>,
     stopping: watch::Receiver<bool>,
 ) {
     let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
@@ -64,7 +64,7 @@ async fn read(
     loop {
         let frame = tokio::select! {
             () = &mut stop => return,
-            () = answers.closed() => return,
+            () = responses.closed() => return,
             frame = frames.message() => frame,
         };
         let frame = match frame {
@@ -77,15 +77,15 @@ async fn read(
             let permit = match poll {
                 Some(permit) => Ok(permit),
                 None => tokio::select! {
-                    () = answers.closed() => return,
+                    () = responses.closed() => return,
                     permit = permits.clone().acquire_owned() => permit,
                 },
             };
             let Ok(permit) = permit else { return };
-            let answers = answers.clone();
+            let responses = responses.clone();
             router.submit(submission, internal, move |answer| {
                 // The peer may have disconnected; it then retries on another connection with the same id.
-                let _ = answers.try_send((answer, permit));
+                let _ = responses.try_send((answer, permit));
             });
         }
     }
@@ -106,7 +106,9 @@ fn is_poll(submission: &v1::Submission) -> bool {
 }
 
 /// Batches responses into a frame whenever the transport polls for one, so frames grow while the transport is busy.
-fn frames(answered: mpsc::Receiver<OutgoingResponse>) -> impl Stream<Item = v1::AnswerFrame> + Send + 'static {
+fn frames(
+    answered: mpsc::Receiver<OutgoingResponse>,
+) -> impl Stream<Item = v1::AnswerFrame> + Send + 'static {
     stream::unfold(answered, |mut answered| async move {
         let mut next = Some(answered.recv().await?);
         // Yield once so that other tasks can add their responses; this cuts the number of frames to a third.
@@ -123,10 +125,10 @@ fn frames(answered: mpsc::Receiver<OutgoingResponse>) -> impl Stream<Item = v1::
     })
 }
 
-fn size(answer: &v1::Answer) -> usize {
-    match &answer.what {
+fn size(response: &v1::Answer) -> usize {
+    match &response.what {
         // By far the most common kind, so its size is estimated instead of computed.
         Some(answer::What::Response(bytes)) => bytes.len() + 16,
-        _ => answer.encoded_len(),
+        _ => response.encoded_len(),
     }
 }

@@ -262,13 +262,17 @@ impl Inner {
         let now = clock::now().0;
         let expires_ms = match expires_ms {
             0 => now.saturating_add(millis(self.config.kmr_lifetime)),
-            named if named <= now => return Err(KeysError::Refused("the key has already expired".to_owned())),
+            named if named <= now => {
+                return Err(KeysError::Refused("the key has already expired".to_owned()));
+            }
             named => named,
         };
         for _ in 0..ATTEMPTS_MAX {
             let of_node: v1::NodeRecord = self.find(&storage_keys::node(node))?.unwrap_or_default();
             let next = of_node.last_index.checked_add(1);
-            let new_index = index.or(next).ok_or(KeysError::Refused("the node has used up all key indexes".to_owned()))?;
+            let new_index = index
+                .or(next)
+                .ok_or(KeysError::Refused("the node has used up all key indexes".to_owned()))?;
             let name = KeyRef::Kmr { node, index: new_index };
             let record = v1::KmrRecord {
                 node: node.0.to_vec().into(),
@@ -324,7 +328,8 @@ impl Inner {
         let wraps = match &by {
             Some(key) => {
                 let resolved = self.usable(key)?;
-                let used = resolved.ok_or(KeysError::Refused("the root key is unknown or no longer valid".to_owned()))?;
+                let used = resolved
+                    .ok_or(KeysError::Refused("the root key is unknown or no longer valid".to_owned()))?;
                 secret(&used.secret)?
             }
             None => kmc.clone(),
@@ -409,12 +414,15 @@ pub(super) struct NewKmr<'a> {
     pub(super) bind: Option<v1::BindNode>,
 }
 
-pub(super) fn secret(octets: &[u8]) -> Result<Secret, KeysError> {
+pub(super) fn secret(bytes: &[u8]) -> Result<Secret, KeysError> {
     let mut secret = Secret::default();
-    if octets.len() != KEY_OCTETS {
-        return Err(KeysError::Refused(format!("a key must be {KEY_OCTETS} bytes long, not {}", octets.len())));
+    if bytes.len() != KEY_OCTETS {
+        return Err(KeysError::Refused(format!(
+            "a key must be {KEY_OCTETS} bytes long, not {}",
+            bytes.len()
+        )));
     }
-    secret.copy_from_slice(octets);
+    secret.copy_from_slice(bytes);
     Ok(secret)
 }
 
@@ -430,8 +438,8 @@ fn millis(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
 }
 
-fn shown_node(octets: &[u8]) -> String {
-    node_id(octets).map(|node| node.to_string()).unwrap_or_default()
+fn shown_node(bytes: &[u8]) -> String {
+    node_id(bytes).map(|node| node.to_string()).unwrap_or_default()
 }
 
 /// Decodes an event that an edge reports.

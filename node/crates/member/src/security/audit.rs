@@ -149,8 +149,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_event_is_one_line_regardless_of_its_content() {
-        let folder = tempfile::tempdir().expect("writable");
-        let file = folder.path().join("audit.jsonl");
+        let dir = tempfile::tempdir().expect("writable");
+        let file = dir.path().join("audit.jsonl");
         let audit = Audit::open(&file).expect("starts");
         let hostile = Event {
             what: "resolve".to_owned(),
@@ -158,9 +158,9 @@ mod tests {
             ..Default::default()
         };
         audit.record(&hostile).await.expect("written");
-        std::fs::rename(&file, folder.path().join("old")).expect("moved away");
+        std::fs::rename(&file, dir.path().join("old")).expect("moved away");
         audit.record(&Event::default()).await.expect("written to a new file");
-        let old = std::fs::read_to_string(folder.path().join("old")).expect("there");
+        let old = std::fs::read_to_string(dir.path().join("old")).expect("there");
         assert_eq!((old.lines().count(), old.contains('\u{1b}')), (1, false), "{old}");
         let line: serde_json::Value = serde_json::from_str(&old).expect("JSON");
         assert_eq!(line["source"], hostile.source.as_str());
@@ -180,11 +180,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_write_is_an_error_and_the_log_recovers() {
-        let folder = tempfile::tempdir().expect("writable");
-        let file = folder.path().join("missing/audit.jsonl");
+        let dir = tempfile::tempdir().expect("writable");
+        let file = dir.path().join("missing/audit.jsonl");
         let audit = Audit::open(&file).expect("starts");
         assert!(audit.record(&Event::default()).await.is_err());
-        std::fs::create_dir(folder.path().join("missing")).expect("writable");
+        std::fs::create_dir(dir.path().join("missing")).expect("writable");
         audit.record(&Event::default()).await.expect("the directory exists now");
     }
 }

@@ -93,11 +93,11 @@ fn read(file: &Path) -> Result<Secret, KekError> {
         return Ok(key);
     }
     let form = || KekError::Form { file: file.to_owned() };
-    let octets = Zeroizing::new(BASE64_STANDARD.decode(text).map_err(|_| form())?);
-    if octets.len() != key.len() {
+    let bytes = Zeroizing::new(BASE64_STANDARD.decode(text).map_err(|_| form())?);
+    if bytes.len() != key.len() {
         return Err(form());
     }
-    key.copy_from_slice(&octets);
+    key.copy_from_slice(&bytes);
     Ok(key)
 }
 
@@ -125,9 +125,9 @@ mod tests {
 
     #[test]
     fn a_key_is_read_in_either_encoding_and_unwraps_only_with_the_matching_id() {
-        let folder = tempfile::tempdir().expect("writable");
+        let dir = tempfile::tempdir().expect("writable");
         let file = |name: &str, text: &str| {
-            let file = folder.path().join(name);
+            let file = dir.path().join(name);
             fs::write(&file, text).expect("writable");
             file
         };

@@ -146,7 +146,9 @@ impl<R: Records> Ledger<'_, R> {
         };
         let aliases = bind.map_or(&[][..], |bind| &bind.alias);
         if !names_an_scl(&scl) {
-            return Ok(Err(format!("scl_id: must be 1 to {SCL_ID_OCTETS_MAX} bytes long and not contain /, ? or #")));
+            return Ok(Err(format!(
+                "scl_id: must be 1 to {SCL_ID_OCTETS_MAX} bytes long and not contain /, ? or #"
+            )));
         }
         if M2mNodeId::parse(&scl).is_some_and(|other| other != node) {
             return Ok(Err(format!("scl_id: {scl} is the id of another node")));
@@ -217,7 +219,9 @@ impl<R: Records> Ledger<'_, R> {
             return Ok(OutcomeKind::Taken(true));
         }
         if !self.make_room(node)? {
-            return Ok(refused(format!("the node already has the maximum of {KMRS_MAX} active root keys: revoke one")));
+            return Ok(refused(format!(
+                "the node already has the maximum of {KMRS_MAX} active root keys: revoke one"
+            )));
         }
         of_node = match self.named(node, of_node, add.bind.as_ref())? {
             Ok(named) => named,

@@ -23,7 +23,10 @@ impl Inner {
     pub(super) async fn import(&self, import: v1::ImportKeys) -> Result<v1::ImportedKeys, KeysError> {
         let v1::ImportKeys { keys, source } = import;
         if keys.len() > IMPORT_MAX {
-            return Err(KeysError::Refused(format!("an import can contain at most {IMPORT_MAX} keys, not {}", keys.len())));
+            return Err(KeysError::Refused(format!(
+                "an import can contain at most {IMPORT_MAX} keys, not {}",
+                keys.len()
+            )));
         }
         let mut refused = Vec::with_capacity(keys.len());
         for key in keys {

@@ -1,7 +1,7 @@
 //! The replica of the key group: applies commands record by record and keeps the newest revocations in memory.
 
 use super::{
-    closures::{RevocationHistory, NONE_YET},
+    closures::{NONE_YET, RevocationHistory},
     ledger::{self, Records, find},
     storage_keys,
 };

@@ -23,18 +23,18 @@ struct Bench {
     keys: Keys,
 }
 
-fn kek(octet: u8) -> String {
-    format!("{octet:02x}").repeat(32)
+fn kek(byte: u8) -> String {
+    format!("{byte:02x}").repeat(32)
 }
 
 impl Bench {
     async fn start(folder: TempDir, newest: u8, older: &[u8]) -> Bench {
-        let file = |octet: u8| {
-            let file = folder.path().join(format!("kek-{octet}"));
-            fs::write(&file, kek(octet)).unwrap();
+        let file = |byte: u8| {
+            let file = folder.path().join(format!("kek-{byte}"));
+            fs::write(&file, kek(byte)).unwrap();
             file
         };
-        let older: Vec<_> = older.iter().map(|octet| file(*octet)).collect();
+        let older: Vec<_> = older.iter().map(|byte| file(*byte)).collect();
         let mut config = Config::new(folder.path().join("audit.jsonl"));
         config.kek = Some(Arc::new(FileKeys::read(&file(newest), &older).unwrap()));
         let store = Store::open(&folder.path().join("data"), banyan_storage::Config::default()).unwrap();
@@ -117,13 +117,13 @@ impl Bench {
 }
 
 /// Returns true if a byte string occurs in any file below a directory.
-fn occurs_in(folder: &Path, octets: &[u8]) -> bool {
-    fs::read_dir(folder).unwrap().any(|entry| {
+fn occurs_in(dir: &Path, bytes: &[u8]) -> bool {
+    fs::read_dir(dir).unwrap().any(|entry| {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            occurs_in(&path, octets)
+            occurs_in(&path, bytes)
         } else {
-            fs::read(&path).unwrap().windows(octets.len()).any(|window| window == octets)
+            fs::read(&path).unwrap().windows(bytes.len()).any(|window| window == bytes)
         }
     })
 }
@@ -165,22 +165,22 @@ async fn a_key_lives_from_its_bootstrap_to_its_revocation() {
     for what in ["bootstrap", "connection", "export", "revoke", "resolve"] {
         assert!(told.contains(&format!("\"what\":\"{what}\"")), "{what}: {told}");
     }
-    let folder = bench.stop().await;
+    let dir = bench.stop().await;
     for secret in [&KMR, &KMC] {
-        assert!(!occurs_in(folder.path(), secret));
-        let hex: String = secret.iter().map(|octet| format!("{octet:02x}")).collect();
-        assert!(!occurs_in(folder.path(), hex.as_bytes()));
+        assert!(!occurs_in(dir.path(), secret));
+        let hex: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert!(!occurs_in(dir.path(), hex.as_bytes()));
     }
-    assert!(occurs_in(folder.path(), NODE.0.as_slice()), "the files were looked at");
+    assert!(occurs_in(dir.path(), NODE.0.as_slice()), "the files were looked at");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_survive_a_restart_and_another_key_encryption_key() {
     let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
     bench.bootstrap().await.unwrap();
-    let folder = bench.stop().await;
+    let dir = bench.stop().await;
 
-    let bench = Bench::start(folder, 2, &[1]).await;
+    let bench = Bench::start(dir, 2, &[1]).await;
     assert!(bench.resolve(&NODE.0).await.is_some());
     let newest = bench.keys.inner.config.kek.as_ref().unwrap().id();
     eventually(Duration::from_secs(30), async || {
@@ -188,9 +188,9 @@ async fn keys_survive_a_restart_and_another_key_encryption_key() {
         (key.kek == newest).then_some(()).ok_or("not wrapped anew")
     })
     .await;
-    let folder = bench.stop().await;
+    let dir = bench.stop().await;
 
-    let bench = Bench::start(folder, 2, &[]).await;
+    let bench = Bench::start(dir, 2, &[]).await;
     assert!(bench.resolve(&NODE.0).await.is_some(), "the older one is not needed any more");
 }
 

@@ -96,7 +96,7 @@ impl Inner {
     fn token_named(&self, name: &str) -> Result<v1::ListedToken, KeysError> {
         let refused = |why: &str| Err(KeysError::Refused(format!("{name:?} {why}")));
         let digits = name.to_ascii_lowercase();
-        let is_digits = digits.len() >= DIGITS_MIN && digits.bytes().all(|octet| octet.is_ascii_hexdigit());
+        let is_digits = digits.len() >= DIGITS_MIN && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
         if name.is_empty() {
             return refused("is empty: specify a token's label or the start of its digest");
         }
@@ -112,7 +112,9 @@ impl Inner {
         match (tokens.pop(), tokens.is_empty()) {
             (Some(token), true) => Ok(token),
             (Some(_), false) => refused("matches several tokens: specify more digits of the digest"),
-            (None, _) => refused(&format!("matches no token: specify a label or at least the first {DIGITS_MIN} digits of a digest")),
+            (None, _) => refused(&format!(
+                "matches no token: specify a label or at least the first {DIGITS_MIN} digits of a digest"
+            )),
         }
     }
 

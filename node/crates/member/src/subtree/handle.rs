@@ -156,10 +156,10 @@ impl ShardHandle {
     }
 
     pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, ShardError> {
-        let (answer, answered) = oneshot::channel();
+        let (response, answered) = oneshot::channel();
         self.inner.group.propose(command, move |outcome| {
             // The caller may have stopped waiting.
-            let _ = answer.send(outcome);
+            let _ = response.send(outcome);
         });
         match answered.await {
             Ok(outcome) => outcome_of(outcome),

@@ -9,7 +9,11 @@ use crate::{
 /// Removes the delivered entries. If that empties the queue, also removes its counter, except for the queue of an
 /// existing subscription, of a dependent (the counter records the dependent), or of a root collection (sclBase's
 /// subtree stores the last sequence number that it received).
-pub(super) fn acknowledge<V: TreeView>(writer: &mut CommandContext<'_, V>, queue: &Path, up_to: u64) -> Answer<V> {
+pub(super) fn acknowledge<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    queue: &Path,
+    up_to: u64,
+) -> Answer<V> {
     let entries_remain = queue::remove_until(writer, queue, up_to)?;
     if let Some(place) = deferred::answered(queue).filter(|_| !entries_remain) {
         super::deferred::handle_delivery(writer, &place)?;

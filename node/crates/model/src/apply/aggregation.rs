@@ -63,20 +63,21 @@ pub(super) fn collect<V: TreeView>(
         return Ok(Err(Refusal::not_found()));
     }
     let notifies = aggregation::with_subscription_defaults(message, &subscription);
-    let octets: u64 = notifies.iter().map(channel::octets).sum();
+    let bytes: u64 = notifies.iter().map(channel::octets).sum();
     let waiting = aggregation::waiting(&writer.staged, path)?;
     let entries = waiting.entries.saturating_add(notifies.len() as u64);
-    let is_full = entries > limits.entries_max || waiting.octets.saturating_add(octets) > limits.octets_max;
+    let is_full = entries > limits.entries_max || waiting.octets.saturating_add(bytes) > limits.octets_max;
     if waiting.entries > 0 && is_full {
         return Ok(Ok(ResponsePrimitive {
-            info: "the aggregation is full: its receiver is not accepting the queued notifications".to_owned(),
+            info: "the aggregation is full: its receiver is not accepting the queued notifications"
+                .to_owned(),
             retry_after_ms: Some(FULL_RETRY_AFTER_MS),
             ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
         }));
     }
     let mut octets_before = waiting.octets_before;
     for notify in notifies {
-        let octets = channel::octets(&notify);
+        let bytes = channel::octets(&notify);
         let message = Message::Notify {
             contact: aggregation::receiver(&subscription).to_owned(),
             creator: Some(subscription.creator.clone()),
@@ -84,7 +85,7 @@ pub(super) fn collect<V: TreeView>(
             hops: writer.hops,
             notification: Notification::Member { notify, octets_before },
         };
-        octets_before += octets;
+        octets_before += bytes;
         queue::enqueue(writer, path, message, subscription.representation.datetime("delayTolerance"))?;
     }
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))

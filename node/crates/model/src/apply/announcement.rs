@@ -104,7 +104,11 @@ pub(super) fn handle_outcome<V: TreeView>(
     Ok(Ok(ok))
 }
 
-fn is_to_be_announced<V: TreeView>(writer: &CommandContext<'_, V>, path: &Path, scl: &str) -> Result<bool, V::Error> {
+fn is_to_be_announced<V: TreeView>(
+    writer: &CommandContext<'_, V>,
+    path: &Path,
+    scl: &str,
+) -> Result<bool, V::Error> {
     let resource = writer.tree().resource(path)?;
     Ok(resource.is_some_and(|resource| wish(writer.scl, &resource.representation).iter().any(|id| id == scl)))
 }

@@ -31,9 +31,9 @@ pub(super) fn enqueue<V: TreeView>(
         Some(state) => state,
         None => ChannelState { next: queue::first_sequence(writer.at), waiting: 0, octets: 0 },
     };
-    let octets = channel::octets(message);
+    let bytes = channel::octets(message);
     let is_full =
-        state.waiting >= limits.entries_max || state.octets.saturating_add(octets) > limits.octets_max;
+        state.waiting >= limits.entries_max || state.octets.saturating_add(bytes) > limits.octets_max;
     if state.waiting > 0 && is_full {
         return Ok(Ok(ResponsePrimitive {
             info: "the channel is full: its owner is not polling".to_owned(),
@@ -45,7 +45,7 @@ pub(super) fn enqueue<V: TreeView>(
     writer.staged.put_new(Key::queued(path, state.next), Record::Queued(queued));
     state.next += 1;
     state.waiting += 1;
-    state.octets += octets;
+    state.octets += bytes;
     writer.staged.put(Key::channel(path), Record::Channel(state));
     writer.effect(Effect::ChannelChanged(path.clone()));
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))

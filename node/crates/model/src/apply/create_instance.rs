@@ -7,7 +7,7 @@ use super::{
     instances::{self, Limits},
     measured, name,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, CommandContext, conflict},
+    writer::{CommandContext, INSTANCES, conflict},
 };
 use crate::{
     Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value, forwarded,
@@ -132,10 +132,10 @@ pub(super) fn add<V: TreeView>(
 
     let due_before = instances::due(writer, container, &state, &limits)?;
     let with_content = readings.is_none_or(|readings| !readings.once);
-    let mut answer =
+    let mut response =
         represent::stored_instance(writer.scl, container, &instance, StatusCode::Created, with_content);
     if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
-        answer.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
+        response.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
     }
     let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
     let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
@@ -159,5 +159,5 @@ pub(super) fn add<V: TreeView>(
     if let Some(view) = event_view {
         event::notify_all(writer, container, EventKind::ChildCreated, &view, &[])?;
     }
-    Ok(Ok(answer))
+    Ok(Ok(response))
 }

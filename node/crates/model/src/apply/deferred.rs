@@ -78,7 +78,7 @@ pub(super) fn handle_answer<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     place: &Path,
     sequence: u64,
-    answer: &Bytes,
+    reply: &Bytes,
 ) -> Answer<V> {
     let response = Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)));
     if writer.staged.get(&Key::outbox(place, sequence))?.is_none() {
@@ -87,7 +87,7 @@ pub(super) fn handle_answer<V: TreeView>(
     queue::drop_queue(writer, place)?;
     let Some(mut record) = deferred::find(&writer.staged, place)? else { return response };
     let before = record.octets;
-    let after = answer.len() as u64;
+    let after = reply.len() as u64;
     if let Some(forwarding) = &record.forwarding {
         writer.staged.delete(Key::lane(place, &forwarding.target, forwarding.rcat, record.number));
         update_category_totals(writer, place, forwarding.rcat, (0, 1), (0, before))?;
@@ -99,7 +99,7 @@ pub(super) fn handle_answer<V: TreeView>(
     let next = totals.of_shard.next;
     totals.write_updated(writer, place, (0, 0), (after, before), next);
     record.octets = after;
-    record.answer = Some(answer.clone());
+    record.answer = Some(reply.clone());
     match deferred::answers(place).filter(|_| record.contact.is_some()) {
         Some(queue) => {
             writer.staged.put(Key::deferred(place), Record::Deferred(record));
@@ -111,7 +111,10 @@ pub(super) fn handle_answer<V: TreeView>(
 }
 
 /// Handles a response that was delivered or is permanently undeliverable: keeps it for retries of the request.
-pub(super) fn handle_delivery<V: TreeView>(writer: &mut CommandContext<'_, V>, place: &Path) -> Result<(), V::Error> {
+pub(super) fn handle_delivery<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    place: &Path,
+) -> Result<(), V::Error> {
     if let Some(record) = deferred::find(&writer.staged, place)?.filter(|record| record.expires.is_none()) {
         keep(writer, place, record);
     }
@@ -147,11 +150,13 @@ pub(super) fn forget<V: TreeView>(
 
 /// Returns the rejection if the request would exceed the limits. An entity with no stored requests may send a request
 /// of any size.
-fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -> Option<ResponsePrimitive> {
+fn full(totals: &RequestTotals, bytes: u64, limits: QueueLimits, owner: &str) -> Option<ResponsePrimitive> {
     let RequestTotals { entries, octets: octets_before, .. } = totals;
-    let octets_after = octets_before.saturating_add(octets);
+    let octets_after = octets_before.saturating_add(bytes);
     let info = if *entries >= limits.entries_max {
-        format!("X-etsi-correlationID: {entries} asynchronous requests {owner} are stored, which is the limit")
+        format!(
+            "X-etsi-correlationID: {entries} asynchronous requests {owner} are stored, which is the limit"
+        )
     } else if *entries > 0 && octets_after > limits.octets_max {
         let octets_max = limits.octets_max;
         format!(
@@ -167,17 +172,17 @@ fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -
     })
 }
 
-/// Updates the totals of a category. `entries` and `octets` are pairs of (added, removed).
+/// Updates the totals of a category. `entries` and `bytes` are pairs of (added, removed).
 fn update_category_totals<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     place: &Path,
     rcat: Rcat,
     entries: (u64, u64),
-    octets: (u64, u64),
+    bytes: (u64, u64),
 ) -> Result<(), V::Error> {
     for key in [Key::stored_of_entity(place, rcat), Key::stored_of_shard(rcat)] {
         let totals = deferred::kept(&writer.staged, &key)?.unwrap_or_default();
-        let totals = updated_totals(totals, entries, octets);
+        let totals = updated_totals(totals, entries, bytes);
         match totals.entries {
             0 => writer.staged.delete(key),
             _ => writer.staged.put(key, Record::Kept(totals)),
@@ -186,10 +191,10 @@ fn update_category_totals<V: TreeView>(
     Ok(())
 }
 
-fn updated_totals(totals: RequestTotals, entries: (u64, u64), octets: (u64, u64)) -> RequestTotals {
+fn updated_totals(totals: RequestTotals, entries: (u64, u64), bytes: (u64, u64)) -> RequestTotals {
     RequestTotals {
         entries: (totals.entries + entries.0).saturating_sub(entries.1),
-        octets: (totals.octets + octets.0).saturating_sub(octets.1),
+        octets: (totals.octets + bytes.0).saturating_sub(bytes.1),
         next: totals.next,
     }
 }
@@ -208,16 +213,16 @@ impl Totals {
         })
     }
 
-    /// Writes the updated totals. `entries` and `octets` are pairs of (added, removed).
+    /// Writes the updated totals. `entries` and `bytes` are pairs of (added, removed).
     fn write_updated<V: TreeView>(
         self,
         writer: &mut CommandContext<'_, V>,
         place: &Path,
         entries: (u64, u64),
-        octets: (u64, u64),
+        bytes: (u64, u64),
         next: u64,
     ) {
-        let updated = |totals, next| RequestTotals { next, ..updated_totals(totals, entries, octets) };
+        let updated = |totals, next| RequestTotals { next, ..updated_totals(totals, entries, bytes) };
         let of_entity = updated(self.of_entity, 0);
         match of_entity.entries {
             0 => writer.staged.delete(Key::kept_of_entity(place)),

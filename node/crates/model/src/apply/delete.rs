@@ -5,7 +5,7 @@ use super::{
     instances::{self, Limits},
     online,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, CommandContext, expiry, instances_of},
+    writer::{CommandContext, INSTANCES, expiry, instances_of},
 };
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, channel, conditions,
@@ -82,7 +82,10 @@ pub(super) fn delete_instance<V: TreeView>(
 
 /// Removes a resource other than a subscription, with everything below it. Subscribers there are notified with
 /// STATUS_DELETED; the queues outlive their subscriptions until they are acknowledged.
-pub(super) fn remove<V: TreeView>(writer: &mut CommandContext<'_, V>, resource: &Resource) -> Result<(), V::Error> {
+pub(super) fn remove<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    resource: &Resource,
+) -> Result<(), V::Error> {
     let path = &resource.path;
     event::child(writer, EventKind::ChildDeleted, resource)?;
     let mut keys = Vec::new();

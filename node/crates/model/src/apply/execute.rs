@@ -37,7 +37,10 @@ fn cancel<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Answe
     };
     match instance.representation.text("execStatus") {
         Some("FINISHED") => {
-            return Ok(Err(Refusal::new(StatusCode::Forbidden, "execStatus: a FINISHED execInstance cannot be canceled")));
+            return Ok(Err(Refusal::new(
+                StatusCode::Forbidden,
+                "execStatus: a FINISHED execInstance cannot be canceled",
+            )));
         }
         Some("CANCELLING") => {}
         _ => {
@@ -56,7 +59,10 @@ fn begin<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path, attribute
     let parent = path.parent().unwrap_or_default();
     let Some(mut reporting) = writer.tree().resource(&parent)? else { return Ok(Err(Refusal::not_found())) };
     let Some(status) = action_status(reporting.representation.resource_type) else {
-        return Ok(Err(Refusal::attribute(attribute, "the parent resource has no status attribute for this action")));
+        return Ok(Err(Refusal::attribute(
+            attribute,
+            "the parent resource has no status attribute for this action",
+        )));
     };
     let action = Value::Text(writer.scl.address(&path.child(attribute)));
     let running =

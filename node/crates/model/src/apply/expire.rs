@@ -6,7 +6,7 @@ use super::{
     instances::{self, Limits},
     reply, subscription,
     subscription::ResourceChange,
-    writer::{SubscriptionTarget, CommandContext},
+    writer::{CommandContext, SubscriptionTarget},
 };
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView,
@@ -75,7 +75,11 @@ pub fn next_due<V: TreeView>(view: &V) -> Result<Option<Timestamp>, V::Error> {
     Ok(next.into_iter().chain(forgotten).min())
 }
 
-fn expire_one<V: TreeView>(writer: &mut CommandContext<'_, V>, at: Timestamp, path: &Path) -> Result<(), V::Error> {
+fn expire_one<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    at: Timestamp,
+    path: &Path,
+) -> Result<(), V::Error> {
     if crate::deferred::is_place(path) {
         return deferred::forget(writer, at, path);
     }

@@ -1,6 +1,6 @@
 //! The instances of one container: limits, eviction, and the references to the oldest and latest instance.
 
-use super::writer::{INSTANCES, InstanceRemoval, CommandContext};
+use super::writer::{CommandContext, INSTANCES, InstanceRemoval};
 use crate::{
     Path, Representation, Timestamp, TreeView, Value,
     key::{Key, Range},
@@ -124,7 +124,11 @@ pub(super) fn take<V: TreeView>(
 }
 
 /// Returns the sequence number of the first instance in a range.
-fn first<V: TreeView>(writer: &CommandContext<'_, V>, range: &Range, reverse: bool) -> Result<Option<u64>, V::Error> {
+fn first<V: TreeView>(
+    writer: &CommandContext<'_, V>,
+    range: &Range,
+    reverse: bool,
+) -> Result<Option<u64>, V::Error> {
     let mut sequence = None;
     writer.staged.scan(range, reverse, &mut |key, _| {
         sequence = Key::number(key);

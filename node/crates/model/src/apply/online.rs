@@ -8,7 +8,10 @@ use crate::{Path, ResourceType, TreeView, Value, record::Resource, route};
 
 /// Updates the scl after one of its m2mPocs was created, changed or deleted. Reads all its m2mPocs, whose number is
 /// limited by a quota.
-pub(super) fn refresh<V: TreeView>(writer: &mut CommandContext<'_, V>, m2m_pocs: &Path) -> Result<(), V::Error> {
+pub(super) fn refresh<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    m2m_pocs: &Path,
+) -> Result<(), V::Error> {
     let Some(path) = m2m_pocs.parent() else { return Ok(()) };
     let Some(mut scl) = writer.tree().resource(&path)? else { return Ok(()) };
     let pocs = writer.tree().children(m2m_pocs)?;

@@ -16,7 +16,10 @@ pub(super) fn patch<V: TreeView>(
 ) -> Answer<V> {
     let Some(before) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
     if before.representation.resource_type != changes.resource_type {
-        return Ok(Err(Refusal::new(StatusCode::BadRequest, "the body does not have the type of the addressed resource")));
+        return Ok(Err(Refusal::new(
+            StatusCode::BadRequest,
+            "the body does not have the type of the addressed resource",
+        )));
     }
     let mut after = before.clone();
     after.representation.patch(changes);

@@ -76,7 +76,10 @@ pub(super) fn remove_until<V: TreeView>(
 }
 
 /// Removes a queue with its counter.
-pub(super) fn drop_queue<V: TreeView>(writer: &mut CommandContext<'_, V>, queue: &Path) -> Result<(), V::Error> {
+pub(super) fn drop_queue<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    queue: &Path,
+) -> Result<(), V::Error> {
     remove_until(writer, queue, u64::MAX)?;
     let counter = Key::outbox_next(queue);
     if writer.tree().pointer(&counter)?.is_some() {

@@ -95,7 +95,10 @@ pub(super) fn remember<V: TreeView>(
 }
 
 /// Restarts a session's idle time.
-pub(super) fn restart_idle_time<V: TreeView>(writer: &mut CommandContext<'_, V>, id: u64) -> Result<(), V::Error> {
+pub(super) fn restart_idle_time<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    id: u64,
+) -> Result<(), V::Error> {
     if let Some(SessionRecord { acked_below, highest, .. }) = session(&writer.staged, id)? {
         let record = Record::Session { last_used: writer.at, acked_below, highest };
         writer.staged.put(Key::session(id), record);

@@ -4,7 +4,7 @@
 //! With an attributeAccessor, a notification carries only the selected part, and is sent only if the command changed
 //! that part. If the accessor no longer selects anything, the subscription is terminated.
 
-use super::writer::{SubscriptionTarget, CommandContext};
+use super::writer::{CommandContext, SubscriptionTarget};
 use crate::{
     Body, Representation, Scl, StatusCode, Timestamp, TreeView, Value, conditions,
     filter::FilterCriteria,

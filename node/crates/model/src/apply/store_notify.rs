@@ -66,7 +66,9 @@ pub(super) fn store_notify<V: TreeView>(
 
 fn name<'a>(id: &'a str, state: &InstancesState) -> InstanceName<'a> {
     match instance_sequence(id) {
-        Some(sequence) if (state.next..ADOPTED_SEQUENCE_LIMIT).contains(&sequence) => InstanceName::At(sequence),
+        Some(sequence) if (state.next..ADOPTED_SEQUENCE_LIMIT).contains(&sequence) => {
+            InstanceName::At(sequence)
+        }
         Some(_) => InstanceName::ByContainer,
         None if is_reserved(id) => InstanceName::ByContainer,
         None => InstanceName::Chosen(id),

@@ -15,7 +15,7 @@ pub(super) mod event;
 use super::{
     Answer, Effect, queue,
     resource_change::{NotifyDecision, notify_decision},
-    writer::{EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget, CommandContext},
+    writer::{CommandContext, EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget},
 };
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView, admit, aggregation,
@@ -110,7 +110,10 @@ pub(super) fn end<V: TreeView>(
     }
 }
 
-fn unindex_subscription<V: TreeView>(writer: &mut CommandContext<'_, V>, subscription: &Path) -> Result<(), V::Error> {
+fn unindex_subscription<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: &Path,
+) -> Result<(), V::Error> {
     for keys in [
         right_entries(&writer.before(), subscription)?,
         // The subscription may have been created by this very command.
@@ -123,7 +126,10 @@ fn unindex_subscription<V: TreeView>(writer: &mut CommandContext<'_, V>, subscri
 
 /// Updates the index after a change of the accessRight that governs the resource at this path and those of its
 /// collections that have no accessRightID.
-pub(super) fn reindex_subscriptions<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Result<(), V::Error> {
+pub(super) fn reindex_subscriptions<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    path: &Path,
+) -> Result<(), V::Error> {
     for watched in [path.clone(), path.child(INSTANCES), path.child(EXEC_INSTANCES)] {
         let count = match writer.subscription_target(&watched)? {
             Some(SubscriptionTarget::Resource(resource)) => resource.subscriptions,

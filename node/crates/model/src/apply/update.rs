@@ -5,7 +5,7 @@ use super::{
     instances::{self, Limits},
     online,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, CommandContext},
+    writer::{CommandContext, INSTANCES},
 };
 use crate::{
     Path, Refusal, Representation, ResourceType, ResponsePrimitive, TreeView, Value, conditions,
@@ -35,7 +35,10 @@ pub(super) fn update<V: TreeView>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     if before.representation.resource_type != representation.resource_type {
-        return Ok(Err(Refusal::new(StatusCode::BadRequest, "the body does not have the type of the addressed resource")));
+        return Ok(Err(Refusal::new(
+            StatusCode::BadRequest,
+            "the body does not have the type of the addressed resource",
+        )));
     }
     let mut after = before.clone();
     for attribute in representation.resource_type.def().attributes {

@@ -171,7 +171,12 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
     }
 
     /// Moves an entry of the expiry index.
-    pub(super) fn reschedule_expiry(&mut self, path: &Path, before: Option<Timestamp>, after: Option<Timestamp>) {
+    pub(super) fn reschedule_expiry(
+        &mut self,
+        path: &Path,
+        before: Option<Timestamp>,
+        after: Option<Timestamp>,
+    ) {
         if before == after {
             return;
         }

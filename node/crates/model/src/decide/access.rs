@@ -454,8 +454,9 @@ impl<E> RightsCheck<'_, E> {
                 let group = resource.filter(|resource| resource.resource_type == ResourceType::Group);
                 Ok(group.is_some_and(|group| {
                     let mut members = group::members(&group).iter();
-                    members
-                        .any(|member| canonical(self.scl, &resolve_reference(self.scl, holder, member)) == self.entity)
+                    members.any(|member| {
+                        canonical(self.scl, &resolve_reference(self.scl, holder, member)) == self.entity
+                    })
                 }))
             }
             Some("scls") => Ok(match self.link(holder)? {

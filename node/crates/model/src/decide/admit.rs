@@ -587,7 +587,9 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
                     let target = Target::MembersContent { group: stored, suffix: rest.to_vec() };
                     Some(TargetMethods { target, methods: Methods::Every })
                 }
-                Some((endpoint, [])) if channel::is_channel(resource_type) && endpoint == channel::CONTACT => {
+                Some((endpoint, []))
+                    if channel::is_channel(resource_type) && endpoint == channel::CONTACT =>
+                {
                     Some(TargetMethods {
                         target: Target::Contact { channel: stored },
                         methods: Methods::NotifyOnly,
@@ -599,7 +601,9 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
                     let target = Target::Answer { channel: stored };
                     Some(TargetMethods { target, methods: Methods::NotifyOnly })
                 }
-                Some((endpoint, [])) if aggregation::is_aggregation(&stored) && endpoint == aggregation::ENDPOINT => {
+                Some((endpoint, []))
+                    if aggregation::is_aggregation(&stored) && endpoint == aggregation::ENDPOINT =>
+                {
                     Some(TargetMethods {
                         target: Target::Contact { channel: stored },
                         methods: Methods::NotifyOnly,

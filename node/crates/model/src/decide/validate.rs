@@ -304,7 +304,9 @@ impl Write<'_> {
                 Ok(Operation::Enqueue { channel: channel.clone(), message, limits })
             }
             (Method::Execute, target) => self.execute(request.body, target),
-            (Method::Retrieve, _) => Err(Refusal::new(StatusCode::BadRequest, "RETRIEVE is not a write method")),
+            (Method::Retrieve, _) => {
+                Err(Refusal::new(StatusCode::BadRequest, "RETRIEVE is not a write method"))
+            }
             // `admit` rejects all other combinations.
             _ => Err(Refusal::new(StatusCode::MethodNotAllowed, "no such method on this resource")),
         }

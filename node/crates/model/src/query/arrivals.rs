@@ -61,7 +61,7 @@ pub fn arrivals<V: TreeView>(
 ) -> Result<Option<ArrivalsPage>, V::Error> {
     let mut page = ArrivalsPage::default();
     let Some(state) = Tree::new(view, scl).instances(container)? else { return Ok(None) };
-    let mut octets = 0;
+    let mut bytes = 0;
     let mut corrupt = None;
     let range = Range::instances(container, from.max(state.oldest), state.next);
     view.scan(&range, false, &mut |key, record| {
@@ -69,11 +69,11 @@ pub fn arrivals<V: TreeView>(
             corrupt = Some(view.corrupt(key));
             return ControlFlow::Break(());
         };
-        if page.instances.len() >= INSTANCES_MAX || octets >= BYTES_MAX {
+        if page.instances.len() >= INSTANCES_MAX || bytes >= BYTES_MAX {
             page.next = Some(instance.sequence);
             return ControlFlow::Break(());
         }
-        octets += instance.content_size;
+        bytes += instance.content_size;
         page.retained.extend(instance.is_retained.then_some(instance.sequence));
         page.instances.push(as_arrived(instance));
         ControlFlow::Continue(())

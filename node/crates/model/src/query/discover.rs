@@ -77,7 +77,10 @@ impl Search {
     /// The error names the invalid parameter.
     pub fn new(scl: &Scl, criteria: &FilterCriteria) -> Result<Search, Refusal> {
         if let Some(max_size) = criteria.max_size.filter(|max_size| *max_size <= 0) {
-            return Err(Refusal::attribute("maxSize", format_args!("must be greater than 0, got {max_size}")));
+            return Err(Refusal::attribute(
+                "maxSize",
+                format_args!("must be greater than 0, got {max_size}"),
+            ));
         }
         let prefix = match criteria.search_prefix.as_deref().map(str::trim) {
             None | Some("") => Path::scl_base(),

@@ -56,7 +56,10 @@ pub fn page(place: &ListPlace, members: Vec<Member>, next: Option<ListPlace>) ->
 
 /// Returns the error for a listing that is too long, for issuers that cannot request pages.
 pub fn too_long(max: impl std::fmt::Display) -> Refusal {
-    Refusal::new(StatusCode::Forbidden, format!("the member list exceeds the limit of {max} for one response"))
+    Refusal::new(
+        StatusCode::Forbidden,
+        format!("the member list exceeds the limit of {max} for one response"),
+    )
 }
 
 /// Joins the pages of all shards, each with up to `share` members after the same name, into one page of a root
@@ -76,14 +79,14 @@ pub fn joined(parts: Vec<Vec<Member>>, share: usize) -> Members {
 }
 
 /// Sets the lists of members in a root collection's representation.
-pub fn put_members(answer: &mut ResponsePrimitive, members: Vec<Member>) {
+pub fn put_members(response: &mut ResponsePrimitive, members: Vec<Member>) {
     let of = |member_type: ResourceType| -> Value {
         let members_of_type = members.iter().filter(|(resource_type, _)| *resource_type == member_type);
         Value::References(
             members_of_type.map(|(_, reference): &(_, NamedReference)| reference.clone()).collect(),
         )
     };
-    match &mut answer.body {
+    match &mut response.body {
         Body::Representation(collection) => {
             for (name, member_type) in lists(collection.resource_type, None) {
                 collection.set(name, of(member_type));

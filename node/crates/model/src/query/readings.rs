@@ -115,7 +115,7 @@ impl<V: TreeView> Search<'_, V> {
     fn on_time(&self) -> Result<(Vec<Instance>, Option<Rank>), V::Error> {
         let (mut from, mut to) = self.arrivals()?;
         let mut instances = Vec::new();
-        let mut octets = 0;
+        let mut bytes = 0;
         let mut end = None;
         while from < to {
             let mut late_run = 0;
@@ -143,10 +143,10 @@ impl<V: TreeView> Search<'_, V> {
                 if !self.selects(span, instance.sequence) {
                     return ControlFlow::Continue(());
                 }
-                if instances.len() >= self.instances_max || octets >= self.octets_max {
+                if instances.len() >= self.instances_max || bytes >= self.octets_max {
                     end = Some(self.rank(self.place(span, instance.sequence)));
                 }
-                octets += instance.content_size;
+                bytes += instance.content_size;
                 instances.push(instance);
                 if end.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
@@ -247,11 +247,11 @@ impl<V: TreeView> Search<'_, V> {
     /// Merges the on-time and late instances into one page.
     fn merge(&self, on_time: Vec<Instance>, late: BTreeMap<Rank, u64>) -> Result<ReadingsPage, V::Error> {
         let mut page = ReadingsPage::default();
-        let mut octets = 0;
+        let mut bytes = 0;
         let mut on_time = on_time.into_iter().peekable();
         let mut late = late.into_iter().peekable();
         while on_time.peek().is_some() || late.peek().is_some() {
-            if page.instances.len() >= self.instances_max || octets >= self.octets_max {
+            if page.instances.len() >= self.instances_max || bytes >= self.octets_max {
                 let place = |last: &MeasuredInstance| self.place(last.measured(), last.sequence);
                 page.next = page.instances.last().map(place);
                 break;
@@ -268,7 +268,7 @@ impl<V: TreeView> Search<'_, V> {
                 }
                 (None, None) => break,
             };
-            octets += instance.content_size;
+            bytes += instance.content_size;
             page.instances.push(measured(instance));
         }
         Ok(page)

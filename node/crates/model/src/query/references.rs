@@ -112,7 +112,7 @@ fn present<V: TreeView>(
     let to = state.next.min(up_to.saturating_add(1));
     let all = Range::instances(container, state.oldest, to);
     let mut newest = Vec::new();
-    let mut octets = 0_u64;
+    let mut bytes = 0_u64;
     let mut visited = 0_usize;
     let mut corrupt = None;
     tree.view.scan(&all, true, &mut |key, record| {
@@ -122,8 +122,8 @@ fn present<V: TreeView>(
         };
         visited += 1;
         if criteria.selects(&instance) {
-            octets = octets.saturating_add(listing::cost(&instance, !criteria.meta_data_only));
-            if octets > NOTIFY_BYTES_MAX && !newest.is_empty() {
+            bytes = bytes.saturating_add(listing::cost(&instance, !criteria.meta_data_only));
+            if bytes > NOTIFY_BYTES_MAX && !newest.is_empty() {
                 return ControlFlow::Break(());
             }
             newest.push(instance);

@@ -24,8 +24,8 @@ fn ask(memory: &Memory, target: &str, change: impl FnOnce(&mut RequestPrimitive)
 
 /// Returns the contents of the instances that a filter selects.
 fn selected(memory: &Memory, filter: FilterCriteria) -> Result<String, StatusCode> {
-    let answer = ask(memory, &format!("{C}/contentInstances"), |request| request.filter = Ok(filter));
-    let Body::Representation(collection) = answer.body else { return Err(answer.status) };
+    let response = ask(memory, &format!("{C}/contentInstances"), |request| request.filter = Ok(filter));
+    let Body::Representation(collection) = response.body else { return Err(response.status) };
     let Some(Value::Struct(list)) = collection.get("contentInstanceCollection") else { panic!("no list") };
     let mut contents = Vec::new();
     for instance in list.all("contentInstance") {
@@ -92,14 +92,14 @@ fn a_listing_over_the_limit_is_rejected_with_a_hint() {
     for n in 0..=LISTED_INSTANCES_MAX {
         fixture::put_instance(&mut memory, C, None, i64::try_from(n).expect("small"), "x");
     }
-    let answer = ask(&memory, &format!("{C}/contentInstances"), |_| ());
-    assert_eq!(answer.status, StatusCode::Forbidden);
-    assert!(answer.info.contains("createdAfter"), "{}", answer.info);
+    let response = ask(&memory, &format!("{C}/contentInstances"), |_| ());
+    assert_eq!(response.status, StatusCode::Forbidden);
+    assert!(response.info.contains("createdAfter"), "{}", response.info);
     // Reading only the counters is not a listing.
-    let answer = ask(&memory, &format!("{C}/contentInstances/currentNrOfInstances"), |_| ());
+    let response = ask(&memory, &format!("{C}/contentInstances/currentNrOfInstances"), |_| ());
     let count = i64::try_from(LISTED_INSTANCES_MAX + 1).expect("small");
     let expected = Body::Attribute { name: "currentNrOfInstances".to_owned(), value: Value::Long(count) };
-    assert_eq!(answer.body, expected);
+    assert_eq!(response.body, expected);
     let filter = FilterCriteria { created_after: Some(Timestamp(9_998)), ..FilterCriteria::default() };
     assert_eq!(selected(&memory, filter).as_deref(), Ok("x x"));
 }
@@ -115,12 +115,12 @@ fn content_is_returned_raw() {
         ("two/content/textContent", Err(StatusCode::NotAcceptable)),
         ("two/content/other", Err(StatusCode::NotFound)),
     ] {
-        let answer = ask(&memory, &format!("{C}/contentInstances/{below}"), |_| ());
-        let found = match &answer.body {
+        let response = ask(&memory, &format!("{C}/contentInstances/{below}"), |_| ());
+        let found = match &response.body {
             Body::Raw { content_type, bytes } => {
                 Ok((content_type.as_str(), std::str::from_utf8(bytes).expect("text")))
             }
-            _ => Err(answer.status),
+            _ => Err(response.status),
         };
         assert_eq!(found, expected, "{below}");
     }
@@ -142,8 +142,8 @@ fn partial_addressing_returns_only_the_attribute() {
             Ok(Some(fixture::text("/m2m/applications/a/containers/c/contentInstances"))),
         ),
     ] {
-        let answer = ask(&memory, &format!("{C}/{below}"), |_| ());
-        let found = match (answer.status, answer.body) {
+        let response = ask(&memory, &format!("{C}/{below}"), |_| ());
+        let found = match (response.status, response.body) {
             (StatusCode::Ok, Body::Attribute { value, .. }) => Ok(Some(value)),
             (StatusCode::Ok, Body::None) => Ok(None),
             (status, _) => Err(status),
@@ -152,8 +152,8 @@ fn partial_addressing_returns_only_the_attribute() {
     }
     let accessor =
         FilterCriteria { attribute_accessor: Some("searchStrings".into()), ..FilterCriteria::default() };
-    let answer = ask(&memory, C, |request| request.filter = Ok(accessor));
-    assert_eq!(answer.body, Body::Attribute { name: "searchStrings".into(), value: list });
+    let response = ask(&memory, C, |request| request.filter = Ok(accessor));
+    assert_eq!(response.body, Body::Attribute { name: "searchStrings".into(), value: list });
 }
 
 #[test]
@@ -170,12 +170,12 @@ fn an_accessor_in_the_query_also_applies_to_an_instance() {
     ] {
         let filter =
             FilterCriteria { attribute_accessor: Some(accessor.into()), ..FilterCriteria::default() };
-        let answer =
+        let response =
             ask(&memory, &format!("{C}/contentInstances/{target}"), |request| request.filter = Ok(filter));
-        let found = match answer.body {
+        let found = match response.body {
             Body::Attribute { name, .. } => name,
             Body::Raw { content_type, .. } => content_type,
-            _ => format!("{:?}", answer.status),
+            _ => format!("{:?}", response.status),
         };
         assert_eq!(found, expected, "{target} {accessor}");
     }
@@ -195,8 +195,8 @@ fn responses_carry_validators_for_conditional_requests() {
         assert_eq!((again.status, again.body, again.etag), (StatusCode::NotModified, Body::None, Some(etag)));
     }
     let malformed = Refusal::attribute("createdAfter", "not an xs:dateTime");
-    let answer = ask(&memory, C, |request| request.filter = Err(malformed.clone()));
-    assert_eq!((answer.status, answer.info), (StatusCode::BadRequest, malformed.info));
+    let response = ask(&memory, C, |request| request.filter = Err(malformed.clone()));
+    assert_eq!((response.status, response.info), (StatusCode::BadRequest, malformed.info));
 }
 
 #[test]
@@ -245,10 +245,10 @@ fn members_of_root_collections_are_merged_from_parts() {
     assert_eq!(names(Some("a"), 1), ["b"]);
     assert!(names(Some("d"), 10).is_empty());
 
-    let mut answer = ask(&memory, "applications", |_| ());
+    let mut response = ask(&memory, "applications", |_| ());
     let listed = list_members(&memory, &scl, "applications", None, 10).expect("memory reads");
-    members::put_members(&mut answer, listed);
-    let Body::Representation(collection) = answer.body else { panic!("no representation") };
+    members::put_members(&mut response, listed);
+    let Body::Representation(collection) = response.body else { panic!("no representation") };
     let Some(Value::References(members)) = collection.get("applicationCollection") else { panic!("no list") };
     assert_eq!(members.iter().map(|m| m.id.as_str()).collect::<Vec<_>>(), ["a", "b", "d"]);
     assert_eq!(collection.get("applicationAnncCollection"), Some(&Value::References(Vec::new())));
@@ -260,16 +260,16 @@ fn paged(memory: &Memory, target: &str) -> (Vec<String>, usize) {
     let mut pages = 0;
     let mut listing = Listing::First;
     loop {
-        let answer = ask(memory, target, |request| request.listing = listing.clone());
+        let response = ask(memory, target, |request| request.listing = listing.clone());
         pages += 1;
-        let lists = match answer.body {
+        let lists = match response.body {
             Body::Representation(whole) => whole.attributes,
             Body::Attribute { name, value } => {
                 let Listing::From(place) = &listing else { panic!("an attribute first") };
                 assert_eq!(name, place.list);
                 vec![("list", value)]
             }
-            _ => panic!("{}", answer.info),
+            _ => panic!("{}", response.info),
         };
         let before = listed.len();
         for (name, value) in lists {
@@ -281,7 +281,7 @@ fn paged(memory: &Memory, target: &str) -> (Vec<String>, usize) {
             listed.extend(entries.iter().map(|entry| format!("{list} {}", entry.id)));
         }
         assert!(listed.len() - before <= members::PAGE.members);
-        match answer.next {
+        match response.next {
             Some(place) => listing = Listing::From(place),
             None => return (listed, pages),
         }

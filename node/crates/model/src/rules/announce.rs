@@ -14,12 +14,12 @@
 
 pub use crate::renamed::announce::*;
 
-mod response;
 mod plan;
+mod response;
 
 pub use crate::record::{Announcement, AnnouncementRecord, LiveAnnouncement};
-pub use response::{Verdict, is_doubtful, judge, verify};
 pub use plan::{Action, AnnouncementPlan, Step, absolute, plan};
+pub use response::{Verdict, is_doubtful, judge, verify};
 
 use crate::{
     Path, Representation, ResourceType, Scl, Value,

@@ -110,7 +110,8 @@ pub fn onward_id(scl: &str, shard: ShardId, place: &Path, deferred: &DeferredReq
 /// The correlationID belongs to a different request or entity.
 pub fn known(deferred: &DeferredRequest, entity: &Entity, digest: u64) -> Result<Option<Bytes>, Refusal> {
     if deferred.entity != entity.0 || deferred.digest != digest {
-        let info = "X-etsi-correlationID: is in use by a different request that is still stored; use a new value";
+        let info =
+            "X-etsi-correlationID: is in use by a different request that is still stored; use a new value";
         return Err(Refusal::new(StatusCode::Conflict, info));
     }
     Ok(deferred.answer.clone())
@@ -222,8 +223,8 @@ mod tests {
         assert_eq!(request.subtree(), Some(target.subtree()));
         request.correlation = Some(crate::primitive::Correlation { id: "1".to_owned(), contact: None });
         assert_eq!(request.subtree(), Some(home(&entity)));
-        let answer = crate::value::Struct { name: "ResponseNotify", fields: Vec::new() };
-        request.body = crate::Body::Message(answer);
+        let response = crate::value::Struct { name: "ResponseNotify", fields: Vec::new() };
+        request.body = crate::Body::Message(response);
         assert_eq!(request.subtree(), Some(target.subtree()), "a response is not an asynchronous request");
     }
 }

@@ -54,7 +54,8 @@ impl FilterCriteria {
     pub fn accessor(&self) -> Result<Vec<String>, Refusal> {
         let text = self.attribute_accessor.as_deref().unwrap_or_default().trim_matches('/');
         let path = Path::parse(text);
-        let malformed = || Refusal::attribute("attributeAccessor", "is not a valid path relative to the resource");
+        let malformed =
+            || Refusal::attribute("attributeAccessor", "is not a valid path relative to the resource");
         path.map(|path| path.segments().to_vec()).ok_or_else(malformed)
     }
 

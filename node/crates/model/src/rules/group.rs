@@ -40,7 +40,11 @@ pub fn check_suffix(group: &Representation, suffix: &[String]) -> Result<(), Ref
     if may_follow(member_type, suffix) {
         return Ok(());
     }
-    let why = format_args!("members of type {} have no child or attribute {}", member_type.name(), suffix.join("/"));
+    let why = format_args!(
+        "members of type {} have no child or attribute {}",
+        member_type.name(),
+        suffix.join("/")
+    );
     Err(Refusal::attribute(MEMBERS_CONTENT, why))
 }
 
@@ -123,7 +127,8 @@ pub fn distinct(scl: &Scl, group: Option<&Path>, members: &[String]) -> Result<V
 pub fn check_count(members: usize, max: Option<i64>) -> Result<(), Refusal> {
     match max.map(usize::try_from) {
         Some(Ok(max)) if members > max => {
-            let info = format!("members: the group would have {members} members, but maxNrOfMembers is {max}");
+            let info =
+                format!("members: the group would have {members} members, but maxNrOfMembers is {max}");
             Err(Refusal::new(StatusCode::Forbidden, info))
         }
         _ => Ok(()),

@@ -212,18 +212,18 @@ pub(crate) fn due(notification: &Notification, tolerance: Option<Timestamp>) -> 
 /// an entry may not wait, or if the entries fill a notification. `tolerance` is the subscription's delayTolerance.
 pub fn held_until(entries: &[OutboxEntry], tolerance: Option<Timestamp>) -> Option<Timestamp> {
     let mut until = None;
-    let mut octets = 0_u64;
+    let mut bytes = 0_u64;
     for entry in entries {
         let Message::Notify { notification, .. } = &entry.message else { return None };
         match notification {
             last if last.is_last() => return None,
-            Notification::Instance(instance) => octets = octets.saturating_add(instance.content_size),
+            Notification::Instance(instance) => bytes = bytes.saturating_add(instance.content_size),
             _ => {}
         }
         let due = due(notification, tolerance)?;
         until = Some(until.map_or(due, |until: Timestamp| until.min(due)));
     }
-    let is_full = entries.len() >= HELD_MAX || octets >= NOTIFY_BYTES_MAX;
+    let is_full = entries.len() >= HELD_MAX || bytes >= NOTIFY_BYTES_MAX;
     until.filter(|_| !is_full)
 }
 

@@ -195,8 +195,8 @@ impl RequestPrimitive {
     /// Returns the correlation of an asynchronous request. The correlationID of a responseNotify is ignored, because it
     /// identifies the request that the notification responds to.
     pub fn later(&self) -> Option<&Correlation> {
-        let answers = matches!(&self.body, Body::Message(message) if message.name == "ResponseNotify");
-        self.correlation.as_ref().filter(|_| !answers)
+        let responses = matches!(&self.body, Body::Message(message) if message.name == "ResponseNotify");
+        self.correlation.as_ref().filter(|_| !responses)
     }
 
     /// Returns the kind of a oneM2M request; `None` for an ETSI M2M request.

@@ -165,7 +165,7 @@ impl Shard {
         let scl = &self.scl;
         let link = link(&step.scl);
         let uri = step.uri(scl, &link);
-        let answer = match &step.action {
+        let response = match &step.action {
             Action::Create { body, .. } => {
                 others.call("CREATE", &step.collection_uri(scl, &link), Some(body))
             }
@@ -174,7 +174,7 @@ impl Shard {
             Action::Find => others.call("RETRIEVE", &uri, None),
             Action::Wait => return None,
         };
-        let verdict = match announce::judge(step, scl, &link, &answer) {
+        let verdict = match announce::judge(step, scl, &link, &response) {
             Verdict::Verify => announce::verify(step, scl, &link, &others.call("RETRIEVE", &uri, None)),
             verdict => verdict,
         };

@@ -79,7 +79,11 @@ fn a_full_queue_rejects_messages_and_an_empty_one_accepts_any_size() {
     for _ in 0..3 {
         assert_eq!(status(&shard.apply(notify("small"))), StatusCode::Ok);
     }
-    assert_eq!(status(&shard.apply(notify("small"))), StatusCode::ServiceUnavailable, "the limit is three messages");
+    assert_eq!(
+        status(&shard.apply(notify("small"))),
+        StatusCode::ServiceUnavailable,
+        "the limit is three messages"
+    );
 }
 
 #[test]

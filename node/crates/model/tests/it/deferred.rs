@@ -112,22 +112,26 @@ fn the_lifetime_of_a_response_with_a_contact_starts_at_delivery() {
     let mut shard = Shard::default();
     defer(&mut shard, "1", Some("http://dash.example.org/async"));
     let sequence = waiting(&shard, "1");
-    let answers = deferred::answers(&place("1")).unwrap();
+    let responses = deferred::answers(&place("1")).unwrap();
     let answered = answer(&mut shard, "1", sequence, b"done");
-    assert_eq!(answered.effects, [Effect::Deliver { queue: answers.clone(), by: None }]);
-    let queue = shard.queue(&answers);
+    assert_eq!(answered.effects, [Effect::Deliver { queue: responses.clone(), by: None }]);
+    let queue = shard.queue(&responses);
     assert_eq!(queue.iter().map(|entry| &entry.message).collect::<Vec<_>>(), [&Message::Answer]);
     assert_eq!(stored(&shard, "1").unwrap().expires, None);
 
     shard.at = Timestamp(5_000);
-    let acknowledge = Operation::Acknowledge { queue: answers.clone(), up_to: queue[0].sequence };
+    let acknowledge = Operation::Acknowledge { queue: responses.clone(), up_to: queue[0].sequence };
     let sent = shard.apply(acknowledge.clone());
     assert_eq!(sent.effects, [Effect::Due(Timestamp(6_000))]);
-    assert!(shard.queue(&answers).is_empty());
+    assert!(shard.queue(&responses).is_empty());
 
     shard.at = Timestamp(5_500);
     shard.apply(acknowledge);
-    assert_eq!(stored(&shard, "1").unwrap().expires, Some(Timestamp(6_000)), "the acknowledgment is idempotent");
+    assert_eq!(
+        stored(&shard, "1").unwrap().expires,
+        Some(Timestamp(6_000)),
+        "the acknowledgment is idempotent"
+    );
     shard.at = Timestamp(6_000);
     shard.apply(Operation::Expire);
     assert_eq!(stored(&shard, "1"), None);

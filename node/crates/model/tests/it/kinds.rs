@@ -144,8 +144,9 @@ fn an_update_response_omits_member_lists_instead_of_returning_empty_ones() {
     let right = [("accessRightID", text("/m2m/accessRights/r"))];
     let mut whole = Representation::new(ResourceType::Containers);
     right.iter().for_each(|(name, value)| whole.set(name, value.clone()));
-    let answer = world.send(Method::Update, &path("applications/a/containers"), Body::Representation(whole));
-    let Body::Representation(shown) = answer.body else { panic!("{answer:?}") };
+    let response =
+        world.send(Method::Update, &path("applications/a/containers"), Body::Representation(whole));
+    let Body::Representation(shown) = response.body else { panic!("{response:?}") };
     assert_eq!(shown.text("accessRightID"), Some("/m2m/accessRights/r"));
     assert!(shown.attributes.iter().all(|(name, _)| !name.ends_with("Collection")), "{shown:?}");
     let listed = attribute(&mut world, "applications/a/containers", "containerCollection");
@@ -159,10 +160,10 @@ fn nothing_nests_deeper_than_can_be_addressed() {
     assert_eq!(create(&mut world, "containers", named(ResourceType::Container)), Created);
     let mut at = "containers/d".to_owned();
     let refused = loop {
-        let answer =
+        let response =
             world.send(Method::Create, &path(&format!("{at}/subcontainers")), named(ResourceType::Container));
-        if answer.status != Created {
-            break answer;
+        if response.status != Created {
+            break response;
         }
         at.push_str("/subcontainers/d");
     };

@@ -16,9 +16,9 @@ type Row = BTreeMap<String, String>;
 
 #[test]
 fn types_and_attributes_match_the_standard() {
-    let Some(folder) = banyan_testkit::skip::shared("onem2m/tables") else { return };
+    let Some(dir) = banyan_testkit::skip::shared("onem2m/tables") else { return };
     let rows = |file: &str| -> Vec<Row> {
-        csv::Reader::from_path(folder.join(file)).unwrap().deserialize().map(Result::unwrap).collect()
+        csv::Reader::from_path(dir.join(file)).unwrap().deserialize().map(Result::unwrap).collect()
     };
     let attributes = [rows("attributes-core.csv"), rows("attributes-devices.csv")].concat();
     let (types, children) = (rows("resource-types.csv"), rows("children.csv"));

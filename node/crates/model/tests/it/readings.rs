@@ -152,9 +152,9 @@ impl Shard {
         let mut request = RequestPrimitive::new(Method::Retrieve, target, support::issuer());
         request.readings = Some(ReadingsRequest::Read(query.clone()));
         let admission = admit(view, &self.scl, &request).unwrap().expect("readings");
-        let answer = query::retrieve(view, &self.scl, &request, &admission).unwrap();
-        assert_eq!(answer.status, StatusCode::Ok, "{}", answer.info);
-        let Body::Readings(page) = answer.body else { panic!("{:?}", answer.body) };
+        let response = query::retrieve(view, &self.scl, &request, &admission).unwrap();
+        assert_eq!(response.status, StatusCode::Ok, "{}", response.info);
+        let Body::Readings(page) = response.body else { panic!("{:?}", response.body) };
         page
     }
 

@@ -154,7 +154,10 @@ fn a_duplicate_instance_is_not_stored_again() {
 fn an_unavailable_id_is_replaced_and_reported_in_the_response() {
     let mut shard = check("a@900=1\na@900=2", &["a@900=1", "ci2@900=2"]);
     let stored = shard.apply(notify("a@990=3 latest@990=4 ci-0000000000000001@990=5"));
-    assert_eq!(stored.response.info, "id: not available, stored under a generated id: a, latest, ci-0000000000000001");
+    assert_eq!(
+        stored.response.info,
+        "id: not available, stored under a generated id: a, latest, ci-0000000000000001"
+    );
     let all = kept(&shard);
     assert_eq!(all[2..], ["ci3@990=3", "ci4@990=4", "ci5@990=5"]);
 }

@@ -118,14 +118,14 @@ impl Codec {
     /// Reads the CONNECT of a new client, which is the first `length` bytes of the buffer.
     pub(super) fn connect(
         prepared: Prepared,
-        octets: &mut BytesMut,
+        bytes: &mut BytesMut,
         length: usize,
     ) -> Result<(Codec, Login), Fault> {
         let not_first = || Fault::protocol("the first packet is not a CONNECT");
         match prepared.version {
             Version::Three => {
                 let mut codec = v3::Codec::new(0);
-                match codec.decode(octets)? {
+                match codec.decode(bytes)? {
                     Some((v3::Packet::Connect(connect), _)) => {
                         let login = three::login(*connect, prepared)?;
                         let Prepared { is_bridge, is_version_3_1, .. } = prepared;
@@ -136,8 +136,8 @@ impl Codec {
             }
             Version::Five => {
                 let mut codec = v5::Codec::new(0, 0);
-                expiry::replace_zero(&mut octets[..length]);
-                match codec.decode(octets)? {
+                expiry::replace_zero(&mut bytes[..length]);
+                match codec.decode(bytes)? {
                     Some((v5::Packet::Connect(connect), _)) => {
                         let packet_bytes_max = connect.max_packet_size.map(NonZeroU32::get);
                         let packet_bytes_max =
@@ -152,38 +152,38 @@ impl Codec {
     }
 
     /// Reads the complete packet that is the first `length` bytes of the buffer.
-    pub(super) fn read(&mut self, octets: &mut BytesMut, length: usize) -> Result<Packet, Fault> {
+    pub(super) fn read(&mut self, bytes: &mut BytesMut, length: usize) -> Result<Packet, Fault> {
         let broken = || Fault::malformed("a packet");
         match self {
             Codec::Three { codec, is_bridge, is_version_3_1 } => {
                 // MQTT 3.1 sets DUP on a retransmitted PUBREL, SUBSCRIBE or UNSUBSCRIBE; the decoder rejects that.
-                if *is_version_3_1 && matches!(octets[0], 0x6a | 0x8a | 0xaa) {
-                    octets[0] &= !DUP;
+                if *is_version_3_1 && matches!(bytes[0], 0x6a | 0x8a | 0xaa) {
+                    bytes[0] &= !DUP;
                 }
-                three::read(codec.decode(octets)?.ok_or_else(broken)?.0, *is_bridge)
+                three::read(codec.decode(bytes)?.ok_or_else(broken)?.0, *is_bridge)
             }
             Codec::Five { codec, .. } => {
-                expiry::replace_zero(&mut octets[..length]);
-                five::read(codec.decode(octets)?.ok_or_else(broken)?.0)
+                expiry::replace_zero(&mut bytes[..length]);
+                five::read(codec.decode(bytes)?.ok_or_else(broken)?.0)
             }
         }
     }
 
     /// Writes a packet. Returns false, and writes nothing, if the packet exceeds a limit of the client or of the protocol.
-    pub(super) fn write(&mut self, answer: &Answer<'_>, output: &mut BytesMut) -> bool {
-        if let Answer::Deliver(delivery, id) = answer
+    pub(super) fn write(&mut self, response: &Answer<'_>, output: &mut BytesMut) -> bool {
+        if let Answer::Deliver(delivery, id) = response
             && !is_encodable(delivery, *id)
         {
             return false;
         }
         let before = output.len();
         let (written, packet_bytes_max) = match self {
-            Codec::Three { codec, .. } => match three::write(answer) {
+            Codec::Three { codec, .. } => match three::write(response) {
                 Some(packet) => (codec.encode(packet, output), usize::MAX),
                 None => return true,
             },
             Codec::Five { codec, packet_bytes_max } => {
-                (codec.encode(five::write(answer, *packet_bytes_max), output), *packet_bytes_max)
+                (codec.encode(five::write(response, *packet_bytes_max), output), *packet_bytes_max)
             }
         };
         let fits = written.is_ok() && output.len() - before <= packet_bytes_max;
@@ -202,8 +202,9 @@ fn is_encodable(delivery: &Delivery<'_>, id: Option<NonZeroU16>) -> bool {
     length <= REMAINING_LENGTH_MAX && string::is_valid(delivery.topic)
 }
 
-fn password(octets: Bytes) -> Result<Secret, Fault> {
-    let text = String::from_utf8(octets.into()).map_err(|_| Fault::protocol("the password is not valid UTF-8"))?;
+fn password(bytes: Bytes) -> Result<Secret, Fault> {
+    let text =
+        String::from_utf8(bytes.into()).map_err(|_| Fault::protocol("the password is not valid UTF-8"))?;
     Ok(Secret(text))
 }
 

@@ -80,7 +80,7 @@ pub(super) struct Prepared {
 /// and those of MQTT 5 clients that resume a session with an empty client id, as paho does when it reconnects.
 pub(super) fn prepare(packet: &mut [u8]) -> Result<Prepared, Fault> {
     let malformed = || Fault::malformed("a CONNECT");
-    let length_bytes = packet.iter().skip(1).take_while(|octet| **octet & 0x80 != 0).count() + 1;
+    let length_bytes = packet.iter().skip(1).take_while(|byte| **byte & 0x80 != 0).count() + 1;
     let header = packet.get_mut(1 + length_bytes..).ok_or_else(malformed)?;
     let name_length = match header {
         [high, low, ..] => usize::from(u16::from_be_bytes([*high, *low])),

@@ -346,13 +346,13 @@ impl Connection {
         self.write(&Answer::Closed { code, why });
     }
 
-    fn write(&mut self, answer: &Answer<'_>) {
+    fn write(&mut self, response: &Answer<'_>) {
         // Only messages can be too long for a client.
-        self.write_if_short(answer);
+        self.write_if_short(response);
     }
 
     /// Returns false if the packet is longer than the client allows.
-    fn write_if_short(&mut self, answer: &Answer<'_>) -> bool {
-        self.codec.as_mut().is_none_or(|codec| codec.write(answer, &mut self.output))
+    fn write_if_short(&mut self, response: &Answer<'_>) -> bool {
+        self.codec.as_mut().is_none_or(|codec| codec.write(response, &mut self.output))
     }
 }

@@ -35,7 +35,10 @@ impl Fault {
 
     pub(super) fn unsupported_version() -> Fault {
         // Return code 1 of version 3, which makes a Mosquitto bridge try another version.
-        Fault { connect_ack: &[0x20, 2, 0, 1], ..Fault::protocol("unsupported protocol version; use MQTT 3.1, 3.1.1 or 5") }
+        Fault {
+            connect_ack: &[0x20, 2, 0, 1],
+            ..Fault::protocol("unsupported protocol version; use MQTT 3.1, 3.1.1 or 5")
+        }
     }
 
     pub(crate) fn second_connect() -> Fault {

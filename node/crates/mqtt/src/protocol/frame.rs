@@ -42,17 +42,17 @@ impl Frames {
     }
 
     /// Looks for the next packet; `None` if its end has not arrived.
-    pub(super) fn next(&mut self, octets: &mut BytesMut) -> Result<Option<Frame>, Fault> {
+    pub(super) fn next(&mut self, bytes: &mut BytesMut) -> Result<Option<Frame>, Fault> {
         if self.skipping.is_none() {
-            let Some(Header { first, length, body_length }) = header(octets)? else { return Ok(None) };
+            let Some(Header { first, length, body_length }) = header(bytes)? else { return Ok(None) };
             let packet_length = length + body_length;
             if packet_length <= self.packet_bytes_max {
-                return Ok((octets.len() >= packet_length).then_some(Frame::Whole(packet_length)));
+                return Ok((bytes.len() >= packet_length).then_some(Frame::Whole(packet_length)));
             }
             if first >> 4 != PUBLISH {
                 return Err(Fault::too_large(packet_length, self.packet_bytes_max));
             }
-            octets.advance(length);
+            bytes.advance(length);
             self.skipping = Some(Skipped {
                 is_acknowledged: first & 0b0110 != 0,
                 has_release: first & 0b0100 != 0,
@@ -60,18 +60,17 @@ impl Frames {
                 octets_left: body_length,
             });
         }
-        match self.skipping.take_if(|skipped| skipped.skip(octets)) {
+        match self.skipping.take_if(|skipped| skipped.skip(bytes)) {
             Some(skipped) => skipped.frame().map(Some),
             None => Ok(None),
         }
     }
 
     /// Returns the number of bytes missing from the packet at the start of a buffer, if known.
-    pub(super) fn missing(&self, octets: &[u8]) -> Option<usize> {
-        let header = header(octets).ok()??;
+    pub(super) fn missing(&self, bytes: &[u8]) -> Option<usize> {
+        let header = header(bytes).ok()??;
         let whole = header.length + header.body_length;
-        (self.skipping.is_none() && whole <= self.packet_bytes_max)
-            .then(|| whole.saturating_sub(octets.len()))
+        (self.skipping.is_none() && whole <= self.packet_bytes_max).then(|| whole.saturating_sub(bytes.len()))
     }
 }
 
@@ -84,12 +83,12 @@ struct Header {
     body_length: usize,
 }
 
-fn header(octets: &[u8]) -> Result<Option<Header>, Fault> {
-    let Some((first, rest)) = octets.split_first() else { return Ok(None) };
+fn header(bytes: &[u8]) -> Result<Option<Header>, Fault> {
+    let Some((first, rest)) = bytes.split_first() else { return Ok(None) };
     let mut body_length = 0;
-    for (position, octet) in rest.iter().take(LENGTH_BYTES_MAX).enumerate() {
-        body_length |= usize::from(octet & 0x7f) << (7 * position);
-        if octet & 0x80 == 0 {
+    for (position, byte) in rest.iter().take(LENGTH_BYTES_MAX).enumerate() {
+        body_length |= usize::from(byte & 0x7f) << (7 * position);
+        if byte & 0x80 == 0 {
             return Ok(Some(Header { first: *first, length: position + 2, body_length }));
         }
     }
@@ -98,18 +97,18 @@ fn header(octets: &[u8]) -> Result<Option<Header>, Fault> {
 
 impl Skipped {
     /// Consumes bytes of the message, and returns true at its end.
-    fn skip(&mut self, octets: &mut BytesMut) -> bool {
+    fn skip(&mut self, bytes: &mut BytesMut) -> bool {
         loop {
             let missing = self.head_length() - self.head.len();
-            let head = octets.split_to(missing.min(octets.len()).min(self.octets_left));
+            let head = bytes.split_to(missing.min(bytes.len()).min(self.octets_left));
             if head.is_empty() {
                 break;
             }
             self.octets_left -= head.len();
             self.head.extend_from_slice(&head);
         }
-        let rest = self.octets_left.min(octets.len());
-        octets.advance(rest);
+        let rest = self.octets_left.min(bytes.len());
+        bytes.advance(rest);
         self.octets_left -= rest;
         self.octets_left == 0
     }
@@ -128,8 +127,8 @@ impl Skipped {
         }
         let mut id = None;
         if self.is_acknowledged {
-            let octets = self.head.split_off(self.head.len() - 2);
-            id = NonZeroU16::new(u16::from_be_bytes([octets[0], octets[1]]));
+            let bytes = self.head.split_off(self.head.len() - 2);
+            id = NonZeroU16::new(u16::from_be_bytes([bytes[0], bytes[1]]));
         }
         let topic = String::from_utf8_lossy(&self.head[2..]).into_owned();
         Ok(Frame::Skipped { topic, receipt: Receipt { id, has_release: self.has_release } })

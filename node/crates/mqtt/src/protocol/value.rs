@@ -45,10 +45,10 @@ fn too_many_readings(media_type: &str, payload: &[u8]) -> Option<Refusal> {
 pub fn instance(
     container: &Path,
     media_type: &str,
-    octets: &Bytes,
+    bytes: &Bytes,
     requesting_entity: Entity,
 ) -> RequestPrimitive {
-    let instance = readings::instance(media_type, octets);
+    let instance = readings::instance(media_type, bytes);
     let target = container.child("contentInstances");
     RequestPrimitive {
         body: Body::Representation(instance),

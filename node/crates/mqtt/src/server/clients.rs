@@ -77,9 +77,17 @@ impl Clients {
     }
 
     /// Registers a client, and waits for its previous connection to close.
-    pub(super) async fn enter(self: &Arc<Self>, key: ClientKey, address: SocketAddr, is_clean: bool) -> ClientRegistration {
+    pub(super) async fn enter(
+        self: &Arc<Self>,
+        key: ClientKey,
+        address: SocketAddr,
+        is_clean: bool,
+    ) -> ClientRegistration {
         if let Some((rival, conflicts)) = self.rival(&key) {
-            let why = format!("the client id keeps reconnecting, also from {}; use a unique id for each device", rival.ip());
+            let why = format!(
+                "the client id keeps reconnecting, also from {}; use a unique id for each device",
+                rival.ip()
+            );
             self.metrics.refusals.add(&key.0, &key.1, address, "", &why);
             sleep(doubled(BACKOFF_MIN, BACKOFF_MAX, conflicts)).await;
         }
@@ -100,7 +108,11 @@ impl Clients {
     }
 
     /// Registers a connection, and returns the entry that it replaces.
-    fn register(self: &Arc<Self>, key: ClientKey, address: SocketAddr) -> (ClientRegistration, Option<Entry>) {
+    fn register(
+        self: &Arc<Self>,
+        key: ClientKey,
+        address: SocketAddr,
+    ) -> (ClientRegistration, Option<Entry>) {
         let (dismissal, dismissed) = watch::channel(None);
         let ended = CancellationToken::new();
         let mut state = self.state.lock();

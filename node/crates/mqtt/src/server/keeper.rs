@@ -172,7 +172,10 @@ impl SessionStore {
         }
     }
 
-    fn finish_saving(&mut self, Saved { is_amendment, watch, confirmed, result }: Saved) -> SessionStoreEvent {
+    fn finish_saving(
+        &mut self,
+        Saved { is_amendment, watch, confirmed, result }: Saved,
+    ) -> SessionStoreEvent {
         self.saving = None;
         self.watch = self.watch.take().or(watch);
         if result.is_err() {

@@ -7,8 +7,8 @@
 
 use super::{
     progress::{Checkpoint, MessagePosition},
-    source::{StartPoint, Source, WhenFull},
-    writer::{Sender, MessageWriter},
+    source::{Source, StartPoint, WhenFull},
+    writer::{MessageWriter, Sender},
 };
 use crate::protocol::{MessageRefusal, QoS, RetainedWanted, Subscription, value};
 use banyan_client::{Client, observe::Position};
@@ -285,7 +285,10 @@ impl SessionLocation {
     }
 
     /// Records that this connection has closed and published its will, with the positions of its subscriptions.
-    pub(super) async fn record_closed(&self, subscriptions: Vec<KeptSubscription>) -> Result<(), MessageRefusal> {
+    pub(super) async fn record_closed(
+        &self,
+        subscriptions: Vec<KeptSubscription>,
+    ) -> Result<(), MessageRefusal> {
         let document =
             Document { connection: self.connection, is_connected: false, subscriptions, revision: 0 };
         self.store(&self.subcontainer(ENDED), &document).await

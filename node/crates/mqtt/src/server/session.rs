@@ -5,13 +5,13 @@
 
 use super::{
     Cluster, Service,
-    clients::{Takeover, ClientRegistration},
-    keeper::{SessionStore, SessionStoreEvent, Resumed, resume},
+    clients::{ClientRegistration, Takeover},
+    keeper::{Resumed, SessionStore, SessionStoreEvent, resume},
     kept::SessionLocation,
     link::Link,
     login::{AuthenticatedClient, log_in},
     registration::Registration,
-    subscriptions::{Arrived, DueMessage, SubscriptionEvent, Opened, Subscriptions},
+    subscriptions::{Arrived, DueMessage, Opened, SubscriptionEvent, Subscriptions},
     turns::WriteOrder,
     writer::{CREDENTIAL_ENDED, Outcome, Sender},
 };
@@ -319,7 +319,9 @@ impl Session {
                 Step::SessionStoreEvent(SessionStoreEvent::Replaced) => {
                     return Ending::Closed(Closing::Replaced, Some(Takeover::Elsewhere));
                 }
-                Step::SessionStoreEvent(SessionStoreEvent::SaveDue) | Step::Exchanged | Step::MemoryMayBeFree => {}
+                Step::SessionStoreEvent(SessionStoreEvent::SaveDue)
+                | Step::Exchanged
+                | Step::MemoryMayBeFree => {}
                 Step::End(ending) => return ending,
             }
         }
@@ -402,13 +404,13 @@ impl Session {
                     self.subscriptions.add(id, subscriptions, &self.cluster, &self.sender, subscriptions_max);
                 }
                 Some(Event::Unsubscribe { id, filters }) => {
-                    let answers: Vec<bool> =
+                    let responses: Vec<bool> =
                         filters.iter().map(|filter| self.subscriptions.remove(filter)).collect();
                     if let Some(keeper) = &mut self.keeper {
-                        let removed = filters.into_iter().zip(&answers).filter(|(_, existed)| **existed);
+                        let removed = filters.into_iter().zip(&responses).filter(|(_, existed)| **existed);
                         removed.for_each(|(filter, _)| keeper.unsubscribe(filter));
                     }
-                    self.link.connection.answer_unsubscribe(id, &answers);
+                    self.link.connection.answer_unsubscribe(id, &responses);
                 }
                 Some(Event::End(end, session_expiry)) => {
                     if let (Some(keeper), Some(session_expiry)) = (&mut self.keeper, session_expiry) {
@@ -532,8 +534,7 @@ impl Session {
                 && let Some(topic) = connection.give_up()
             {
                 self.service.metrics.deliveries.given_up.inc();
-                let why =
-                    "message dropped: the client acknowledges newer messages, but not this one, which may be too large for it";
+                let why = "message dropped: the client acknowledges newer messages, but not this one, which may be too large for it";
                 self.service.report(&self.sender, &topic, why);
             }
             if !connection.may_deliver(subscription.qos) {
@@ -553,7 +554,11 @@ impl Session {
                 self.service.metrics.deliveries.sent.inc();
             } else {
                 self.service.metrics.deliveries.too_long.inc();
-                self.service.report(&self.sender, &topic, "the message exceeds the subscriber's maximum packet size");
+                self.service.report(
+                    &self.sender,
+                    &topic,
+                    "the message exceeds the subscriber's maximum packet size",
+                );
             }
         }
         let connection = &self.link.connection;

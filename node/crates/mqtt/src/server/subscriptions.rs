@@ -8,7 +8,7 @@ use super::{
     kept::KeptSubscription,
     own_messages::OwnMessages,
     progress::Progress,
-    source::{StartPoint, Source, WhenFull},
+    source::{Source, StartPoint, WhenFull},
     writer::Sender,
 };
 use crate::protocol::{

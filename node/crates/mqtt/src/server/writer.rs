@@ -102,18 +102,18 @@ impl MessageWriter {
         }
         let instance = || value::store(container, message, sender.client.entity.clone());
         // An empty message is only for current subscribers, so no container is created for it.
-        let answer = if is_own && !message.payload.is_empty() {
+        let response = if is_own && !message.payload.is_empty() {
             self.create_instance(sender, container, instance).await
         } else {
             Ok(self.send_with_retries(sender, instance).await)
         };
-        match answer {
-            Ok(answer) => match answer.status {
+        match response {
+            Ok(response) => match response.status {
                 StatusCode::Created => Outcome::Stored,
                 // Resent readings that have their own timestamps.
                 StatusCode::Ok => Outcome::Repeated,
                 StatusCode::NotFound if message.payload.is_empty() => Outcome::Ignored,
-                _ => Outcome::Refused(refusal(answer)),
+                _ => Outcome::Refused(refusal(response)),
             },
             Err(_) if sender.registration.is_deleted() => Outcome::Revoked(DELETED),
             Err(refusal) => Outcome::Refused(refusal),
@@ -130,8 +130,8 @@ impl MessageWriter {
         container: &Path,
         instance: impl Fn() -> RequestPrimitive,
     ) -> Result<(), MessageRefusal> {
-        let answer = self.create_instance(sender, container, instance).await?;
-        if answer.status == StatusCode::Created { Ok(()) } else { Err(refusal(answer)) }
+        let response = self.create_instance(sender, container, instance).await?;
+        if response.status == StatusCode::Created { Ok(()) } else { Err(refusal(response)) }
     }
 
     async fn create_instance(
@@ -142,17 +142,17 @@ impl MessageWriter {
     ) -> Result<ResponsePrimitive, MessageRefusal> {
         // Read before the request: another message of the connection may be creating the application right now.
         let was_registered = sender.registration.is_confirmed();
-        let mut answer = self.send_with_retries(sender, &instance).await;
-        if answer.status == StatusCode::NotFound {
+        let mut response = self.send_with_retries(sender, &instance).await;
+        if response.status == StatusCode::NotFound {
             self.create_containers(sender, container, was_registered).await?;
-            answer = self.send_with_retries(sender, instance).await;
+            response = self.send_with_retries(sender, instance).await;
         }
         // The operator's topics map to many applications, none of which is its own.
-        let is_stored = matches!(answer.status, StatusCode::Created | StatusCode::Ok);
+        let is_stored = matches!(response.status, StatusCode::Created | StatusCode::Ok);
         if is_stored && !was_registered && sender.client.entity.0 != self.scl.base {
             sender.registration.confirm();
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Waits until the rate limits allow the sender another message or filter, and counts it.
@@ -219,15 +219,15 @@ impl MessageWriter {
         let mut attempt = 0;
         loop {
             let request = RequestPrimitive { reference_point: self.point, ..request() };
-            let answer = self.forwarder.exchange(request, &sender.peer).await.response;
-            if !matches!(answer.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout) {
-                return answer;
+            let response = self.forwarder.exchange(request, &sender.peer).await.response;
+            if !matches!(response.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout) {
+                return response;
             }
-            sleep(pause(&answer, attempt)).await;
+            sleep(pause(&response, attempt)).await;
             attempt += 1;
             if attempt == ATTEMPTS_UNREPORTED {
                 let Sender { client, id, peer, .. } = sender;
-                let why = format!("delayed: {}", answer.info);
+                let why = format!("delayed: {}", response.info);
                 self.metrics.refusals.add(&client.entity.0, id, peer.address, "", &why);
             }
         }
@@ -235,14 +235,14 @@ impl MessageWriter {
 }
 
 /// Returns the retry delay: the response's retry time, with exponential backoff and jitter.
-fn pause(answer: &ResponsePrimitive, attempt: u32) -> Duration {
-    let wanted = answer.retry_after_ms.map_or(RETRY_DELAY, |ms| Duration::from_millis(ms.into()));
+fn pause(response: &ResponsePrimitive, attempt: u32) -> Duration {
+    let wanted = response.retry_after_ms.map_or(RETRY_DELAY, |ms| Duration::from_millis(ms.into()));
     doubled(wanted, BACKOFF_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
 }
 
 /// Returns true if the response to a CREATE shows that the resource exists.
-fn exists_after_create(answer: &ResponsePrimitive) -> bool {
-    matches!(answer.status, StatusCode::Created | StatusCode::Conflict)
+fn exists_after_create(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::Created | StatusCode::Conflict)
 }
 
 /// Returns the request that creates an application or a container.
@@ -260,11 +260,11 @@ fn create(resource: &Path, sender: &Sender) -> RequestPrimitive {
     }
 }
 
-fn refusal(answer: ResponsePrimitive) -> MessageRefusal {
-    match answer.status {
+fn refusal(response: ResponsePrimitive) -> MessageRefusal {
+    match response.status {
         StatusCode::NotFound => {
             MessageRefusal::new(RefusalCause::Right, "container not found, or no permission to write to it")
         }
-        status => Refusal::new(status, answer.info).into(),
+        status => Refusal::new(status, response.info).into(),
     }
 }

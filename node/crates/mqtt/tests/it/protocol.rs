@@ -78,8 +78,8 @@ impl Bench {
     }
 
     /// Feeds bytes to the connection, and returns the resulting events.
-    fn events(&mut self, octets: &[u8]) -> Result<Vec<Event>, Fault> {
-        self.connection.input().extend_from_slice(octets);
+    fn events(&mut self, bytes: &[u8]) -> Result<Vec<Event>, Fault> {
+        self.connection.input().extend_from_slice(bytes);
         let mut events = Vec::new();
         while let Some(event) = self.connection.read(self.now)? {
             events.push(event);
@@ -96,8 +96,8 @@ impl Bench {
     }
 
     /// Publishes a message and acknowledges it.
-    fn publish(&mut self, octets: &[u8], refusal: Option<&MessageRefusal>) -> (String, Vec<u8>) {
-        match self.events(octets).unwrap().as_slice() {
+    fn publish(&mut self, bytes: &[u8], refusal: Option<&MessageRefusal>) -> (String, Vec<u8>) {
+        match self.events(bytes).unwrap().as_slice() {
             [Event::Publish(message, receipt)] => {
                 self.connection.acknowledge(*receipt, refusal);
                 (message.topic.clone(), self.sent())
@@ -175,7 +175,7 @@ fn the_server_assigns_an_id_to_a_client_without_one() {
 
 #[test]
 fn an_invalid_first_packet_closes_the_connection_with_a_connack_where_one_applies() {
-    for (octets, answer) in [
+    for (bytes, response) in [
         (connect(6, 0x02, &[0], &["plug"]), &[0x20, 2, 0, 1][..]),
         // An authentication method.
         (connect(5, 0x02, &[4, 0x15, 0, 1, b'x'], &["plug"]), &[0x20, 3, 0, 0x8c, 0]),
@@ -188,11 +188,11 @@ fn an_invalid_first_packet_closes_the_connection_with_a_connack_where_one_applie
         (packet(0x10, &[&text("HTTP"), &[4, 2, 0, 60], &text("plug")]), &[]),
     ] {
         let mut bench = Bench::new();
-        let result = bench.events(&octets);
+        let result = bench.events(&bytes);
         // An HTTP request looks like a long, incomplete packet, and runs into the timeout.
         let is_incomplete = matches!(&result, Ok(events) if events.is_empty());
-        assert!(result.is_err() || is_incomplete && octets.starts_with(b"GET"), "{octets:?}: {result:?}");
-        assert_eq!(bench.sent(), answer, "{octets:?}");
+        assert!(result.is_err() || is_incomplete && bytes.starts_with(b"GET"), "{bytes:?}: {result:?}");
+        assert_eq!(bench.sent(), response, "{bytes:?}");
     }
     for hello in [THREE(), FIVE()] {
         let mut bench = Bench::with(&hello);
@@ -205,12 +205,16 @@ fn a_rejected_message_is_acknowledged_and_version_5_gets_the_reason_in_one_line(
     let refusal = MessageRefusal::new(RefusalCause::Right, "no right\r\nto write there");
     let mut three = Bench::with(&THREE());
     assert_eq!(three.publish(&publish(2, "t", &[0, 7], b"1"), Some(&refusal)).1, [0x40, 2, 0, 7]);
-    assert_eq!(three.publish(&publish(2, "t", &[0, 8], b"1"), None).1, [0x40, 2, 0, 8], "the connection stays open");
+    assert_eq!(
+        three.publish(&publish(2, "t", &[0, 8], b"1"), None).1,
+        [0x40, 2, 0, 8],
+        "the connection stays open"
+    );
 
     let message = packet(0x32, &[&text("t"), &[0, 7], &[0], b"1"]);
-    let answer = Bench::with(&FIVE()).publish(&message, Some(&refusal)).1;
-    assert_eq!(answer[..5], [0x40, answer.len() as u8 - 2, 0, 7, 0x87]);
-    assert!(answer.ends_with(b"no right  to write there"), "{}", answer.escape_ascii());
+    let response = Bench::with(&FIVE()).publish(&message, Some(&refusal)).1;
+    assert_eq!(response[..5], [0x40, response.len() as u8 - 2, 0, 7, 0x87]);
+    assert!(response.ends_with(b"no right  to write there"), "{}", response.escape_ascii());
     // A client with a small maximum packet size gets no reason string.
     let mut bench = Bench::with(&connect(5, 0x02, &[5, 0x27, 0, 0, 0, 20], &["plug"]));
     assert_eq!(bench.publish(&message, Some(&refusal)).1, [0x40, 4, 0, 7, 0x87, 0]);
@@ -219,12 +223,12 @@ fn a_rejected_message_is_acknowledged_and_version_5_gets_the_reason_in_one_line(
 #[test]
 fn a_message_that_is_too_large_is_skipped_however_it_is_fragmented() {
     let large = publish(2, "bridge/devices", &[0, 7], &vec![b'x'; 3 * PACKET_BYTES_MAX]);
-    let octets = [large, publish(2, "t", &[0, 8], b"1")].concat();
-    for piece in [1, 7, 100, octets.len()] {
+    let bytes = [large, publish(2, "t", &[0, 8], b"1")].concat();
+    for piece in [1, 7, 100, bytes.len()] {
         let mut bench = Bench::with(&THREE());
         let mut events = Vec::new();
-        for octets in octets.chunks(piece) {
-            events.extend(bench.events(octets).unwrap());
+        for bytes in bytes.chunks(piece) {
+            events.extend(bench.events(bytes).unwrap());
             assert!(bench.connection.unread() <= PACKET_BYTES_MAX);
         }
         let [Event::TooLarge { topic, receipt }, Event::Publish(message, _)] = events.as_slice() else {
@@ -253,9 +257,9 @@ fn a_topic_alias_resolves_once_it_is_set() {
     assert_eq!(bench.publish(&message("", 32), None).0, "tele/plug");
     assert_eq!(bench.publish(&message("other", 32), None).0, "other");
     assert_eq!(bench.publish(&message("", 32), None).0, "other");
-    for octets in [message("", 1), message("t", 33), message("", 33)] {
+    for bytes in [message("", 1), message("t", 33), message("", 33)] {
         let mut bench = Bench::with(&FIVE());
-        bench.events(&octets).unwrap_err();
+        bench.events(&bytes).unwrap_err();
         assert_eq!(bench.sent()[..1], [0xe0], "DISCONNECT");
     }
     // Without an alias, the topic is empty and is rejected like any other invalid topic.
@@ -285,14 +289,14 @@ fn a_client_may_be_idle_for_one_and_a_half_times_its_keep_alive() {
 fn each_filter_of_a_subscription_gets_its_own_result() {
     let filters = [&text("#")[..], &[1], &text("$SYS/#"), &[0]].concat();
     let mut bench = Bench::with(&THREE());
-    let answers =
+    let responses =
         [SubscriptionAnswer::Refused(RefusalCause::Quota), SubscriptionAnswer::Granted(QoS::AtMostOnce)];
     match &bench.events(&packet(0x82, &[&[0, 9], &filters])).unwrap()[..] {
         [Event::Subscribe { id, subscriptions }] => {
             let asked: Vec<_> = subscriptions.iter().map(|one| (one.filter.as_str(), one.qos)).collect();
             assert_eq!(asked, [("#", QoS::AtLeastOnce), ("$SYS/#", QoS::AtMostOnce)]);
             assert!(subscriptions.iter().all(|one| !one.leaves_out_own && !one.keeps_retain_flag));
-            bench.connection.answer_subscribe(*id, &answers, "too many");
+            bench.connection.answer_subscribe(*id, &responses, "too many");
         }
         other => panic!("{other:?}"),
     }
@@ -319,9 +323,9 @@ fn each_filter_of_a_subscription_gets_its_own_result() {
         identifier: NonZeroU32::new(7),
     };
     assert_eq!(subscriptions[..], [expected]);
-    bench.connection.answer_subscribe(*id, &answers, "too many");
-    let answer = bench.sent();
-    assert!(answer.ends_with(&[b'y', 0x97, 0]), "{}", answer.escape_ascii());
+    bench.connection.answer_subscribe(*id, &responses, "too many");
+    let response = bench.sent();
+    assert!(response.ends_with(&[b'y', 0x97, 0]), "{}", response.escape_ascii());
     bench.connection.answer_unsubscribe(NonZeroU16::MIN, &[true, false]);
     assert_eq!(bench.sent(), [0xb0, 5, 0, 1, 0, 0, 0x11]);
     // A Mosquitto bridge would otherwise send every message back in an endless loop.
@@ -414,9 +418,9 @@ fn the_will_delay_is_capped_by_the_session_expiry() {
     let properties = |expiry: u8| [5, 0x11, 0, 0, 0, expiry];
     let will = [&[5, 0x18, 0, 0, 0, 30][..], &text("state"), &text("offline")].concat();
     for (expiry, delay) in [(0, 0), (10, 10), (60, 30)] {
-        let octets =
+        let bytes =
             packet(0x10, &[&text("MQTT"), &[5, 0x26, 0, 60], &properties(expiry), &text("plug"), &will]);
-        let login = Bench::new().login(&octets);
+        let login = Bench::new().login(&bytes);
         let will = login.will.unwrap();
         assert_eq!(will.delay, Duration::from_secs(delay));
         assert_eq!((will.message.topic.as_str(), &will.message.payload[..]), ("state", &b"offline"[..]));
@@ -460,9 +464,9 @@ fn no_corrupt_packet_causes_a_panic() {
     let mut tried = 0;
     let mut try_all = |bench: &dyn Fn() -> Bench, sound: &[u8]| {
         for position in 0..sound.len() {
-            for octet in 0..=u8::MAX {
+            for byte in 0..=u8::MAX {
                 let mut broken = sound.to_vec();
-                broken[position] = octet;
+                broken[position] = byte;
                 let mut bench = bench();
                 // Trailing bytes may complete a packet whose length grew.
                 let events = bench.events(&[&broken[..], &[0; 300]].concat()).unwrap_or_default();

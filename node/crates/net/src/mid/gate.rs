@@ -1,7 +1,7 @@
 //! A stream below OpenSSL that scans the plaintext part of the client's handshake, and holds back the bytes that
 //! contain a PSK identity until its key has been looked up.
 
-use super::scan::{PskIdentities, HandshakeScanner};
+use super::scan::{HandshakeScanner, PskIdentities};
 use std::{
     collections::VecDeque,
     io,
@@ -35,7 +35,15 @@ impl<S> HandshakeGate<S> {
         let identities = VecDeque::new();
         let buffer = Vec::new();
         let alert = Vec::new();
-        HandshakeGate { inner, scan: Some(HandshakeScanner::default()), buffer, passed_on: 0, octets: 0, identities, alert }
+        HandshakeGate {
+            inner,
+            scan: Some(HandshakeScanner::default()),
+            buffer,
+            passed_on: 0,
+            octets: 0,
+            identities,
+            alert,
+        }
     }
 
     /// Returns the next identities that block the stream. Reading resumes once all have been taken.
@@ -104,14 +112,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HandshakeGate<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        octets: &[u8],
+        bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let gate = &mut *self;
-        if gate.scan.is_some() && is_fatal(octets) {
-            gate.alert.extend_from_slice(octets);
-            return Poll::Ready(Ok(octets.len()));
+        if gate.scan.is_some() && is_fatal(bytes) {
+            gate.alert.extend_from_slice(bytes);
+            return Poll::Ready(Ok(bytes.len()));
         }
-        Pin::new(&mut self.inner).poll_write(context, octets)
+        Pin::new(&mut self.inner).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -102,9 +102,9 @@ impl<L: KeyLookup> Psk<L> {
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
-        let answers = Arc::new(Mutex::new(LookupResults::default()));
+        let responses = Arc::new(Mutex::new(LookupResults::default()));
         let mut ssl = Ssl::new(&self.context)?;
-        ssl.set_ex_data(self.answers, Arc::clone(&answers));
+        ssl.set_ex_data(self.answers, Arc::clone(&responses));
         let mut stream = SslStream::new(ssl, HandshakeGate::new(socket))?;
         let mut identified_at = None;
         loop {
@@ -117,13 +117,15 @@ impl<L: KeyLookup> Psk<L> {
                 }
             };
             identified_at.get_or_insert_with(Instant::now);
-            let answer = self.look_up(identities, address).await;
-            answers.lock().answers.extend(answer);
+            let response = self.look_up(identities, address).await;
+            responses.lock().answers.extend(response);
         }
         stream.get_mut().open();
         // There are no certificates, so a successful handshake used a key, and the peer can only have a known one.
-        let owner =
-            answers.lock().take_owner().ok_or_else(|| io::Error::other("handshake completed without a known key"))?;
+        let owner = responses
+            .lock()
+            .take_owner()
+            .ok_or_else(|| io::Error::other("handshake completed without a known key"))?;
         let session = Session::new(owner, export(stream.ssl())?);
         let peer = Peer { address, certificates: Vec::new(), secure: true, session: Some(Arc::new(session)) };
         Ok((Box::new(stream), peer))
@@ -156,7 +158,10 @@ impl<L> fmt::Debug for Psk<L> {
 }
 
 /// Drives the handshake until it finishes or the peer has sent identities.
-fn step(stream: &mut SslStream<HandshakeGate<TcpStream>>, context: &mut Context<'_>) -> Poll<io::Result<Step>> {
+fn step(
+    stream: &mut SslStream<HandshakeGate<TcpStream>>,
+    context: &mut Context<'_>,
+) -> Poll<io::Result<Step>> {
     let progress = Pin::new(&mut *stream).poll_accept(context);
     if let Some(identities) = stream.get_mut().next_identities() {
         return Poll::Ready(Ok(Step::Identified(identities)));
@@ -182,7 +187,7 @@ impl LookupResults {
     /// Writes the key of the identity that OpenSSL requests, and returns its length, or 0 if the identity was not
     /// looked up.
     fn write_key(&mut self, identity: &[u8], key: &mut [u8]) -> usize {
-        let index = self.answers.iter().position(|answer| as_c_string(&answer.identity) == identity);
+        let index = self.answers.iter().position(|response| as_c_string(&response.identity) == identity);
         let Some(secret) = index.map(|index| self.answers[index].key.expose()) else { return 0 };
         let Some(target) = key.get_mut(..secret.len()) else { return 0 };
         target.copy_from_slice(secret);
@@ -192,12 +197,12 @@ impl LookupResults {
 
     /// Returns the owner of the key that was used, and drops the keys.
     fn take_owner(&mut self) -> Option<KeyOwner> {
-        let LookupResults { mut answers, used_index } = std::mem::take(self);
-        answers.get_mut(used_index?)?.owner.take()
+        let LookupResults { mut responses, used_index } = std::mem::take(self);
+        responses.get_mut(used_index?)?.owner.take()
     }
 }
 
 /// Returns an identity as OpenSSL's callback sees it: a C string, which ends at the first zero.
 fn as_c_string(identity: &[u8]) -> &[u8] {
-    identity.split(|octet| *octet == 0).next().unwrap_or_default()
+    identity.split(|byte| *byte == 0).next().unwrap_or_default()
 }

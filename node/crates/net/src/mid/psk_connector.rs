@@ -77,7 +77,10 @@ impl PskConnector {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         if identity.is_empty() || identity.len() > IDENTITY_OCTETS_MAX || identity.contains(&0) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "PSK identity is empty, too long or contains a NUL byte"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "PSK identity is empty, too long or contains a NUL byte",
+            ));
         }
         let secret = Secret { identity: identity.to_vec(), key: key.clone() };
         let shared = Arc::new(Mutex::new(Some(secret)));

@@ -42,12 +42,12 @@ pub(super) struct HandshakeScanner {
 
 impl HandshakeScanner {
     /// Scans more bytes, and returns the identities of the messages that they complete.
-    pub(super) fn read(&mut self, mut octets: &[u8]) -> Vec<PskIdentities> {
+    pub(super) fn read(&mut self, mut bytes: &[u8]) -> Vec<PskIdentities> {
         let mut identities = Vec::new();
-        while !self.ended && !octets.is_empty() {
+        while !self.ended && !bytes.is_empty() {
             let length = if self.left == 0 { RECORD_HEADER - self.header.len() } else { self.left };
             let part;
-            (part, octets) = octets.split_at(length.min(octets.len()));
+            (part, bytes) = bytes.split_at(length.min(bytes.len()));
             if self.left == 0 {
                 self.header.extend_from_slice(part);
                 self.begin_record();
@@ -148,8 +148,8 @@ fn usable(identities: Vec<&[u8]>) -> Option<PskIdentities> {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, octets: usize) -> Option<&'a [u8]> {
-        let (part, rest) = self.0.split_at_checked(octets)?;
+    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        let (part, rest) = self.0.split_at_checked(bytes)?;
         self.0 = rest;
         Some(part)
     }
@@ -159,13 +159,13 @@ impl<'a> Reader<'a> {
     }
 
     fn list8(&mut self) -> Option<&'a [u8]> {
-        let octets = self.take(1)?[0];
-        self.take(octets.into())
+        let bytes = self.take(1)?[0];
+        self.take(bytes.into())
     }
 
     fn list16(&mut self) -> Option<&'a [u8]> {
-        let octets = self.u16()?;
-        self.take(octets.into())
+        let bytes = self.u16()?;
+        self.take(bytes.into())
     }
 }
 

@@ -71,15 +71,15 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<i64, CertificateError
 pub fn fingerprint(text: &str) -> Option<[u8; 32]> {
     let digits = text.chars().filter(|c| *c != ':').map(|c| c.to_digit(16)?.try_into().ok());
     let digits: Vec<u8> = digits.collect::<Option<_>>()?;
-    let octets: Vec<u8> = digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect();
-    (digits.len() == 64).then(|| octets.try_into().ok()).flatten()
+    let bytes: Vec<u8> = digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+    (digits.len() == 64).then(|| bytes.try_into().ok()).flatten()
 }
 
 /// Returns the certificate's SHA-256 fingerprint, like `openssl x509 -fingerprint -sha256`.
 pub fn sha256(certificate: &CertificateDer<'_>) -> [u8; 32] {
-    let mut octets = [0; 32];
-    octets.copy_from_slice(digest::digest(&digest::SHA256, certificate).as_ref());
-    octets
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest::digest(&digest::SHA256, certificate).as_ref());
+    bytes
 }
 
 /// The issuer and serial number, which identify a certificate in a revocation list.

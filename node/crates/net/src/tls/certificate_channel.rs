@@ -43,7 +43,8 @@ impl<O: Owners> CertificateChannel<O> {
         let stream = TlsAcceptor::from(self.tls.current()).accept(socket).await?;
         let connection = stream.get_ref().1;
         let certificates = connection.peer_certificates().unwrap_or_default();
-        let leaf = certificates.first().ok_or_else(|| io::Error::other("the client presented no certificate"))?;
+        let leaf =
+            certificates.first().ok_or_else(|| io::Error::other("the client presented no certificate"))?;
         let owner = self.owners.owner(leaf).map_err(io::Error::other)?;
         let mut secret = Zeroizing::new([0_u8; banyan_model::security::KEY_OCTETS]);
         connection

@@ -78,8 +78,9 @@ impl OldSuites {
         if let Some(verifier) = &server.verifier
             && (verifier.client_auth_mandatory() || !certificates.is_empty())
         {
-            let (leaf, further) =
-                certificates.split_first().ok_or_else(|| io::Error::other("the client presented no certificate"))?;
+            let (leaf, further) = certificates
+                .split_first()
+                .ok_or_else(|| io::Error::other("the client presented no certificate"))?;
             verifier.verify_client_cert(leaf, further, UnixTime::now()).map_err(io::Error::other)?;
         }
         let stream = revocations.guard(stream, &certificates)?;

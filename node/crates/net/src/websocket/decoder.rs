@@ -46,7 +46,7 @@ pub(super) struct FrameError {
 impl Decoder {
     /// Moves the payload to the start of the buffer, and returns its length. Responses to control frames are appended
     /// to `output`.
-    pub(super) fn decode(&mut self, octets: &mut [u8], output: &mut BytesMut) -> Result<usize, FrameError> {
+    pub(super) fn decode(&mut self, bytes: &mut [u8], output: &mut BytesMut) -> Result<usize, FrameError> {
         let mut read = 0;
         let mut written = 0;
         loop {
@@ -54,11 +54,11 @@ impl Decoder {
                 self.answer(&frame, output);
                 continue;
             }
-            if self.is_closed || read == octets.len() {
+            if self.is_closed || read == bytes.len() {
                 return Ok(written);
             }
             let Some(frame) = &mut self.frame else {
-                self.header.push(octets[read]);
+                self.header.push(bytes[read]);
                 read += 1;
                 self.frame = begin(&self.header, &mut self.is_fragmented)?;
                 if self.frame.is_some() {
@@ -66,19 +66,19 @@ impl Decoder {
                 }
                 continue;
             };
-            let rest = octets.len() - read;
+            let rest = bytes.len() - read;
             let length = usize::try_from(frame.missing).map_or(rest, |missing| missing.min(rest));
             let payload = read..read + length;
-            for (octet, key) in octets[payload.clone()].iter_mut().zip(frame.mask.iter().cycle()) {
-                *octet ^= key;
+            for (byte, key) in bytes[payload.clone()].iter_mut().zip(frame.mask.iter().cycle()) {
+                *byte ^= key;
             }
             frame.mask.rotate_left(length % 4);
             frame.missing -= length as u64;
             read = payload.end;
             if let OpCode::Control(_) = frame.opcode {
-                frame.control.extend_from_slice(&octets[payload]);
+                frame.control.extend_from_slice(&bytes[payload]);
             } else {
-                octets.copy_within(payload, written);
+                bytes.copy_within(payload, written);
                 written += length;
             }
         }
@@ -103,8 +103,7 @@ impl Decoder {
 /// Starts a frame if its header is complete.
 fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, FrameError> {
     let fault = |why| FrameError { code: CloseCode::Protocol, why };
-    let parsed =
-        FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("unknown frame opcode"))?;
+    let parsed = FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("unknown frame opcode"))?;
     let Some((FrameHeader { is_final, rsv1, rsv2, rsv3, opcode, mask }, missing)) = parsed else {
         return Ok(None);
     };
@@ -123,10 +122,13 @@ fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Frame
         }
     }
     match opcode {
-        OpCode::Control(_) if !is_final || missing > CONTROL_MAX => Err(fault("control frame is fragmented or too long")),
-        OpCode::Data(Data::Text) => {
-            Err(FrameError { code: CloseCode::Unsupported, why: "text frames are not supported; send binary frames (binaryType)" })
+        OpCode::Control(_) if !is_final || missing > CONTROL_MAX => {
+            Err(fault("control frame is fragmented or too long"))
         }
+        OpCode::Data(Data::Text) => Err(FrameError {
+            code: CloseCode::Unsupported,
+            why: "text frames are not supported; send binary frames (binaryType)",
+        }),
         _ => Ok(Some(Frame { opcode, mask, missing, control: Vec::new() })),
     }
 }
@@ -137,17 +139,17 @@ mod tests {
     use proptest::prelude::*;
 
     fn masked(first: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8> {
-        let mut octets = vec![first];
+        let mut bytes = vec![first];
         match payload.len() {
-            length @ 0..126 => octets.push(0x80 | length as u8),
+            length @ 0..126 => bytes.push(0x80 | length as u8),
             length => {
-                octets.push(0x80 | 126);
-                octets.extend((length as u16).to_be_bytes());
+                bytes.push(0x80 | 126);
+                bytes.extend((length as u16).to_be_bytes());
             }
         }
-        octets.extend(mask);
-        octets.extend(payload.iter().zip(mask.iter().cycle()).map(|(octet, key)| octet ^ key));
-        octets
+        bytes.extend(mask);
+        bytes.extend(payload.iter().zip(mask.iter().cycle()).map(|(octet, key)| octet ^ key));
+        bytes
     }
 
     proptest! {
@@ -165,9 +167,9 @@ mod tests {
             let mut decoder = Decoder::default();
             let mut output = BytesMut::new();
             let mut payload = Vec::new();
-            for octets in frames.chunks_mut(cut) {
-                let length = decoder.decode(octets, &mut output).unwrap();
-                payload.extend_from_slice(&octets[..length]);
+            for bytes in frames.chunks_mut(cut) {
+                let length = decoder.decode(bytes, &mut output).unwrap();
+                payload.extend_from_slice(&bytes[..length]);
             }
             prop_assert_eq!(payload, payloads.concat());
             prop_assert_eq!(output.len(), payloads.len() * 6);
@@ -176,7 +178,7 @@ mod tests {
 
     #[test]
     fn protocol_violations_close_the_connection() {
-        for (octets, code) in [
+        for (bytes, code) in [
             (vec![0x82, 1, 0], CloseCode::Protocol),
             (masked(0xc2, b"compressed", [0; 4]), CloseCode::Protocol),
             (masked(0x83, b"reserved", [0; 4]), CloseCode::Protocol),
@@ -190,8 +192,8 @@ mod tests {
             ([masked(0x02, b"half", [0; 4]), masked(0x82, b"another", [0; 4])].concat(), CloseCode::Protocol),
             (masked(0x81, b"text", [0; 4]), CloseCode::Unsupported),
         ] {
-            let fault = Decoder::default().decode(&mut octets.clone(), &mut BytesMut::new()).unwrap_err();
-            assert_eq!(fault.code, code, "{octets:02x?}");
+            let fault = Decoder::default().decode(&mut bytes.clone(), &mut BytesMut::new()).unwrap_err();
+            assert_eq!(fault.code, code, "{bytes:02x?}");
         }
     }
 

@@ -31,8 +31,8 @@ pub enum HandshakeError {
 }
 
 /// Returns true if a connection starts with an HTTP request, whose first byte is an uppercase letter.
-pub fn is_request(octets: &[u8]) -> bool {
-    octets.first().is_some_and(u8::is_ascii_uppercase)
+pub fn is_request(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(u8::is_ascii_uppercase)
 }
 
 /// Performs the handshake for a request whose first bytes are `received`. The returned stream carries `protocol`. A web
@@ -164,9 +164,9 @@ mod tests {
         let pages = |headers: &HeaderMap| headers[header::ORIGIN] == "https://app.example.com";
         let opened = accept(Box::new(stream), BytesMut::from(first), "mqtt", pages).await;
         let refusal = opened.err().map(|refusal| refusal.to_string());
-        let mut answer = String::new();
-        client.read_to_string(&mut answer).await.expect("text");
-        (answer, refusal)
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.expect("text");
+        (response, refusal)
     }
 
     /// Returns the request of the standard's example, with further headers.

@@ -1,6 +1,6 @@
 //! Parses all forms of oneM2M addresses (docs/standard/onem2m/requests.md 2).
 
-use super::answer::{OneM2mResponse, Code};
+use super::answer::{Code, OneM2mResponse};
 use banyan_model::{
     Path,
     onem2m::id::{self, CseNames},
@@ -48,7 +48,10 @@ impl Address {
                 return Ok(Address { request: Some(id.to_owned()), ..Address::default() });
             }
             _ => id::path_of(first).filter(|path| path.root_collection().is_none()).ok_or_else(|| {
-                unknown(format!("{first} is neither a valid resource-ID nor the CSEBase name, {}", names.name))
+                unknown(format!(
+                    "{first} is neither a valid resource-ID nor the CSEBase name, {}",
+                    names.name
+                ))
             })?,
         };
         Ok(Address { start, names: below.to_vec(), request: None })

@@ -3,9 +3,9 @@
 use super::{
     Call,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::Content,
-    read::{Matches, CONCURRENT_READS_MAX},
+    read::{CONCURRENT_READS_MAX, Matches},
 };
 use banyan_model::{
     Method, Path, Value,

@@ -1,7 +1,7 @@
 //! The parameters in the request line and the headers (docs/standard/onem2m/requests.md 3).
 
 use super::{
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::Operation,
 };
 use banyan_model::onem2m::{filter::parse_time, id::CseNames};
@@ -44,7 +44,10 @@ impl Head {
         let headers = &parts.headers;
         let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
         if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
-            return Err(OneM2mResponse::refusal(Code::NOT_ACCEPTABLE, "Accept: only JSON responses are supported"));
+            return Err(OneM2mResponse::refusal(
+                Code::NOT_ACCEPTABLE,
+                "Accept: only JSON responses are supported",
+            ));
         }
         if headers.contains_key("x-m2m-oet") {
             return Err(OneM2mResponse::refusal(
@@ -53,7 +56,9 @@ impl Head {
             ));
         }
         if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
-            return Err(OneM2mResponse::bad_request("Via: notification loop detected: this CSE received its own notification"));
+            return Err(OneM2mResponse::bad_request(
+                "Via: notification loop detected: this CSE received its own notification",
+            ));
         }
         let number = match parts.method {
             Method::POST | Method::PUT => type_number(text(headers, "content-type")?.unwrap_or_default())?,
@@ -65,14 +70,21 @@ impl Head {
             Method::POST => Operation::Notify,
             Method::PUT => Operation::Update,
             Method::DELETE => Operation::Delete,
-            _ => return Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, "unsupported method; use GET, POST, PUT or DELETE")),
+            _ => {
+                return Err(OneM2mResponse::refusal(
+                    Code::NOT_ALLOWED,
+                    "unsupported method; use GET, POST, PUT or DELETE",
+                ));
+            }
         };
         let request_id = owned("x-m2m-ri")?;
         // CoAP has no Via.
         if operation == Operation::Notify
             && request_id.as_deref().is_some_and(|id| is_notification_id(id, names))
         {
-            return Err(OneM2mResponse::bad_request("X-M2M-RI: notification loop detected: this CSE received its own notification"));
+            return Err(OneM2mResponse::bad_request(
+                "X-M2M-RI: notification loop detected: this CSE received its own notification",
+            ));
         }
         let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
         Ok(Head {
@@ -112,7 +124,9 @@ fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str
     if name != "accept" && values.any(|other| other != value) {
         return Err(OneM2mResponse::bad_request(format!("{name}: sent more than once")));
     }
-    let value = value.to_str().map_err(|_| OneM2mResponse::bad_request(format!("{name}: contains non-ASCII characters")))?;
+    let value = value
+        .to_str()
+        .map_err(|_| OneM2mResponse::bad_request(format!("{name}: contains non-ASCII characters")))?;
     Ok(Some(value.trim()).filter(|value| !value.is_empty()))
 }
 
@@ -138,7 +152,9 @@ fn type_number(content_type: &str) -> Result<Option<u32>, OneM2mResponse> {
     let number = parameters
         .find(|(name, _)| name.trim().eq_ignore_ascii_case("ty"))
         .map(|(_, number)| number.trim().parse());
-    number.transpose().map_err(|_| OneM2mResponse::bad_request("Content-Type: ty is not a valid resource type number"))
+    number
+        .transpose()
+        .map_err(|_| OneM2mResponse::bad_request("Content-Type: ty is not a valid resource type number"))
 }
 
 /// Parses an expiration, given as a timestamp or as milliseconds from now, into the remaining time.
@@ -148,7 +164,7 @@ fn time_left(expiry: &str) -> Result<Duration, OneM2mResponse> {
         OneM2mResponse::bad_request("X-M2M-RET: expected milliseconds or a time such as 20261223T130122")
     })?;
     let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
-    millis
-        .map(Duration::from_millis)
-        .ok_or_else(|| OneM2mResponse::refusal(Code::TIMEOUT, "X-M2M-RET: the request has already expired; times are in UTC"))
+    millis.map(Duration::from_millis).ok_or_else(|| {
+        OneM2mResponse::refusal(Code::TIMEOUT, "X-M2M-RET: the request has already expired; times are in UTC")
+    })
 }

@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     names::Location,
     parameters::Operation,
 };

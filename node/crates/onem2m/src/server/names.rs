@@ -4,7 +4,7 @@
 use super::{
     Call, Cse,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
 };
 use banyan_http::Handler;
 use banyan_model::{
@@ -62,7 +62,10 @@ impl Cse {
     /// Sends a request to an address.
     pub(super) async fn send(&self, address: &Address, request: RequestPrimitive) -> ResponsePrimitive {
         let Some(name) = address.root_name() else {
-            return self.forwarder.handle(with_target(request, address.start.clone(), None, &address.names)).await;
+            return self
+                .forwarder
+                .handle(with_target(request, address.start.clone(), None, &address.names))
+                .await;
         };
         let below = &address.names[1..];
         // The response to a non-blocking request arrives too late for a retry, so such a request bypasses the cache.
@@ -90,8 +93,10 @@ impl Cse {
 
     /// Returns the path of the child of CSEBase with the given name.
     pub(super) async fn look_up(&self, name: &str) -> Result<Path, Box<ResponsePrimitive>> {
-        let response =
-            self.forwarder.handle(with_target(self.question(Purpose::Name), claim::place(name), None, &[])).await;
+        let response = self
+            .forwarder
+            .handle(with_target(self.question(Purpose::Name), claim::place(name), None, &[]))
+            .await;
         match (response.status, response.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri))) {
             (StatusCode::Ok, Some(root)) => {
                 self.root_names.insert(name, root.clone());
@@ -169,12 +174,17 @@ impl Call {
     }
 
     /// Resolves an address that is the value of an attribute.
-    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, OneM2mResponse> {
+    pub(super) async fn locate_reference(
+        &self,
+        attribute: &str,
+        address: &str,
+    ) -> Result<Location, OneM2mResponse> {
         let location = async { self.locate(&self.cse.address(address)?).await }.await;
         location.map_err(|refusal| match refusal.code {
-            Code::NOT_FOUND | Code::BAD_REQUEST => {
-                OneM2mResponse::bad_request(format!("{attribute}: cannot resolve {address}: {}", refusal.reason()))
-            }
+            Code::NOT_FOUND | Code::BAD_REQUEST => OneM2mResponse::bad_request(format!(
+                "{attribute}: cannot resolve {address}: {}",
+                refusal.reason()
+            )),
             _ => refusal,
         })
     }

@@ -4,7 +4,7 @@
 use super::{
     Call, Cse,
     address::{Address, REQUEST},
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     head::Head,
     notify::Notification,
     originator::Originator,
@@ -104,22 +104,24 @@ impl Call {
             "op": head.operation as u8, "tg": head.to, "org": head.from, "rid": head.request_id.as_deref().unwrap_or_default(),
             "mi": { "rvi": head.release.as_deref().unwrap_or("2a") }, "rs": PENDING,
         });
-        let answer = match state.body {
+        let response = match state.body {
             Body::Raw { bytes, .. } => {
-                let answer = call.stored_result(bytes).await.map_err(failure)?;
-                resource["rs"] = if answer.code.is_success() { COMPLETED } else { FAILED }.into();
-                answer
+                let response = call.stored_result(bytes).await.map_err(failure)?;
+                resource["rs"] = if response.code.is_success() { COMPLETED } else { FAILED }.into();
+                response
             }
             _ => OneM2mResponse::new(Code::ACCEPTED_TO_FETCH, Json::Null),
         };
-        resource["ors"] = call.primitive(answer, &format!("/{}", self.cse.names.id));
+        resource["ors"] = call.primitive(response, &format!("/{}", self.cse.names.id));
         Ok(OneM2mResponse::ok(json!({ "m2m:req": resource })))
     }
 
     async fn result_targets(&self) -> Result<Vec<String>, OneM2mResponse> {
         let named = &self.parameters.head.result_targets;
         if named.len() > TARGETS_MAX {
-            return Err(OneM2mResponse::bad_request(format!("X-M2M-RTU: has more than {TARGETS_MAX} targets")));
+            return Err(OneM2mResponse::bad_request(format!(
+                "X-M2M-RTU: has more than {TARGETS_MAX} targets"
+            )));
         }
         let named = if named.is_empty() { std::slice::from_ref(&self.originator.id) } else { named };
         let targets = try_join_all(named.iter().map(|target| self.target("X-M2M-RTU", target))).await?;

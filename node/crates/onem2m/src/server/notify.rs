@@ -4,7 +4,7 @@
 use super::{
     Call, Cse,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     head::{self, ORIGINATOR, RELEASE, REQUEST_ID},
     parameters::Operation,
 };
@@ -102,7 +102,8 @@ impl Cse {
     async fn send_events(&self, job: &v1::Events, notification: Notification) -> Result<Delivery, String> {
         let events: Result<Vec<Event>, _> = job.events.iter().cloned().map(Event::try_from).collect();
         let events = events.map_err(|error| error.to_string())?;
-        let Event { subscription, subscriber, target, .. } = events.first().ok_or("the job contains no events")?;
+        let Event { subscription, subscriber, target, .. } =
+            events.first().ok_or("the job contains no events")?;
         let is_old = extra::is_set(subscription, extra::IS_OLD);
         let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
         let notification =
@@ -240,7 +241,10 @@ impl Call {
             match result.http_status {
                 0 => Err(OneM2mResponse::refusal(
                     Code::VERIFICATION_FAILED,
-                    format!("nu: {name} did not respond to the verification request: {}", result.transport_error),
+                    format!(
+                        "nu: {name} did not respond to the verification request: {}",
+                        result.transport_error
+                    ),
                 )),
                 403 if target.starts_with('/') => Err(OneM2mResponse::refusal(
                     Code::SUBSCRIBER_HAS_NO_PRIVILEGE,
@@ -266,7 +270,8 @@ impl Call {
                 "Content-Type: ty is missing, and the request is not a notification to an AE; for example, application/json;ty=3 creates a container",
             ));
         }
-        let content = verbatim::wrap(&self.body).ok_or_else(|| OneM2mResponse::bad_request("body: is not valid JSON"))?;
+        let content = verbatim::wrap(&self.body)
+            .ok_or_else(|| OneM2mResponse::bad_request("body: is not valid JSON"))?;
         let _permit = self
             .cse
             .calling

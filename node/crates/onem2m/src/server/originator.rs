@@ -4,7 +4,7 @@
 use super::{
     Cse,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::Parameters,
 };
 use banyan_edge_core::inbound::EdgeBinding;
@@ -48,7 +48,9 @@ impl Cse {
         let wants_id = is_registration && ["", "C", "S"].contains(&origin);
         let claimed = match origin {
             "" if !is_registration => {
-                return Err(OneM2mResponse::bad_request("X-M2M-Origin: missing; send the AE-ID of your application"));
+                return Err(OneM2mResponse::bad_request(
+                    "X-M2M-Origin: missing; send the AE-ID of your application",
+                ));
             }
             _ if origin.starts_with("//") => {
                 let why = format!(
@@ -60,10 +62,9 @@ impl Cse {
             OLD_ADMINISTRATOR if !self.demands_proof => Some(Entity(self.scl.base.clone())),
             _ if has_password || wants_id && self.demands_proof => None,
             _ if wants_id => id::entity(&self.scl, &self.names, &generate_id(origin)),
-            _ => Some(
-                id::entity(&self.scl, &self.names, origin)
-                    .ok_or_else(|| OneM2mResponse::bad_request("X-M2M-Origin: is not a valid AE-ID or CSE-ID"))?,
-            ),
+            _ => Some(id::entity(&self.scl, &self.names, origin).ok_or_else(|| {
+                OneM2mResponse::bad_request("X-M2M-Origin: is not a valid AE-ID or CSE-ID")
+            })?),
         };
         let basic = has_password.then(|| format!("Basic {}", BASE64_STANDARD.encode(origin)));
         let mut claims = Claims::from(&parts.headers);
@@ -73,9 +74,10 @@ impl Cse {
             binding.requesting_entity(peer, &claims).await.map_err(|refusal| match refusal.status {
                 StatusCode::PermissionDenied
                 | StatusCode::Forbidden
-                | StatusCode::RequestingEntityMissing => {
-                    OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, refusal.info.replace("From: ", "X-M2M-Origin: "))
-                }
+                | StatusCode::RequestingEntityMissing => OneM2mResponse::refusal(
+                    Code::NOT_AUTHENTICATED,
+                    refusal.info.replace("From: ", "X-M2M-Origin: "),
+                ),
                 _ => refusal.into(),
             })?;
         let is_claimed = claimed.is_some();

@@ -1,7 +1,7 @@
 //! Interprets the parameters of a request (docs/standard/onem2m/requests.md 5 and 6).
 
 use super::{
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     head::Head,
 };
 use banyan_model::onem2m::filter::Filter;
@@ -95,7 +95,10 @@ impl Parameters {
                     suffix = value.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect()
                 }
                 (name, _) if UNSUPPORTED.contains(&name) => {
-                    return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, format!("{name}: not implemented")));
+                    return Err(OneM2mResponse::refusal(
+                        Code::NOT_IMPLEMENTED,
+                        format!("{name}: not implemented"),
+                    ));
                 }
                 _ => criteria.push((name, value)),
             }
@@ -142,7 +145,11 @@ impl Content {
     }
 }
 
-fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> Result<Content, OneM2mResponse> {
+fn result_content(
+    operation: Operation,
+    sent: Option<&str>,
+    filter: &Filter,
+) -> Result<Content, OneM2mResponse> {
     use Operation::{Create, Delete, Notify, Retrieve, Update};
     Ok(match (sent, operation) {
         // Mobius clients send `rcn=1` with a discovery.
@@ -169,7 +176,9 @@ fn result_content(operation: Operation, sent: Option<&str>, filter: &Filter) -> 
         (Some("9"), Create | Update) => Content::Changes,
         (Some(sent), _) => {
             let operation = format!("{operation:?}").to_uppercase();
-            return Err(OneM2mResponse::bad_request(format!("rcn: {sent} is not valid for the operation {operation}")));
+            return Err(OneM2mResponse::bad_request(format!(
+                "rcn: {sent} is not valid for the operation {operation}"
+            )));
         }
     })
 }

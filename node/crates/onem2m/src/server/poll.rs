@@ -4,7 +4,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::Operation,
 };
 use banyan_codec::onem2m::verbatim;
@@ -32,7 +32,9 @@ impl Call {
             Operation::Retrieve => {}
             // The response to a polled request, which nothing waits for.
             Operation::Notify => {
-                return self.view(self.read(&location.path.into()).await).map(|_| OneM2mResponse::ok(Json::Null));
+                return self
+                    .view(self.read(&location.path.into()).await)
+                    .map(|_| OneM2mResponse::ok(Json::Null));
             }
             _ => {
                 return Err(OneM2mResponse::refusal(
@@ -59,7 +61,10 @@ impl Call {
             return Err(OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, no_longer_valid().info));
         };
         let Ok(Exchange { response, handed, .. }) = polled else {
-            return Err(OneM2mResponse::refusal(Code::TIMEOUT, "no request arrived before the timeout; poll again"));
+            return Err(OneM2mResponse::refusal(
+                Code::TIMEOUT,
+                "no request arrived before the timeout; poll again",
+            ));
         };
         let carried = match &response.body {
             Body::Message(notify) => notify.get("representation"),
@@ -68,7 +73,10 @@ impl Call {
         match (carried, response.status) {
             (Some(Value::Binary { bytes, .. }), _) => {
                 let primitive = verbatim::wrap(bytes).ok_or_else(|| {
-                    OneM2mResponse::refusal(Code::INTERNAL_ERROR, "the request in the channel is not valid JSON")
+                    OneM2mResponse::refusal(
+                        Code::INTERNAL_ERROR,
+                        "the request in the channel is not valid JSON",
+                    )
                 });
                 Ok(primitive.map_or_else(|failure| failure, OneM2mResponse::ok).confirmed_by(handed))
             }

@@ -3,7 +3,7 @@
 use super::{
     Call, Cse,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::Content,
 };
 use banyan_model::{
@@ -56,7 +56,10 @@ impl Call {
     }
 
     /// Returns the response to a search.
-    pub(super) async fn discovered(&self, discovery: &Representation) -> Result<OneM2mResponse, OneM2mResponse> {
+    pub(super) async fn discovered(
+        &self,
+        discovery: &Representation,
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
         let Matches { all, next_offset } = self.matches(discovery).await?.with_roots_first();
         let content = if self.parameters.content == Content::References {
             json!({ "m2m:rrl": { "rrf": self.references(&all) } })

@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
 };
 use banyan_codec::onem2m::link;
 use banyan_model::{
@@ -66,7 +66,8 @@ impl Call {
             let scheme = url.split(':').next();
             warn!(
                 originator = self.originator.id,
-                scheme, "notification target accepted but will not be notified: only HTTP and coap:// are supported"
+                scheme,
+                "notification target accepted but will not be notified: only HTTP and coap:// are supported"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
             return Err(OneM2mResponse::bad_request(format!("{attribute}: {why}")));

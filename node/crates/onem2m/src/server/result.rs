@@ -3,7 +3,7 @@
 
 use super::{
     Call,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::{Content, Operation},
     read::CONCURRENT_READS_MAX,
 };
@@ -35,7 +35,10 @@ impl Call {
     }
 
     /// Returns the path of a resource, the name of its type and its attributes.
-    pub(super) fn shown(&self, view: &Representation) -> Result<(Path, String, Map<String, Json>), OneM2mResponse> {
+    pub(super) fn shown(
+        &self,
+        view: &Representation,
+    ) -> Result<(Path, String, Map<String, Json>), OneM2mResponse> {
         let shown = self.dialect().verbatim_representation(view);
         let (path, name, attributes) = shown.ok_or_else(|| OneM2mResponse::from(Refusal::not_found()))?;
         // CSEBase may be a member of a group.
@@ -45,14 +48,14 @@ impl Call {
     }
 
     /// Encodes a response as a oneM2M response primitive.
-    pub(super) fn primitive(&self, answer: OneM2mResponse, from: &str) -> Json {
+    pub(super) fn primitive(&self, response: OneM2mResponse, from: &str) -> Json {
         let head = &self.parameters.head;
-        let mut primitive = json!({ "rsc": answer.code.number, "rqi": head.request_id.as_deref().unwrap_or_default(), "to": head.from, "fr": from });
+        let mut primitive = json!({ "rsc": response.code.number, "rqi": head.request_id.as_deref().unwrap_or_default(), "to": head.from, "fr": from });
         if let Some(release) = &head.release {
             primitive["rvi"] = release.as_str().into();
         }
-        if !answer.content.is_null() {
-            primitive["pc"] = answer.content;
+        if !response.content.is_null() {
+            primitive["pc"] = response.content;
         }
         primitive
     }
@@ -84,11 +87,8 @@ impl Call {
             // Legacy clients abort on any other code.
             Code::ALREADY_REGISTERED if self.parameters.is_old => refusal.with_code(Code::CONFLICT),
             Code::NO_PRIVILEGE if is_bare => {
-                let hint = if self.cse.demands_proof {
-                    ""
-                } else {
-                    "; `banyan dev --open` disables access control"
-                };
+                let hint =
+                    if self.cse.demands_proof { "" } else { "; `banyan dev --open` disables access control" };
                 let id = &self.originator.id;
                 OneM2mResponse::refusal(
                     refusal.code,
@@ -121,13 +121,15 @@ impl Call {
             Operation::Delete => Code::DELETED,
             Operation::Retrieve | Operation::Notify => Code::OK,
         };
-        let Body::Representation(view) = &response.body else { return Ok(OneM2mResponse::new(code, Json::Null)) };
+        let Body::Representation(view) = &response.body else {
+            return Ok(OneM2mResponse::new(code, Json::Null));
+        };
         if view.resource_type == ResourceType::Discovery {
             return self.discovered(view).await;
         }
         if self.parameters.content == Content::Nothing {
-            let answer = OneM2mResponse::new(code, Json::Null);
-            return Ok(if let Some(path) = self.path_of(view) { answer.about(path) } else { answer });
+            let reply = OneM2mResponse::new(code, Json::Null);
+            return Ok(if let Some(path) = self.path_of(view) { reply.about(path) } else { reply });
         }
         self.check_conditions(view)?;
         let (path, name, mut attributes) = self.shown(view)?;
@@ -186,7 +188,10 @@ impl Call {
             return Err(OneM2mResponse::refusal(Code::NO_MEMBERS, "the group has no members"));
         }
         if responses.iter().all(|(_, response)| response.status == StatusCode::RequestTimeout) {
-            return Err(OneM2mResponse::refusal(Code::MEMBERS_NOT_RESPONDED, "no group member responded before the timeout"));
+            return Err(OneM2mResponse::refusal(
+                Code::MEMBERS_NOT_RESPONDED,
+                "no group member responded before the timeout",
+            ));
         }
         let primitives = stream::iter(responses).map(|(member, response)| async move {
             let from = format!(

@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{OneM2mResponse, Code},
+    answer::{Code, OneM2mResponse},
     parameters::{Content, ResponseType},
 };
 use banyan_model::{

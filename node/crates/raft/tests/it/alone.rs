@@ -87,8 +87,8 @@ async fn a_surviving_leader_keeps_its_uncommitted_entries() {
     })
     .await;
     assert_eq!(list_with(&cluster, leader, tail).await, [written, vec![tail]].concat());
-    let answer = proposed.await.expect("a task");
-    println!("the proposer received {answer:?}");
+    let response = proposed.await.expect("a task");
+    println!("the proposer received {response:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

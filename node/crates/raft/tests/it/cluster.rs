@@ -128,7 +128,10 @@ impl Cluster {
         }
         cluster.link_all();
         for node in cluster.nodes.values() {
-            node.group.found(BTreeSet::from(NODES)).await.expect("the load has already initialized the group");
+            node.group
+                .found(BTreeSet::from(NODES))
+                .await
+                .expect("the load has already initialized the group");
         }
         cluster.leader().await;
         cluster
@@ -296,8 +299,8 @@ fn pump(
 
 pub(crate) async fn propose(group: &Group, command: Bytes) -> Result<Bytes, ProposeError> {
     let (sender, receiver) = oneshot::channel();
-    group.propose(command, move |answer| {
-        let _ = sender.send(answer);
+    group.propose(command, move |response| {
+        let _ = sender.send(response);
     });
     receiver.await.expect("every proposal completes")
 }

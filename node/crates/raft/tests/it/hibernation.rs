@@ -212,8 +212,10 @@ async fn membership_changes_and_leadership_transfers_wake_the_group() {
     all_asleep(&cluster).await;
 
     let heir = *cluster.nodes.keys().find(|id| **id != leader && **id != NodeId(44)).unwrap();
-    let gone =
-        cluster.nodes[&leader].groups.hand_over(crate::cluster::GROUP, heir, crate::cluster::WAIT_TIMEOUT).await;
+    let gone = cluster.nodes[&leader]
+        .groups
+        .hand_over(crate::cluster::GROUP, heir, crate::cluster::WAIT_TIMEOUT)
+        .await;
     assert!(gone, "handed over");
     assert_eq!(cluster.leader().await, heir);
     all_asleep(&cluster).await;

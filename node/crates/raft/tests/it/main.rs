@@ -23,7 +23,9 @@ use banyan_raft::{
 };
 use banyan_storage::Store;
 
-use crate::cluster::{Cluster, GROUP, LONG_ELECTION_TIMEOUT, NODES, WAIT_TIMEOUT, long_timeouts, propose, until};
+use crate::cluster::{
+    Cluster, GROUP, LONG_ELECTION_TIMEOUT, NODES, WAIT_TIMEOUT, long_timeouts, propose, until,
+};
 use crate::toy::{Command, PANIC, STOP, Toy};
 
 fn command(writer: u64, number: u64) -> Command {
@@ -282,11 +284,11 @@ async fn a_replica_stops_at_the_entry_that_enables_an_unknown_feature() {
     cluster.agree_on(&written).await;
 
     // A node with an older release rejects a snapshot of such a state.
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("copy");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("copy");
     let leader = cluster.leader().await;
     save(&cluster.nodes[&leader].group.copy().await.unwrap(), &file).await;
-    let store = Store::open(&folder.path().join("data"), banyan_storage::Config::default()).unwrap();
+    let store = Store::open(&dir.path().join("data"), banyan_storage::Config::default()).unwrap();
     let config = Config::default();
     let groups = Groups::new(NodeId(44), store.clone(), Links::new(config.link_queue_bytes_max), config);
     let ranges = Toy::new(GROUP, store.state(GROUP)).ranges();
@@ -435,9 +437,9 @@ async fn every_proposal_completes_exactly_once_across_leader_changes() {
                     let answered = answered.clone();
                     let accepted = accepted.clone();
                     let busy = busy.clone();
-                    node.group.propose(command(round, number).encode(), move |answer| {
+                    node.group.propose(command(round, number).encode(), move |response| {
                         answered.fetch_add(1, Ordering::Relaxed);
-                        match answer {
+                        match response {
                             Ok(_) => accepted.fetch_add(1, Ordering::Relaxed),
                             Err(ProposeError::Busy) => busy.fetch_add(1, Ordering::Relaxed),
                             Err(_) => 0,
@@ -476,8 +478,8 @@ async fn a_replica_that_cannot_apply_stops_and_names_the_entry() {
         write_all(&cluster, 1, 1..5).await;
         let leader = cluster.leader().await;
         let index = cluster.nodes[&leader].group.status().last_index.unwrap() + 1;
-        let answer = propose(&cluster.nodes[&leader].group, command(1, number).encode()).await;
-        assert_eq!(answer, Err(ProposeError::Unknown));
+        let response = propose(&cluster.nodes[&leader].group, command(1, number).encode()).await;
+        assert_eq!(response, Err(ProposeError::Unknown));
         let stopped =
             until("the replica to stop", || async { cluster.nodes[&leader].group.status().stopped }).await;
         assert!(stopped.starts_with(&format!("{text} {index}")), "{stopped}");
@@ -535,8 +537,8 @@ async fn save(copy: &Arc<Copy>, file: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_initialized_from_a_snapshot_continues_from_it_on_every_node() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("copy");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("copy");
     let old = Cluster::of_three(|_| {}).await;
     let mut written = write_all(&old, 1, 1..40).await;
     let (leader, followers) = old.followers().await;
@@ -585,9 +587,9 @@ async fn a_group_initialized_from_a_snapshot_continues_from_it_on_every_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_corrupt_snapshot_is_not_loaded_and_leaves_the_replica_new() {
-    let folder = tempfile::tempdir().unwrap();
-    let good = folder.path().join("good");
-    let bad = folder.path().join("bad");
+    let dir = tempfile::tempdir().unwrap();
+    let good = dir.path().join("good");
+    let bad = dir.path().join("bad");
     let old = Cluster::of_one().await;
     let written = write_all(&old, 1, 1..40).await;
     let group = &old.nodes[&NODES[0]].group;
@@ -597,7 +599,7 @@ async fn a_corrupt_snapshot_is_not_loaded_and_leaves_the_replica_new() {
     bytes[middle] ^= 1;
     std::fs::write(&bad, bytes).unwrap();
 
-    let store = Store::open(&folder.path().join("data"), banyan_storage::Config::default()).unwrap();
+    let store = Store::open(&dir.path().join("data"), banyan_storage::Config::default()).unwrap();
     let config = Config::default();
     let groups = Groups::new(NodeId(5), store.clone(), Links::new(config.link_queue_bytes_max), config);
     let toy = Arc::new(Toy::new(GROUP, store.state(GROUP)));

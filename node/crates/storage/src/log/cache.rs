@@ -167,7 +167,10 @@ impl Index {
     /// Removes the entries after `index`; returns the bytes freed in memory.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) -> Result<(usize, Vec<LogWrite>), Fatal> {
         if index < self.purged {
-            let reason = format!("group {}: cannot truncate after {index:?}, purged up to {:?}", self.group, self.purged);
+            let reason = format!(
+                "group {}: cannot truncate after {index:?}, purged up to {:?}",
+                self.group, self.purged
+            );
             return Err(Fatal::new("truncate the log", reason));
         }
         if index >= self.last {

@@ -223,8 +223,8 @@ mod tests {
 
     #[test]
     fn a_file_is_written_and_read_as_the_first_release_wrote_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("golden.snapshot");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("golden.snapshot");
         let mut writer = Writer::create(&path).unwrap();
         writer.put(b"k", b"value").unwrap();
         writer.delete(b"gone").unwrap();
@@ -241,8 +241,8 @@ mod tests {
 
     #[test]
     fn a_file_from_a_newer_release_is_distinguished_from_a_corrupt_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("newer.snapshot");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("newer.snapshot");
         std::fs::write(&path, [MAGIC.as_slice(), &(VERSION + 1).to_be_bytes()].concat()).unwrap();
         let refused = Reader::open(&path).err().unwrap().to_string();
         assert!(

@@ -246,8 +246,8 @@ fn a_panicking_callback_is_fatal_and_leaves_no_caller_waiting() {
     });
     // The writer has its batch by now: the next append belongs to a later one.
     began.recv().unwrap();
-    let (answer, answered) = std::sync::mpsc::channel();
-    log.append(vec![(2, Bytes::new())], move |written| answer.send(written).unwrap());
+    let (response, answered) = std::sync::mpsc::channel();
+    log.append(vec![(2, Bytes::new())], move |written| response.send(written).unwrap());
     go.send(()).unwrap();
     assert!(answered.recv().unwrap().is_err());
     assert!(append(&log, vec![(3, Bytes::new())]).is_err());

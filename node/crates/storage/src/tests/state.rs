@@ -219,7 +219,10 @@ fn a_commit_waits_for_the_disk_when_too_much_is_in_memory() {
         let mut batch = Batch::default();
         batch.put(vec![number], vec![number; 100 << 10].into(), true);
         state.commit(batch);
-        assert!(store.stats().overlay_bytes < (1 << 20) + (101 << 10), "the limit may be exceeded by one batch");
+        assert!(
+            store.stats().overlay_bytes < (1 << 20) + (101 << 10),
+            "the limit may be exceeded by one batch"
+        );
     }
     state.make_durable().unwrap();
     assert_eq!(store.stats().overlay_bytes, 0);

@@ -16,9 +16,9 @@ fn resident() -> u64 {
 
 /// Writes `new` instances in each round, and returns the growth of the process's resident memory in bytes.
 pub(crate) fn growth(config: Config, rounds: u64, new: u64) -> u64 {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let config = Config { write_behind: Duration::from_secs(60), ..config };
-    let store = Store::open(&folder.path().join("store"), config).expect("a store");
+    let store = Store::open(&dir.path().join("store"), config).expect("a store");
     let state = store.state(GroupId(1));
     let before = resident();
     for round in 0..rounds {

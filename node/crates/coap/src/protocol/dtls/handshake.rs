@@ -167,8 +167,11 @@ impl<'a> Handshake<'a> {
     /// Returns the owner of the key with which the peer authenticated. The key is looked up again if any key was
     /// revoked in the meantime.
     async fn confirmed_owner(&mut self) -> Result<PskOwner, String> {
-        let owner =
-            self.claim.take().and_then(|(_, owner)| owner).ok_or("the handshake completed without a known key")?;
+        let owner = self
+            .claim
+            .take()
+            .and_then(|(_, owner)| owner)
+            .ok_or("the handshake completed without a known key")?;
         let revocations = self.listener.revocations.load(Ordering::Acquire);
         if std::mem::replace(&mut self.revocations, revocations) == revocations {
             return Ok(owner);

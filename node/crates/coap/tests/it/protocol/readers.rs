@@ -7,14 +7,14 @@ use bytes::{Bytes, BytesMut};
 const BODY_BYTES_MAX: usize = 4_096;
 
 /// Panics if a datagram or a frame does not survive a round trip, or cannot be translated.
-pub(crate) fn message(octets: &[u8]) {
-    if let Ok(message) = Message::from_datagram(Bytes::copy_from_slice(octets)) {
+pub(crate) fn message(bytes: &[u8]) {
+    if let Ok(message) = Message::from_datagram(Bytes::copy_from_slice(bytes)) {
         assert_eq!(Message::from_datagram(message.to_datagram()).ok().as_ref(), Some(&message));
         if let Err(refusal) = mapping::to_http(&message) {
             assert!(!refusal.code.is_success());
         }
     }
-    if let Ok(Some(message)) = Message::from_stream(&mut BytesMut::from(octets), 1 << 20) {
+    if let Ok(Some(message)) = Message::from_stream(&mut BytesMut::from(bytes), 1 << 20) {
         let again = Message::from_stream(&mut BytesMut::from(&message.to_frame()[..]), 1 << 20);
         assert_eq!(again.ok().flatten(), Some(message));
     }
@@ -22,12 +22,12 @@ pub(crate) fn message(octets: &[u8]) {
 
 /// Interprets every five bytes as a block of one of two uploads. Panics if an upload completes with a gap or is too
 /// large.
-pub(crate) fn blocks(octets: &[u8]) {
+pub(crate) fn blocks(bytes: &[u8]) {
     let blocks = Blocks::new(Budget::new(1 << 20), BODY_BYTES_MAX);
     let content = |range: std::ops::Range<usize>| {
         range.map(|position| (position % 251).to_le_bytes()[0]).collect::<Vec<u8>>()
     };
-    for [peer, high, low, sixteens, wanted] in octets.as_chunks().0 {
+    for [peer, high, low, sixteens, wanted] in bytes.as_chunks().0 {
         let mut request = Message::new(Code::POST);
         request.set_number(option::BLOCK1, u16::from_be_bytes([*high, *low]).into());
         if peer & 2 != 0 {

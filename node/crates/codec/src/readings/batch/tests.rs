@@ -22,9 +22,9 @@ fn shown(reading: &Reading) -> String {
 }
 
 /// Parses content as on arrival, and again as from storage.
-fn read(media_type: Option<&str>, octets: &[u8], arrival: Arrival) -> Result<Vec<String>, String> {
-    let batch = NewBatch::read(media_type, octets, arrival).map_err(|refusal| refusal.info)?;
-    let readings = stored(Some(&batch.media_type), octets, arrival.at, batch.span);
+fn read(media_type: Option<&str>, bytes: &[u8], arrival: Arrival) -> Result<Vec<String>, String> {
+    let batch = NewBatch::read(media_type, bytes, arrival).map_err(|refusal| refusal.info)?;
+    let readings = stored(Some(&batch.media_type), bytes, arrival.at, batch.span);
     assert_eq!(readings.len(), batch.count);
     if let Some(span) = batch.span {
         assert_eq!(readings.first().map(|reading| reading.time), Some(span.first));
@@ -151,7 +151,11 @@ fn senml_has_base_fields_and_relative_times() {
     );
     check_rejection("", r#"[{"n":"a","v":1,"x_":1}]"#, "[0].x_: unsupported must-understand label");
     check_rejection("application/senml+json", r#"[{"n":"a","v":NaN}]"#, "[0].v: not a number");
-    check_rejection("application/senml+json", r#"[{"n":"a","v":1,"bver":11}]"#, "[0].bver: unsupported SenML version; the latest supported version is 10");
+    check_rejection(
+        "application/senml+json",
+        r#"[{"n":"a","v":1,"bver":11}]"#,
+        "[0].bver: unsupported SenML version; the latest supported version is 10",
+    );
 }
 
 #[test]

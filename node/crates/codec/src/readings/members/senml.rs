@@ -69,7 +69,11 @@ impl Members<'_> {
                 "bv" => self.base.value = Some(digits(value, &place)?),
                 "bs" => self.base.sum = Some(digits(value, &place)?),
                 "bver" if digits(value, &place)?.to_f64() > VERSION => {
-                    return Err(place.reject(format_args!("unsupported SenML version; the latest supported version is {VERSION}")).into());
+                    return Err(place
+                        .reject(format_args!(
+                            "unsupported SenML version; the latest supported version is {VERSION}"
+                        ))
+                        .into());
                 }
                 label if is_value(label) => {}
                 label if label == "t" || time::is_name(label) => time = Some((label, value)),

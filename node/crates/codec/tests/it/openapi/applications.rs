@@ -62,9 +62,15 @@ const ERRORS: [(&str, &str); 7] = [
     ("401", "The requestingEntity does not have permission for this operation."),
     ("403", "The operation is forbidden, regardless of permissions."),
     ("404", "The resource does not exist, or the requestingEntity is not allowed to discover it."),
-    ("408", "The request timed out. A write may still be applied. For a long poll, no message arrived; poll again."),
+    (
+        "408",
+        "The request timed out. A write may still be applied. For a long poll, no message arrived; poll again.",
+    ),
     ("409", "A resource with this name already exists."),
-    ("503", "The service is temporarily unavailable. Retry after the number of seconds in the Retry-After header."),
+    (
+        "503",
+        "The service is temporarily unavailable. Retry after the number of seconds in the Retry-After header.",
+    ),
 ];
 
 /// Extracts the application subset from the `whole` description.

@@ -12,7 +12,10 @@ const QUERY: [(&str, &str); 12] = [
         "rcn",
         "Result content. 0: nothing. 1: the resource. 2: its address. 3: the address and the resource. 4: the resource and its descendants. 5: the resource and references to its descendants. 6: references only. 8: descendants only. 9: modified attributes.",
     ),
-    ("rt", "Response type, for non-blocking requests. 1: respond with 202 and an address to poll for the result. 2: send the result to the targets in X-M2M-RTU."),
+    (
+        "rt",
+        "Response type, for non-blocking requests. 1: respond with 202 and an address to poll for the result. 2: send the result to the targets in X-M2M-RTU.",
+    ),
     ("fu", "Filter usage. Set to 1 for a discovery request."),
     ("ty", "Resource type numbers to match, separated by +."),
     ("lbl", "Labels to match, separated by +."),
@@ -21,7 +24,10 @@ const QUERY: [(&str, &str); 12] = [
     ("lvl", "Maximum depth below the target resource."),
     ("lim", "Maximum number of results."),
     ("ofst", "Position of the first result to return, starting at 1."),
-    ("drt", "Desired identifier result type. Set to 2 to return resource-IDs instead of structured addresses."),
+    (
+        "drt",
+        "Desired identifier result type. Set to 2 to return resource-IDs instead of structured addresses.",
+    ),
     ("atrl", "Attributes to return, separated by +. All others are omitted."),
 ];
 
@@ -76,8 +82,7 @@ pub(super) fn description() -> Json {
 
 fn operation(name: &str, status: &str, query: &[(&str, &str)], content: Option<Json>) -> Json {
     let parameter = |(name, description): &(&str, &str)| json!({"name": name, "in": "query", "description": description, "schema": {"type": "string"}});
-    let headers =
-        json!({"X-M2M-RSC": {"description": "The oneM2M response status code.", "schema": {"type": "integer"}}});
+    let headers = json!({"X-M2M-RSC": {"description": "The oneM2M response status code.", "schema": {"type": "integer"}}});
     let shown = TYPES.iter().filter(|of| !of.attributes.is_empty());
     let properties: Map<String, Json> =
         shown.map(|of| (format!("m2m:{}", of.name), reference(of, ""))).collect();

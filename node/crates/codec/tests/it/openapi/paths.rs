@@ -14,8 +14,16 @@ type Tree = BTreeMap<String, BTreeSet<ResourceType>>;
 /// Non-success responses that all operations share, as (status, name, description).
 const FAILURES: [(&str, &str, &str); 5] = [
     ("304", "NotModified", "The resource has not changed, according to If-None-Match or If-Modified-Since."),
-    ("404", "NotFound", "STATUS_NOT_FOUND: the resource does not exist, or the requestingEntity is not allowed to discover it."),
-    ("405", "MethodNotAllowed", "STATUS_METHOD_NOT_ALLOWED: the Allow header lists the methods that this resource supports."),
+    (
+        "404",
+        "NotFound",
+        "STATUS_NOT_FOUND: the resource does not exist, or the requestingEntity is not allowed to discover it.",
+    ),
+    (
+        "405",
+        "MethodNotAllowed",
+        "STATUS_METHOD_NOT_ALLOWED: the Allow header lists the methods that this resource supports.",
+    ),
     (
         "4XX",
         "Refused",
@@ -50,7 +58,11 @@ const CRITERIA: [(&str, &str, &str); 13] = [
     ("createdBefore", "date-time", "Matches if creationTime is strictly before this time."),
     ("sizeFrom", "integer", "Matches if contentSize is strictly greater than this value."),
     ("sizeUntil", "integer", "Matches if contentSize is strictly less than this value."),
-    ("contentType", "list", "Matches if any entry of contentTypes matches. Wildcards are allowed: image/* matches image/png."),
+    (
+        "contentType",
+        "list",
+        "Matches if any entry of contentTypes matches. Wildcards are allowed: image/* matches image/png.",
+    ),
     ("metaDataOnly", "boolean", "Omits the content of each instance."),
     ("searchPrefix", "string", "Discovery only: the URI of the subtree to search."),
     ("maxSize", "integer", "Discovery only: the maximum number of URIs to return."),
@@ -77,7 +89,11 @@ fn extra_paths(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)
     let mut found = Vec::new();
     if types.contains(&ResourceType::NotificationChannel) {
         let notify = vec!["notify".to_owned(), "notifyCollection".to_owned()];
-        let poll = get("Wait for the next notification", "The next notification. A 408 response means that no message arrived; poll again.", notify);
+        let poll = get(
+            "Wait for the next notification",
+            "The next notification. A 408 response means that no message arrived; poll again.",
+            notify,
+        );
         found.push(("poll", json!({"get": poll})));
     }
     if types.contains(&ResourceType::Container) {
@@ -90,11 +106,17 @@ fn extra_paths(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)
         found.push(("readings", Json::Object(operations.into_iter().collect())));
     }
     if types.contains(&ResourceType::MembersContent) {
-        let mut post = get("CREATE a contentInstance in each member", "The response from each member.", said());
+        let mut post =
+            get("CREATE a contentInstance in each member", "The response from each member.", said());
         post["requestBody"] = json!({"required": true, "content": content(&instances(), true)});
-        let all = get("RETRIEVE the contentInstances of each member", "The response from each member.", said());
+        let all =
+            get("RETRIEVE the contentInstances of each member", "The response from each member.", said());
         found.push(("contentInstances", json!({"get": all, "post": post})));
-        let latest = get("RETRIEVE the latest contentInstance of each member", "The response from each member.", said());
+        let latest = get(
+            "RETRIEVE the latest contentInstance of each member",
+            "The response from each member.",
+            said(),
+        );
         found.push(("contentInstances/latest", json!({"get": latest})));
     }
     let named = |(below, mut item): (&str, Json)| {

@@ -17,7 +17,11 @@ const NO_OUI: &str = "wake";
 const FAILURES_MAX: usize = 30;
 
 /// Records why a device could not be woken, or clears the entry on success. Returns true if the reason is new.
-pub(super) fn record(strangers: &RejectedDevices, device: &Path, answer: &Result<StatusCode, WakeError>) -> bool {
+pub(super) fn record(
+    strangers: &RejectedDevices,
+    device: &Path,
+    response: &Result<StatusCode, WakeError>,
+) -> bool {
     let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     let id =
         |scl: &str| DeviceId { oui: NO_OUI.to_owned(), serial_number: scl.to_owned(), ..DeviceId::default() };
@@ -25,7 +29,7 @@ pub(super) fn record(strangers: &RejectedDevices, device: &Path, answer: &Result
     let mut failures = strangers.list();
     failures.retain(|failure| failure.oui == NO_OUI);
     strangers.remove(&id(scl), nowhere);
-    let why = match answer {
+    let why = match response {
         Ok(status) if status.is_success() => return false,
         Ok(StatusCode::UNAUTHORIZED) => "the device rejected the credentials".to_owned(),
         Ok(status) => format!("the device responded with status {status}"),

@@ -40,8 +40,8 @@ impl Links {
         let path = Path::scl_base().child("scls").child(scl);
         // Sent on behalf of this SCL, which may read its own tree.
         let request = RequestPrimitive::new(Method::Retrieve, path, Entity(own.base.clone()));
-        let Ok(answer) = client.submit(request, Instant::now() + limit).await else { return };
-        let link = match &answer.body {
+        let Ok(response) = client.submit(request, Instant::now() + limit).await else { return };
+        let link = match &response.body {
             Body::Representation(representation) => representation.text("link").map(str::to_owned),
             _ => None,
         };

@@ -195,13 +195,13 @@ async fn a_bare_notification_has_no_representation_and_a_final_one_has_error_inf
 #[tokio::test]
 async fn a_response_becomes_a_response_notify_with_its_correlation_id() {
     let (uri, subscriber) = subscriber().await;
-    let answer = ResponsePrimitive {
+    let response = ResponsePrimitive {
         resource_uri: Some("/m2m/containers/c".to_owned()),
         etag: Some("1".to_owned()),
         last_modified: Some(banyan_model::Timestamp(1_370_001_720_123)),
         ..ResponsePrimitive::status(StatusCode::Created)
     };
-    let what = What::Answer(convert::response_to_bytes(&answer));
+    let what = What::Answer(convert::response_to_bytes(&response));
     let Delivery { result, label } = sender().deliver(job(format!("{uri}/204"), what)).await;
     assert_eq!((result.http_status, label), (204, "confirmed"));
     let (headers, body) = subscriber.last_request.lock().expect("no panic").take().expect("a request");
@@ -231,7 +231,7 @@ async fn text_is_sent_as_text_if_text_content_is_set() {
     });
     let mut instance = Representation::new(ResourceType::ContentInstance);
     instance.set("content", content.clone());
-    let answer = ResponsePrimitive {
+    let response = ResponsePrimitive {
         body: Body::Representation(instance.clone()),
         ..ResponsePrimitive::status(StatusCode::Ok)
     };
@@ -247,7 +247,7 @@ async fn text_is_sent_as_text_if_text_content_is_set() {
         What::Collection((&members).into()),
         What::Representation((&instance).into()),
         What::Attribute(v1::Field { name: "content".to_owned(), value: Some((&content).into()) }),
-        What::Answer(convert::response_to_bytes(&answer)),
+        What::Answer(convert::response_to_bytes(&response)),
     ] {
         for text_content in [false, true] {
             let sender = sender_of(&SharedConfig { text_content, ..SharedConfig::default() });

@@ -348,8 +348,8 @@ fn transfer_completion_is_detected_with_a_key_without_a_key_and_without_a_messag
         // The command has timed out, but the device announces the message.
         let mut session = begin_session(&[("7 TRANSFER COMPLETE", "")], plan(10_000));
         assert_eq!(session.take_outcomes(), []);
-        let answer = session.step(Some(&complete(key, fault)));
-        assert_eq!(sends(&answer).0, "TransferCompleteResponse");
+        let response = session.step(Some(&complete(key, fault)));
+        assert_eq!(sends(&response).0, "TransferCompleteResponse");
         let outcomes = session.take_outcomes();
         let [Outcome::Ended(ended)] = &outcomes[..] else { panic!("{outcomes:?}") };
         assert_eq!(ended.fault.as_ref().map(|fault| fault.code.as_str()), fault);

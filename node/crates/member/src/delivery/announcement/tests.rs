@@ -54,8 +54,8 @@ struct Shard {
 }
 
 impl Shard {
-    fn new(age: Duration, answers: &[(&str, &[StatusCode])]) -> Shard {
-        let answers = answers.iter().map(|(scl, all)| ((*scl).to_owned(), all.iter().copied().collect()));
+    fn new(age: Duration, responses: &[(&str, &[StatusCode])]) -> Shard {
+        let responses = responses.iter().map(|(scl, all)| ((*scl).to_owned(), all.iter().copied().collect()));
         Shard {
             memory: Mutex::default(),
             scl: Scl {
@@ -66,7 +66,7 @@ impl Shard {
             },
             age,
             asked: Mutex::default(),
-            answers: Mutex::new(answers.collect()),
+            answers: Mutex::new(responses.collect()),
             proxied: Mutex::default(),
             told: Mutex::default(),
         }
@@ -219,8 +219,8 @@ impl Source for Shard {
             return ResponsePrimitive::status(StatusCode::NotFound);
         }
         let scl = uri.split('/').nth(2).unwrap();
-        let answer = self.answers.lock().get_mut(scl).and_then(VecDeque::pop_front);
-        let status = answer.unwrap_or(match request.method {
+        let response = self.answers.lock().get_mut(scl).and_then(VecDeque::pop_front);
+        let status = response.unwrap_or(match request.method {
             Method::Create => StatusCode::Created,
             Method::Retrieve => StatusCode::NotFound,
             _ => StatusCode::Ok,

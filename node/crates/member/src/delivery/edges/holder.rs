@@ -65,7 +65,7 @@ impl Edges {
         only: Option<u64>,
         limit: Duration,
     ) -> Vec<Option<(u64, DeliveryResult)>> {
-        let answers: Vec<_> = {
+        let responses: Vec<_> = {
             let state = &mut *self.inner.state.lock();
             let edges = state
                 .edges
@@ -77,7 +77,7 @@ impl Edges {
                 })
                 .collect()
         };
-        let results = answers.into_iter().map(|(id, answer)| async move {
+        let results = responses.into_iter().map(|(id, answer)| async move {
             Some((id, tokio::time::timeout(limit, answer?).await.ok()?.ok()?))
         });
         join_all(results).await

@@ -1,7 +1,7 @@
 //! Merge steps on the shards that this node leads: the upper shard is closed, and the lower shard takes over its
 //! records and slots.
 
-use super::{POLL_INTERVAL, PERIOD, settled};
+use super::{PERIOD, POLL_INTERVAL, settled};
 use crate::directory::{Directory, DirectoryError, Shards, View};
 use banyan_model::placement::{MergeStep, MergeStepKind, ShardId};
 use banyan_proto::{release::Feature, v1};
@@ -94,7 +94,13 @@ impl Directory {
         }
         if steps > 0 {
             let took = begin.elapsed();
-            tracing::info!(shard = merge.into, from = merge.shard, steps, ?took, "shard took over the records and slots of a merged shard");
+            tracing::info!(
+                shard = merge.into,
+                from = merge.shard,
+                steps,
+                ?took,
+                "shard took over the records and slots of a merged shard"
+            );
         }
         Ok(())
     }

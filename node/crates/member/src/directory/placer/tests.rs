@@ -118,12 +118,12 @@ async fn directory(store: &Store) -> Directory {
 
 #[tokio::test]
 async fn a_round_queries_each_node_once_and_places_thousands_of_shards_in_few_entries() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = Store::open(&folder.path().join("data"), banyan_storage::Config::default()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir.path().join("data"), banyan_storage::Config::default()).unwrap();
     let directory = directory(&store).await;
     let state = state(&[Feature::Placement, Feature::BulkPlacement]);
-    let octets = state.encoded_len() as u64;
-    assert!(octets <= 60 * SHARDS, "the metadata has {octets} bytes");
+    let bytes = state.encoded_len() as u64;
+    assert!(bytes <= 60 * SHARDS, "the metadata has {bytes} bytes");
 
     let members = Members::new(&state);
     let view = View::try_from(state).unwrap();
@@ -135,8 +135,8 @@ async fn a_round_queries_each_node_once_and_places_thousands_of_shards_in_few_en
     let entries = directory.placements(&view, &reports);
     for entry in &entries {
         let Kind::PlaceMany(places) = entry else { panic!("{entry:?}") };
-        let octets = places.encoded_len();
-        assert!(octets <= 1 << 19, "an entry has {octets} bytes");
+        let bytes = places.encoded_len();
+        assert!(bytes <= 1 << 19, "an entry has {bytes} bytes");
         moves += places.shards.iter().filter(|place| place.to.as_ref().unwrap().moving).count();
     }
     assert_eq!((moves, entries.len()), (4_800, 17));

@@ -42,8 +42,8 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
     let (node, other) = group_of(Some("http://nscl.example.net")).await;
     let create = subscribe(&[("id", "s")]);
     let id = new_id();
-    let answer = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
-    let codes: Vec<String> = parts(&answer).into_iter().map(|(_, code, _)| code).collect();
+    let reply = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
+    let codes: Vec<String> = parts(&reply).into_iter().map(|(_, code, _)| code).collect();
     assert_eq!(codes, ["STATUS_CREATED", "STATUS_CREATED", "STATUS_OK"]);
 
     let all = aggregations(&node);
@@ -65,7 +65,7 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
     // Retry at a leader that has no record of the first request.
     node.router.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
-    assert_eq!(parts(&again), parts(&answer));
+    assert_eq!(parts(&again), parts(&reply));
     assert_eq!(aggregations(&node), all, "the aggregation is created once");
 }
 

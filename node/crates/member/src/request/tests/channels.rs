@@ -123,8 +123,8 @@ async fn losing_leadership_redirects_waiting_polls() {
     let poll = node.poll(PATIENCE);
     until("the poll waits", || node.router.inner.polls.in_use() > 0).await;
     node.shards.stop().await;
-    let answer = came(poll).await;
-    assert!(matches!(answer, What::NotLeader(_)), "{answer:?}");
+    let response = came(poll).await;
+    assert!(matches!(response, What::NotLeader(_)), "{response:?}");
     let late = shard.wait_at(&path_of(CHANNEL), 1).unwrap();
     assert!(late.is_released(), "a poll does not wait on a stopped shard");
 }
@@ -226,9 +226,9 @@ fn request_notify(target: &str) -> Struct {
 fn answer(id: &str, status: &str) -> RequestPrimitive {
     let fields = vec![("statusCode", Value::Text(status.to_owned()))];
     let body = Body::Message(Struct { name: "ResponseNotify", fields });
-    let mut answer = as_gateway(request(Method::Notify, &format!("{CARRIER}/answer"), body));
-    answer.correlation = Some(banyan_model::primitive::Correlation { id: id.to_owned(), contact: None });
-    answer
+    let mut response = as_gateway(request(Method::Notify, &format!("{CARRIER}/answer"), body));
+    response.correlation = Some(banyan_model::primitive::Correlation { id: id.to_owned(), contact: None });
+    response
 }
 
 impl Node {
@@ -269,7 +269,11 @@ async fn a_request_goes_to_the_poller_and_its_response_to_the_issuer() {
     let mut stranger = answer("9001", "STATUS_OK");
     stranger.requesting_entity = Entity("/m2m/applications/stranger".to_owned());
     assert_eq!(node.ask(&stranger).await.status, StatusCode::NotFound);
-    assert_eq!(node.ask(&answer("9002", "STATUS_OK")).await.status, StatusCode::NotFound, "no pending request");
+    assert_eq!(
+        node.ask(&answer("9002", "STATUS_OK")).await.status,
+        StatusCode::NotFound,
+        "no pending request"
+    );
     let mut unnamed = answer("", "STATUS_OK");
     unnamed.correlation = None;
     let refused = node.ask(&unnamed).await;
@@ -280,7 +284,11 @@ async fn a_request_goes_to_the_poller_and_its_response_to_the_issuer() {
     let response = response(came(asked).await);
     let Body::Message(answered) = response.body else { panic!("{response:?}") };
     assert_eq!(answered.get("statusCode"), Some(&Value::Text("STATUS_CONFLICT".to_owned())));
-    assert_eq!(node.ask(&answer("9001", "STATUS_OK")).await.status, StatusCode::NotFound, "only one response");
+    assert_eq!(
+        node.ask(&answer("9001", "STATUS_OK")).await.status,
+        StatusCode::NotFound,
+        "only one response"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -323,11 +331,11 @@ async fn only_the_scl_sends_requests_into_a_channel() {
 async fn a_channel_accepts_the_response_to_an_asynchronous_request() {
     let node = node_with_a_channel(|_, _| {}).await;
     let fields = vec![("statusCode", Value::Text("STATUS_OK".to_owned()))];
-    let answer = Struct { name: "ResponseNotify", fields };
-    let notify = request(Method::Notify, &format!("{CHANNEL}/contact"), Body::Message(answer.clone()));
+    let response = Struct { name: "ResponseNotify", fields };
+    let notify = request(Method::Notify, &format!("{CHANNEL}/contact"), Body::Message(response.clone()));
     assert_eq!(node.ask(&as_application(notify)).await.status, StatusCode::Ok);
     let (polled, _) = message_of(came(node.poll(PATIENCE)).await);
-    assert_eq!(polled, answer);
+    assert_eq!(polled, response);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -41,9 +41,9 @@ async fn a_request_is_accepted_and_executed_once_and_a_retry_gets_its_response()
     let accepted = node.ask(&create).await;
     assert_eq!((accepted.status, accepted.body), (StatusCode::Accepted, Body::None));
     assert_eq!(node.ask(&create).await.status, StatusCode::Accepted, "while the request is pending");
-    let answer = node.carry_out("9001").await;
-    assert_eq!(answer.status, StatusCode::Created, "{}", answer.info);
-    assert_eq!(node.ask(&create).await, answer);
+    let response = node.carry_out("9001").await;
+    assert_eq!(response.status, StatusCode::Created, "{}", response.info);
+    assert_eq!(node.ask(&create).await, response);
     let instances = node.ask(&retrieve("/containers/c/contentInstances")).await;
     assert_eq!(representation(instances).long("currentNrOfInstances"), Some(1));
 }
@@ -54,9 +54,9 @@ async fn a_child_of_a_root_collection_without_a_name_is_named_once() {
     let body = Body::Representation(Representation::new(ResourceType::Container));
     let create = later(request(Method::Create, "/containers", body), "9001");
     assert_eq!(node.ask(&create).await.status, StatusCode::Accepted);
-    let answer = node.carry_out("9001").await;
-    assert_eq!(answer.status, StatusCode::Created, "{}", answer.info);
-    assert_eq!(node.ask(&create).await, answer);
+    let response = node.carry_out("9001").await;
+    assert_eq!(response.status, StatusCode::Created, "{}", response.info);
+    assert_eq!(node.ask(&create).await, response);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,7 +16,7 @@ pub(super) struct OtherScl {
 impl OutboundClient for OtherScl {
     fn exchange(&self, uri: String, request: RequestPrimitive, deadline: Instant) -> Exchange {
         let slow = uri.contains("slow");
-        let answer = if uri.contains("gone") {
+        let response = if uri.contains("gone") {
             Refusal::new(StatusCode::BadGateway, "no route").into()
         } else if uri.contains("hidden") {
             Refusal::not_found().into()
@@ -32,7 +32,7 @@ impl OutboundClient for OtherScl {
             if slow {
                 tokio::time::sleep_until((deadline + PATIENCE).into()).await;
             }
-            answer
+            response
         })
     }
 }
@@ -86,9 +86,9 @@ fn members(group: &Representation) -> Vec<&str> {
 }
 
 /// Returns the member, status and final resource of every entry in an aggregated response.
-pub(super) fn parts(answer: &ResponsePrimitive) -> Vec<(String, String, String)> {
-    assert_eq!(answer.status, StatusCode::Ok, "{}", answer.info);
-    let Body::Message(message) = &answer.body else { panic!("no message: {answer:?}") };
+pub(super) fn parts(response: &ResponsePrimitive) -> Vec<(String, String, String)> {
+    assert_eq!(response.status, StatusCode::Ok, "{}", response.info);
+    let Body::Message(message) = &response.body else { panic!("no message: {response:?}") };
     assert_eq!(message.name, "MembersContentResponses");
     let text = |part: &Struct, field: &str| match part.get(field) {
         Some(Value::Text(text)) => text.clone(),
@@ -102,8 +102,8 @@ pub(super) fn parts(answer: &ResponsePrimitive) -> Vec<(String, String, String)>
 }
 
 #[track_caller]
-fn check(answer: &ResponsePrimitive, expected: &[(&str, &str)]) {
-    let found = parts(answer);
+fn check(response: &ResponsePrimitive, expected: &[(&str, &str)]) {
+    let found = parts(response);
     let found: Vec<(&str, &str)> = found.iter().map(|(id, code, _)| (id.as_str(), code.as_str())).collect();
     assert_eq!(found, expected);
 }
@@ -163,9 +163,9 @@ async fn every_member_gets_the_request_and_reports_its_own_status() {
     created_group(&node, "g", &listed).await;
     other.asked.lock().clear();
 
-    let answer = node.ask(&instance_for("/groups/g/membersContent/contentInstances")).await;
+    let response = node.ask(&instance_for("/groups/g/membersContent/contentInstances")).await;
     check(
-        &answer,
+        &response,
         &[
             (listed[0], "STATUS_CREATED"),
             (listed[1], "STATUS_OK"),
@@ -173,7 +173,7 @@ async fn every_member_gets_the_request_and_reports_its_own_status() {
             (listed[3], "STATUS_BAD_GATEWAY"),
         ],
     );
-    let found = parts(&answer);
+    let found = parts(&response);
     assert!(found[0].2.starts_with("/m2m/containers/a/contentInstances/"), "{found:?}");
     assert_eq!(found[3].2, format!("{gone}/contentInstances"));
     for name in ["a", "b"] {
@@ -211,15 +211,15 @@ async fn a_retried_fan_out_is_executed_once_even_by_a_new_leader() {
     let id = new_id();
     let first = node.send(&create, id, DEADLINE_MS);
     let second = node.send(&create, id, DEADLINE_MS);
-    let answers = [first.await.unwrap(), second.await.unwrap()];
-    assert_eq!(answers[0], answers[1]);
-    assert_eq!(node.send(&create, id, DEADLINE_MS).await.unwrap(), answers[0]);
+    let responses = [first.await.unwrap(), second.await.unwrap()];
+    assert_eq!(responses[0], responses[1]);
+    assert_eq!(node.send(&create, id, DEADLINE_MS).await.unwrap(), responses[0]);
     assert_eq!(other.asked.lock().len(), 1, "the same node contacts another SCL only once");
     assert_eq!(instances(&node, "a").await, 2, "once directly, once through the nested group");
 
     node.router.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
-    assert_eq!(parts(&again), parts(&response(answers[0].clone())));
+    assert_eq!(parts(&again), parts(&response(responses[0].clone())));
     assert_eq!(instances(&node, "a").await, 2, "the members deduplicate the retry");
 }
 
@@ -242,10 +242,10 @@ async fn nested_groups_are_expanded_once_and_a_cycle_terminates() {
     };
     node.shard_of("/groups/one").operate(operation).await.unwrap();
 
-    let answer = node.ask(&instance_for("/groups/one/membersContent/contentInstances")).await;
-    check(&answer, &[(two, "STATUS_OK"), ("/m2m/containers/a", "STATUS_CREATED")]);
+    let response = node.ask(&instance_for("/groups/one/membersContent/contentInstances")).await;
+    check(&response, &[(two, "STATUS_OK"), ("/m2m/containers/a", "STATUS_CREATED")]);
     assert_eq!(instances(&node, "a").await, 2);
-    let Body::Message(message) = &answer.body else { panic!("{answer:?}") };
+    let Body::Message(message) = &response.body else { panic!("{response:?}") };
     let Some(Value::Struct(nested)) = message.get("status") else { panic!("{message:?}") };
     let Some(Value::Binary { bytes, .. }) = nested.get("resultBody") else { panic!("{nested:?}") };
     let nested = String::from_utf8_lossy(bytes);
@@ -265,8 +265,8 @@ async fn a_member_that_times_out_does_not_block_the_others() {
         Operation::UpdateMembers { group: path_of("/groups/g"), verified, conditions: Default::default() };
     node.shard_of("/groups/g").operate(operation).await.unwrap();
     let create = instance_for("/groups/g/membersContent/contentInstances");
-    let answer = response(node.send(&create, new_id(), 1_000).await.unwrap());
-    check(&answer, &[(slow, "STATUS_GATEWAY_TIMEOUT"), ("/m2m/containers/a", "STATUS_CREATED")]);
+    let reply = response(node.send(&create, new_id(), 1_000).await.unwrap());
+    check(&reply, &[(slow, "STATUS_GATEWAY_TIMEOUT"), ("/m2m/containers/a", "STATUS_CREATED")]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -331,8 +331,8 @@ async fn a_subscription_through_a_group_is_created_at_every_member() {
     subscription.set("id", Value::Text("s".to_owned()));
     subscription.set("contact", Value::Text("http://device.example.org/n".to_owned()));
     let target = "/groups/g/membersContent/contentInstances/subscriptions";
-    let answer = node.ask(&request(Method::Create, target, Body::Representation(subscription))).await;
-    check(&answer, &[("/m2m/containers/a", "STATUS_CREATED"), ("/m2m/containers/b", "STATUS_CREATED")]);
+    let response = node.ask(&request(Method::Create, target, Body::Representation(subscription))).await;
+    check(&response, &[("/m2m/containers/a", "STATUS_CREATED"), ("/m2m/containers/b", "STATUS_CREATED")]);
     for name in ["a", "b"] {
         let at = format!("/containers/{name}/contentInstances/subscriptions/s");
         assert_eq!(node.ask(&retrieve(&at)).await.status, StatusCode::Ok, "{name}");
@@ -568,13 +568,13 @@ impl OutboundClient for AccessRightHost {
     fn exchange(&self, uri: String, request: RequestPrimitive, _: Instant) -> Exchange {
         *self.asked.lock() += 1;
         assert_eq!((request.method, request.requesting_entity.0.as_str()), (Method::Retrieve, "/m2m"));
-        let answer = if uri.ends_with("/right") {
+        let response = if uri.ends_with("/right") {
             let body = Body::Representation(right_for("right", DEVICE));
             ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }
         } else {
             Refusal::new(StatusCode::GatewayTimeout, "no answer").into()
         };
-        Box::pin(async move { answer })
+        Box::pin(async move { response })
     }
 }
 
@@ -606,14 +606,14 @@ struct RestartingHost {
 
 impl OutboundClient for RestartingHost {
     fn exchange(&self, _: String, _: RequestPrimitive, _: Instant) -> Exchange {
-        let answer = match self.refusal.lock().clone() {
+        let response = match self.refusal.lock().clone() {
             Some(refusal) => refusal.into(),
             None => {
                 let body = Body::Representation(right_for("right", DEVICE));
                 ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }
             }
         };
-        Box::pin(async move { answer })
+        Box::pin(async move { response })
     }
 }
 

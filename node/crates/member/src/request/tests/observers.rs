@@ -128,7 +128,10 @@ async fn a_container_watch_starts_with_the_newest_instances_and_reports_deletion
     node.store("a", &["2", "3"]).await;
     let mut observer = node.observe_from("/containers/a", None, 2, false).await;
     let first = observer.arrivals.next().await.unwrap();
-    assert!(first.complete_before_ms.is_some() && first.instances.is_empty(), "the position at which a new leader resumes");
+    assert!(
+        first.complete_before_ms.is_some() && first.instances.is_empty(),
+        "the position at which a new leader resumes"
+    );
     assert_eq!(observer.receive(2).await, seen(&[("a", &["2", "3"])]));
     let deleted = node
         .ask(&RequestPrimitive::new(Method::Delete, path_of("/containers/a"), Entity("/m2m".to_owned())))

@@ -44,9 +44,9 @@ async fn during_an_upgrade_a_request_that_needs_a_feature_is_rejected_with_the_r
     let onem2m = RequestPrimitive { onem2m: Some(Box::default()), ..retrieve("/containers/c") };
     let timed = message(Some(MeasuredSpan::at(Timestamp(5))), false);
     for request in [store(0, "1"), timed, message(None, true), onem2m] {
-        let answer = node.ask(&request).await;
-        assert_eq!(answer.status, StatusCode::ServiceUnavailable, "{request:?}");
-        assert!(answer.info.contains("upgrade") && answer.retry_after_ms.is_some(), "{answer:?}");
+        let response = node.ask(&request).await;
+        assert_eq!(response.status, StatusCode::ServiceUnavailable, "{request:?}");
+        assert!(response.info.contains("upgrade") && response.retry_after_ms.is_some(), "{response:?}");
     }
     let ordinary = RequestPrimitive { target: path_of("/containers/c/contentInstances"), ..store(0, "1") };
     for request in [ordinary, message(None, false)] {
@@ -68,10 +68,10 @@ async fn a_new_shard_delays_writes_until_its_log_has_the_features() {
     });
     let requests = [store(0, "1"), message(None, true), create_instance("c", "1")];
     for request in &requests {
-        let answer = node.send(request, new_id(), DEADLINE_MS).await.unwrap();
+        let response = node.send(request, new_id(), DEADLINE_MS).await.unwrap();
         assert!(
-            matches!(answer, What::NotLeader(v1::NotLeader { leader, .. }) if leader == ME.0),
-            "{answer:?}"
+            matches!(response, What::NotLeader(v1::NotLeader { leader, .. }) if leader == ME.0),
+            "{response:?}"
         );
     }
     node.shard_of("/containers/c").group().enable(features).await.unwrap();
@@ -122,20 +122,20 @@ async fn a_duplicate_gets_the_original_address_without_a_log_entry() {
     let second = node.ask(&store(100, "1")).await;
     assert_eq!((second.status, second.resource_uri), (StatusCode::Ok, first.resource_uri));
     assert_eq!(shard.metrics().commits.total().0, entries);
-    let answer = node.ask(&read()).await;
-    let Body::Readings(page) = answer.body else { panic!("no page") };
+    let response = node.ask(&read()).await;
+    let Body::Readings(page) = response.body else { panic!("no page") };
     let contents: Vec<_> = page.instances.iter().map(|instance| &instance.content.bytes[..]).collect();
     assert_eq!(contents, [b"1", b"2"], "the newest first");
-    assert!(answer.etag.is_some());
+    assert!(response.etag.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_readings_sent_concurrently_are_stored_once() {
     let node = leading().await;
-    let answers =
+    let responses =
         futures_util::future::join_all((0..8).map(|_| async { node.ask(&store(0, "1")).await })).await;
-    let created = answers.iter().filter(|answer| answer.status == StatusCode::Created).count();
-    let repeated = answers.iter().filter(|answer| answer.status == StatusCode::Ok).count();
+    let created = responses.iter().filter(|response| response.status == StatusCode::Created).count();
+    let repeated = responses.iter().filter(|response| response.status == StatusCode::Ok).count();
     assert_eq!((created, repeated), (1, 7));
 }
 
@@ -143,6 +143,6 @@ async fn the_same_readings_sent_concurrently_are_stored_once() {
 async fn readings_cannot_be_queried_asynchronously() {
     let node = leading().await;
     let correlation = Some(Correlation { id: "9001".to_owned(), contact: None });
-    let answer = node.ask(&RequestPrimitive { correlation, ..read() }).await;
-    assert_eq!(answer.status, StatusCode::NotImplemented);
+    let response = node.ask(&RequestPrimitive { correlation, ..read() }).await;
+    assert_eq!(response.status, StatusCode::NotImplemented);
 }

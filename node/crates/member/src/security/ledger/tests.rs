@@ -141,7 +141,10 @@ fn two_nodes_cannot_have_one_name() {
     };
     assert_eq!(keys.apply(1, bind(NODE, "gw1")).outcome, OutcomeKind::Done(0));
     assert!(matches!(keys.apply(1, bind(OTHER, "gw1")).outcome, OutcomeKind::Refused(_)));
-    assert!(matches!(keys.apply(1, bind(OTHER, "gw2")).outcome, OutcomeKind::Refused(_)), "the alias is taken");
+    assert!(
+        matches!(keys.apply(1, bind(OTHER, "gw2")).outcome, OutcomeKind::Refused(_)),
+        "the alias is taken"
+    );
     assert!(matches!(keys.apply(1, bind(NODE, &OTHER.to_string())).outcome, OutcomeKind::Refused(_)));
     assert_eq!(keys.0[&storage_keys::alias(b"meter-7")].as_ref(), NODE.0);
     assert_eq!(keys.apply(2, bind(NODE, "gw9")).closed.len(), 1, "another name ends the sessions");

@@ -2,7 +2,7 @@
 //!
 //! A revoked or expired token leaves no record: 256 random bits are never generated twice.
 
-use super::{Ledger, Records, OutcomeKind, find, refused, storage_keys};
+use super::{Ledger, OutcomeKind, Records, find, refused, storage_keys};
 use banyan_model::Uri;
 use banyan_proto::{convert::ConversionError, v1};
 use bytes::Bytes;
@@ -35,12 +35,16 @@ impl<R: Records> Ledger<'_, R> {
         }
         let tokens = self.tokens()?;
         if tokens >= TOKENS_MAX {
-            return Ok(refused(format!("the cluster already has the maximum of {TOKENS_MAX} tokens: revoke one")));
+            return Ok(refused(format!(
+                "the cluster already has the maximum of {TOKENS_MAX} tokens: revoke one"
+            )));
         }
         let of_entity = self.records.keys(storage_keys::tokens_of(&record.entity), TOKENS_OF_ENTITY_MAX)?;
         if of_entity.len() >= TOKENS_OF_ENTITY_MAX {
-            let why =
-                format!("{} already has the maximum of {TOKENS_OF_ENTITY_MAX} tokens: revoke one", record.entity);
+            let why = format!(
+                "{} already has the maximum of {TOKENS_OF_ENTITY_MAX} tokens: revoke one",
+                record.entity
+            );
             return Ok(refused(why));
         }
         self.records.put(storage_keys::token_of(&record.entity, &digest), Bytes::new());
@@ -94,7 +98,9 @@ fn validate(digest: &[u8], record: &v1::TokenRecord) -> Result<(), String> {
         ));
     }
     if label.len() > LABEL_OCTETS_MAX || label.chars().any(char::is_control) {
-        return Err(format!("label: must be at most {LABEL_OCTETS_MAX} bytes long and contain no control characters"));
+        return Err(format!(
+            "label: must be at most {LABEL_OCTETS_MAX} bytes long and contain no control characters"
+        ));
     }
     Ok(())
 }

@@ -189,9 +189,9 @@ impl Channels {
         PendingAnswer { channels: self.clone(), key, ticket, receiver }
     }
 
-    fn answer(&self, channel: &Path, correlation_id: &str, answer: Struct) -> bool {
+    fn answer(&self, channel: &Path, correlation_id: &str, response: Struct) -> bool {
         let waiter = self.waiters.lock().remove(&(channel.clone(), correlation_id.to_owned()));
-        waiter.is_some_and(|waiter| waiter.sender.send(answer).is_ok())
+        waiter.is_some_and(|waiter| waiter.sender.send(response).is_ok())
     }
 
     /// Allows polls to wait. Called when this replica becomes the leader.
@@ -296,8 +296,8 @@ impl ShardHandle {
                 Verdict::Missing(path) => return Ok(Step::Missing(path)),
             };
             let Target::Poll { channel } = &admission.target else {
-                let answer = query::retrieve(view, &self.inner.scl, request, &admission)?;
-                return Ok(Step::Done(PollResult::Answer(Box::new(answer))));
+                let response = query::retrieve(view, &self.inner.scl, request, &admission)?;
+                return Ok(Step::Done(PollResult::Answer(Box::new(response))));
             };
             let resource = Tree::new(view, &self.inner.scl).resource(channel)?;
             let in_order = resource
@@ -319,8 +319,8 @@ impl ShardHandle {
     }
 
     /// Forwards the channel owner's response to a request. Returns true if the request was waiting for it.
-    pub fn answer(&self, channel: &Path, correlation_id: &str, answer: Struct) -> bool {
-        self.inner.signals.channels().answer(channel, correlation_id, answer)
+    pub fn answer(&self, channel: &Path, correlation_id: &str, response: Struct) -> bool {
+        self.inner.signals.channels().answer(channel, correlation_id, response)
     }
 
     /// Records that the poller received this message and that it was removed through the log, so that the next message
@@ -334,7 +334,8 @@ impl ShardHandle {
 impl ShardHandle {
     /// Returns the number of messages in a channel.
     pub(crate) fn queued_at(&self, channel: &Path) -> u64 {
-        let state = self.inner.read(|view| channel::state(view, channel)).expect("this replica is the leader");
+        let state =
+            self.inner.read(|view| channel::state(view, channel)).expect("this replica is the leader");
         state.map_or(0, |state| state.waiting)
     }
 }

@@ -121,7 +121,11 @@ pub struct Observer {
 
 impl Default for WatchRegistry {
     fn default() -> WatchRegistry {
-        WatchRegistry { count: AtomicUsize::new(0), state: Mutex::default(), announced: AtomicI64::new(i64::MIN) }
+        WatchRegistry {
+            count: AtomicUsize::new(0),
+            state: Mutex::default(),
+            announced: AtomicI64::new(i64::MIN),
+        }
     }
 }
 

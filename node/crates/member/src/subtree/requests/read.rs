@@ -308,7 +308,11 @@ impl ShardHandle {
             Ok(Ok(lease)) => Ok(lease),
             Ok(Err(error)) => {
                 let shard = self.inner.shard.id.0;
-                tracing::debug!(shard, error = &error as &dyn std::error::Error, "cannot fetch an accessRight");
+                tracing::debug!(
+                    shard,
+                    error = &error as &dyn std::error::Error,
+                    "cannot fetch an accessRight"
+                );
                 Err(ShardError::busy("cannot fetch an accessRight"))
             }
             Err(_) => Err(ShardError::busy("timed out fetching an accessRight")),

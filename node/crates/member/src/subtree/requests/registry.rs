@@ -81,7 +81,11 @@ impl SubtreeRegistry {
         }
     }
 
-    fn try_send(&self, shard: &Arc<Inner>, mut job: Box<WriteJob>) -> Result<(), (Box<WriteJob>, ShardError)> {
+    fn try_send(
+        &self,
+        shard: &Arc<Inner>,
+        mut job: Box<WriteJob>,
+    ) -> Result<(), (Box<WriteJob>, ShardError)> {
         let mut state = self.state.lock();
         let subtree = match state.subtree(shard, &self.limiter, &job.subtree) {
             Ok(subtree) => subtree,

@@ -171,7 +171,8 @@ impl WriteJob {
             Ok(Decision::Missing(source, request)) => {
                 reply.begun = false;
                 let request = *request;
-                let job = WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, reply };
+                let job =
+                    WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, reply };
                 crate::task::spawn(job.fetch(shard.clone(), source));
             }
             Err(error) => reply.answer(Err(shard.fail(&error))),

@@ -131,7 +131,11 @@ mod tests {
         }
         assert_eq!(searches, [2, 4, 8, 16, 16]);
         assert_eq!(oldest.get(&key(next)), Lookup::Unread(MOST));
-        assert_eq!(oldest.cache.lock().by_key.len(), 7, "instances 40 to 45, and the position of the next scan");
+        assert_eq!(
+            oldest.cache.lock().by_key.len(),
+            7,
+            "instances 40 to 45, and the position of the next scan"
+        );
     }
 
     #[test]

@@ -162,7 +162,9 @@ impl Replica for ShardReplica {
             match entry.map_err(|error| Stop::at(0, with_causes(&error)))? {
                 Entry::Part(part) => return self.part(&part, batch),
                 // The entry is marked as a split step but holds a command. This release never writes such an entry.
-                Entry::Command(_) => return Err(Stop::at(0, "entry is marked as a split step but holds a command")),
+                Entry::Command(_) => {
+                    return Err(Stop::at(0, "entry is marked as a split step but holds a command"));
+                }
             }
         }
         let mut applied = self.applied.lock();

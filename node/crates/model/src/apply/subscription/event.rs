@@ -5,7 +5,7 @@
 
 use crate::apply::{
     Effect, queue, subscription,
-    writer::{SUBSCRIPTIONS, CommandContext},
+    writer::{CommandContext, SUBSCRIPTIONS},
 };
 use crate::{
     Path, Representation, ResourceType, StatusCode, TreeView, Value,

@@ -67,7 +67,9 @@ fn put(request: &mut RequestPrimitive, value: Value) {
 }
 
 fn inactive() -> Refusal {
-    let why = format!("{ANNOUNCE_TO}: activated=FALSE is allowed only in a CREATE; use an empty sclList to remove announcements");
+    let why = format!(
+        "{ANNOUNCE_TO}: activated=FALSE is allowed only in a CREATE; use an empty sclList to remove announcements"
+    );
     Refusal::new(StatusCode::Forbidden, why)
 }
 

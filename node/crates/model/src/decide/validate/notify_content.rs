@@ -15,7 +15,8 @@ use crate::{
 use bytes::Bytes;
 
 /// The instance attributes that are copied; the destination container sets the others.
-const COPIED_ATTRIBUTES: [&str; 5] = ["creationTime", "delayTolerance", "searchStrings", "contentTypes", "content"];
+const COPIED_ATTRIBUTES: [&str; 5] =
+    ["creationTime", "delayTolerance", "searchStrings", "contentTypes", "content"];
 
 /// Returns true for an instance or a contentInstances collection whose instances can be stored unchanged. Instances
 /// without content (metaDataOnly) cannot.

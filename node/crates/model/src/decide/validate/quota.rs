@@ -30,7 +30,10 @@ pub(super) fn m2m_pocs(policy: &Policy, existing: usize) -> Result<(), Refusal> 
 
 fn check_count(existing: u64, max: u64, of: &str) -> Result<(), Refusal> {
     if max > 0 && existing >= max {
-        return Err(Refusal::new(StatusCode::Forbidden, format!("quota reached: {existing} {of}, {max} are allowed")));
+        return Err(Refusal::new(
+            StatusCode::Forbidden,
+            format!("quota reached: {existing} {of}, {max} are allowed"),
+        ));
     }
     Ok(())
 }

@@ -216,7 +216,8 @@ fn supported_scheme(attribute: &str, uri: &str) -> Result<(), Refusal> {
     if SUPPORTED_SCHEMES.iter().any(|supported| supported.eq_ignore_ascii_case(scheme)) {
         Ok(())
     } else {
-        let why = format!("unsupported URI scheme {scheme}; expected one of {}", SUPPORTED_SCHEMES.join(", "));
+        let why =
+            format!("unsupported URI scheme {scheme}; expected one of {}", SUPPORTED_SCHEMES.join(", "));
         Err(Refusal::attribute(attribute, why))
     }
 }
@@ -239,7 +240,11 @@ const SUPPORTED_SCHEMES: [&str; 3] = ["http", "https", "coap"];
 
 /// Rejects a subscription whose notifications would be stored in the subscribed-to resource, because each notification
 /// would trigger the next.
-pub(super) fn check_no_loop(scl: &Scl, subscriptions: &Path, subscription: &Representation) -> Result<(), Refusal> {
+pub(super) fn check_no_loop(
+    scl: &Scl,
+    subscriptions: &Path,
+    subscription: &Representation,
+) -> Result<(), Refusal> {
     let contact = subscription.text("contact").and_then(|contact| scl.local_path(contact));
     if contact.is_some() && contact == subscriptions.parent() {
         let why = "must not be the subscribed-to resource, because each notification would trigger the next";

@@ -17,29 +17,29 @@ pub enum Verdict {
 
 /// Returns true for an error response that may come from a proxy while the other SCL is unreachable. An SCL includes a
 /// reason (errorInfo); a proxy's error page does not.
-pub fn is_doubtful(answer: &ResponsePrimitive) -> bool {
+pub fn is_doubtful(response: &ResponsePrimitive) -> bool {
     let is_refusal = matches!(
-        answer.status,
+        response.status,
         StatusCode::BadRequest
             | StatusCode::PermissionDenied
             | StatusCode::Forbidden
             | StatusCode::NotFound
             | StatusCode::MethodNotAllowed
     );
-    is_refusal && answer.info.is_empty()
+    is_refusal && response.info.is_empty()
 }
 
 /// Interprets the response to a step's request, which was sent to the SCL whose sclBase is `link`.
-pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> Verdict {
+pub fn judge(step: &Step, scl: &Scl, link: &str, response: &ResponsePrimitive) -> Verdict {
     let ok = matches!(
-        answer.status,
+        response.status,
         StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted
     );
-    match (&step.action, answer.status) {
+    match (&step.action, response.status) {
         (_, status) if is_transient(status) => Verdict::Again,
         (Action::Wait, _) => Verdict::Again,
         (Action::Create { sent, .. }, _) if ok => {
-            let uri = match &answer.resource_uri {
+            let uri = match &response.resource_uri {
                 Some(uri) => resolve_uri(link, uri),
                 None => step.uri(scl, link),
             };
@@ -49,7 +49,7 @@ pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> 
         (Action::Create { .. }, _) => Verdict::Done(AnnouncementOutcome::Refused),
         // Another resource is there, or none is visible: nothing to delete.
         (Action::Find, _) => Verdict::Done(
-            existing_announcement(step, scl, link, answer)
+            existing_announcement(step, scl, link, response)
                 .map_or(AnnouncementOutcome::Gone, AnnouncementOutcome::Stands),
         ),
         (Action::Update { .. } | Action::Delete { .. }, StatusCode::NotFound) => {
@@ -64,13 +64,13 @@ pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> 
 
 /// Interprets the RETRIEVE that follows a CONFLICT on CREATE. The id belongs either to this announcement, created by an
 /// attempt whose response was lost, or to another resource.
-pub fn verify(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> Verdict {
-    match answer.status {
+pub fn verify(step: &Step, scl: &Scl, link: &str, response: &ResponsePrimitive) -> Verdict {
+    match response.status {
         status if is_transient(status) => Verdict::Again,
         // It was deleted or expired in between; the next CREATE decides.
         StatusCode::NotFound => Verdict::Again,
         _ => Verdict::Done(
-            existing_announcement(step, scl, link, answer)
+            existing_announcement(step, scl, link, response)
                 .map_or(AnnouncementOutcome::Refused, AnnouncementOutcome::Stands),
         ),
     }
@@ -82,10 +82,11 @@ fn existing_announcement(
     step: &Step,
     scl: &Scl,
     link: &str,
-    answer: &ResponsePrimitive,
+    response: &ResponsePrimitive,
 ) -> Option<LiveAnnouncement> {
-    let Body::Representation(announcement) = &answer.body else { return None };
-    let is_it = answer.status == StatusCode::Ok && announcement.text("link") == Some(step.original.as_str());
+    let Body::Representation(announcement) = &response.body else { return None };
+    let is_it =
+        response.status == StatusCode::Ok && announcement.text("link") == Some(step.original.as_str());
     is_it.then(|| LiveAnnouncement { uri: step.uri(scl, link), digest: 0, expiration: None })
 }
 

@@ -124,5 +124,9 @@ fn a_subrequest_id_is_stable_across_retries() {
     assert_ne!(part, part_id(whole, &group, "/m2m/containers/b"));
     assert_ne!(part, part_id(whole, &fixture::path("groups/h"), "/m2m/containers/a"));
     assert_ne!(part.session, part_id(RequestId { sequence: 10, ..whole }, &group, "x").session);
-    assert_eq!(part_id(RequestId::default(), &group, "x"), RequestId::default(), "a request without an id is not deduplicated");
+    assert_eq!(
+        part_id(RequestId::default(), &group, "x"),
+        RequestId::default(),
+        "a request without an id is not deduplicated"
+    );
 }

@@ -156,7 +156,9 @@ impl Filter {
     }
 
     fn read(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
-        let wrong = |expected: &str| Refusal::attribute(name, format_args!("invalid value {value:?}; expected {expected}"));
+        let wrong = |expected: &str| {
+            Refusal::attribute(name, format_args!("invalid value {value:?}; expected {expected}"))
+        };
         let count = || value.parse::<u32>().map_err(|_| wrong("a non-negative integer"));
         match (name, value) {
             ("fu", "1" | "2") => self.is_discovery = value == "1",

@@ -49,7 +49,8 @@ pub struct CseNames {
 }
 
 /// Describes the rule of [`is_name`], for error messages.
-pub const NAME_RULE: &str = "must start with a letter or digit and contain only letters, digits, `-`, `.` and `_`";
+pub const NAME_RULE: &str =
+    "must start with a letter or digit and contain only letters, digits, `-`, `.` and `_`";
 
 /// Returns true if oneM2M allows this text as a name or an id.
 pub fn is_name(text: &str) -> bool {
@@ -220,32 +221,32 @@ pub fn within_provider(id: &str) -> &str {
 
 /// Escapes each byte other than a letter, digit or hyphen as `_` and two hexadecimal digits.
 fn escaped(name: &str) -> impl Iterator<Item = char> {
-    name.bytes().flat_map(|octet| {
-        let is_plain = octet.is_ascii_alphanumeric() || octet == b'-';
-        let (characters, count) = if is_plain { ([char::from(octet); 3], 1) } else { (escape(octet), 3) };
+    name.bytes().flat_map(|byte| {
+        let is_plain = byte.is_ascii_alphanumeric() || byte == b'-';
+        let (characters, count) = if is_plain { ([char::from(byte); 3], 1) } else { (escape(byte), 3) };
         characters.into_iter().take(count)
     })
 }
 
-fn escape(octet: u8) -> [char; 3] {
+fn escape(byte: u8) -> [char; 3] {
     let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    ['_', digit(octet >> 4), digit(octet & 15)]
+    ['_', digit(byte >> 4), digit(byte & 15)]
 }
 
 fn unescaped(text: &str) -> Option<String> {
-    let mut octets = Vec::with_capacity(text.len());
+    let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, after @ ..] = rest {
         rest = after;
         if *first != b'_' {
-            octets.push(*first);
+            bytes.push(*first);
             continue;
         }
         let (digits, after) = after.split_first_chunk::<2>()?;
-        octets.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
+        bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
         rest = after;
     }
-    String::from_utf8(octets).ok().filter(|name| !name.is_empty())
+    String::from_utf8(bytes).ok().filter(|name| !name.is_empty())
 }
 
 #[cfg(test)]

@@ -134,7 +134,14 @@ fn entries_are_added_and_removed_individually() {
     let one = || Some(permissions(&[("p", "READ")]));
     let (q, both) = (named_permission("q", "WRITE"), permissions(&[("p", "READ"), ("q", "WRITE")]));
     check(AccessRight, "permissions", one(), "", Add(q.clone()), Ok(Some(both.clone())));
-    check(AccessRight, "permissions", Some(both.clone()), "", Add(q.clone()), Err((Conflict, "q already exists")));
+    check(
+        AccessRight,
+        "permissions",
+        Some(both.clone()),
+        "",
+        Add(q.clone()),
+        Err((Conflict, "q already exists")),
+    );
     check(AccessRight, "permissions", Some(both), "q", Remove, Ok(one()));
     check(AccessRight, "permissions", one(), "q", Put(q.clone()), Err((NotFound, "")));
     let p = named_permission("p", "WRITE");
@@ -192,7 +199,14 @@ fn entries_are_added_and_removed_individually() {
         Add(entry.clone()),
         Ok(Some(paths(&["out", "in"]))),
     );
-    check(Application, "aPoCPaths", Some(paths(&["/in"])), "", Add(entry), Err((Conflict, "in already exists")));
+    check(
+        Application,
+        "aPoCPaths",
+        Some(paths(&["/in"])),
+        "",
+        Add(entry),
+        Err((Conflict, "in already exists")),
+    );
     let announced = || Some(announce_to(None));
     let yes = Put(Value::Bool(true));
     let no = Put(Value::Bool(false));

@@ -85,10 +85,10 @@ pub(super) fn read(packet: v5::Packet) -> Result<Packet, Fault> {
     })
 }
 
-pub(super) fn write(answer: &Answer<'_>, packet_bytes_max: usize) -> v5::Packet {
+pub(super) fn write(response: &Answer<'_>, packet_bytes_max: usize) -> v5::Packet {
     let has_reasons = packet_bytes_max >= REASONS_FROM;
     let reason = |why: &str| (has_reasons && !why.is_empty()).then(|| one_line(why).into());
-    match *answer {
+    match *response {
         Answer::Accepted { acceptance, limits } => v5::Packet::from(v5::ConnectAck {
             session_present: acceptance.is_session_present,
             session_expiry_interval_secs: u32::try_from(acceptance.session_expiry.as_secs()).ok(),
@@ -145,7 +145,7 @@ pub(super) fn write(answer: &Answer<'_>, packet_bytes_max: usize) -> v5::Packet 
             v5::Packet::PublishRelease(v5::PublishAck2 { packet_id, ..v5::PublishAck2::default() })
         }
         Answer::Subscribed { id, answers, why } => {
-            let code = |answer: &SubscriptionAnswer| match answer {
+            let code = |response: &SubscriptionAnswer| match response {
                 SubscriptionAnswer::Granted(QoS::AtMostOnce) => v5::SubscribeAckReason::GrantedQos0,
                 SubscriptionAnswer::Granted(QoS::AtLeastOnce) => v5::SubscribeAckReason::GrantedQos1,
                 SubscriptionAnswer::Granted(QoS::ExactlyOnce) => v5::SubscribeAckReason::GrantedQos2,

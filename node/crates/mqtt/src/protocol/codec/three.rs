@@ -66,11 +66,11 @@ pub(super) fn read(packet: v3::Packet, is_bridge: bool) -> Result<Packet, Fault>
 }
 
 /// Returns the packet for a response, or `None` if version 3 has none.
-pub(super) fn write(answer: &Answer<'_>) -> Option<v3::Packet> {
+pub(super) fn write(response: &Answer<'_>) -> Option<v3::Packet> {
     let connect_ack = |return_code, session_present| {
         v3::Packet::ConnectAck(v3::ConnectAck { return_code, session_present })
     };
-    Some(match *answer {
+    Some(match *response {
         Answer::Accepted { acceptance, .. } => {
             connect_ack(v3::ConnectAckReason::ConnectionAccepted, acceptance.is_session_present)
         }
@@ -90,7 +90,7 @@ pub(super) fn write(answer: &Answer<'_>) -> Option<v3::Packet> {
         Answer::Deliver(delivery, id) => v3::Packet::Publish(Box::new(to_publish(delivery, id))),
         Answer::Released(packet_id) => v3::Packet::PublishRelease { packet_id },
         Answer::Subscribed { id: packet_id, answers, .. } => {
-            let code = |answer: &SubscriptionAnswer| match answer {
+            let code = |response: &SubscriptionAnswer| match response {
                 SubscriptionAnswer::Granted(qos) => v3::SubscribeReturnCode::Success(to_qos(*qos)),
                 SubscriptionAnswer::Refused(_) => v3::SubscribeReturnCode::Failure,
             };

@@ -22,9 +22,9 @@ const BEGINNINGS: [&[u8]; 3] =
     [b"", b"\x10\x10\0\x04MQTT\x04\x02\0\x3c\0\x04plug", b"\x10\x11\0\x04MQTT\x05\x02\0\x3c\0\0\x04plug"];
 
 /// Checks a client's byte stream. The first two bytes select the prefix and the fragment length.
-pub(crate) fn check(octets: &[u8]) {
-    let [beginning, length, octets @ ..] = octets else { return };
-    let sent = [BEGINNINGS[usize::from(*beginning) % BEGINNINGS.len()], octets].concat();
+pub(crate) fn check(bytes: &[u8]) {
+    let [beginning, length, bytes @ ..] = bytes else { return };
+    let sent = [BEGINNINGS[usize::from(*beginning) % BEGINNINGS.len()], bytes].concat();
     let whole = conversation(&sent, sent.len().max(1));
     let pieces = conversation(&sent, usize::from(*length).max(1));
     assert_eq!(whole, pieces);
@@ -68,9 +68,9 @@ fn answer(connection: &mut Connection, event: Event) {
         Event::Login(_) => connection.accept(&Acceptance::default(), NonZeroU16::MAX),
         Event::Publish(_, receipt) | Event::TooLarge { receipt, .. } => connection.acknowledge(receipt, None),
         Event::Subscribe { id, subscriptions } => {
-            let answers: Vec<_> =
+            let responses: Vec<_> =
                 subscriptions.iter().map(|wanted| SubscriptionAnswer::Granted(wanted.qos)).collect();
-            connection.answer_subscribe(id, &answers, "");
+            connection.answer_subscribe(id, &responses, "");
             for wanted in subscriptions {
                 if connection.may_deliver(wanted.qos) {
                     connection.deliver(&Delivery {

@@ -1,20 +1,20 @@
 use super::*;
 use proptest::prelude::*;
 
-fn list8(octets: &[u8]) -> Vec<u8> {
-    [&[octets.len() as u8], octets].concat()
+fn list8(bytes: &[u8]) -> Vec<u8> {
+    [&[bytes.len() as u8], bytes].concat()
 }
 
-fn list16(octets: &[u8]) -> Vec<u8> {
-    [&(octets.len() as u16).to_be_bytes(), octets].concat()
+fn list16(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u16).to_be_bytes(), bytes].concat()
 }
 
 fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     [&[kind, 0], list16(body).as_slice()].concat()
 }
 
-fn record(kind: u8, octets: &[u8]) -> Vec<u8> {
-    [&[kind, 3, 3], list16(octets).as_slice()].concat()
+fn record(kind: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[kind, 3, 3], list16(bytes).as_slice()].concat()
 }
 
 fn extension(kind: u16, content: &[u8]) -> Vec<u8> {
@@ -39,8 +39,8 @@ fn key_exchange_of(identity: &[u8]) -> Vec<u8> {
     message(CLIENT_KEY_EXCHANGE, &[list16(identity), list8(&[4; 65])].concat())
 }
 
-fn scanned(octets: &[u8]) -> Vec<PskIdentities> {
-    HandshakeScanner::default().read(octets)
+fn scanned(bytes: &[u8]) -> Vec<PskIdentities> {
+    HandshakeScanner::default().read(bytes)
 }
 
 fn names(shown: &[PskIdentities]) -> Vec<Vec<&str>> {

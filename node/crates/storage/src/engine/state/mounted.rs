@@ -42,8 +42,8 @@ impl MountedImage {
         if output.status.success() { Ok(()) } else { Err(format!("{script}: {}", error.trim())) }
     }
 
-    fn open(&self, folder: &str) -> SledState {
-        SledState::open(&self.dir.path().join(folder).join("state"), &crate::Config::default()).unwrap()
+    fn open(&self, dir: &str) -> SledState {
+        SledState::open(&self.dir.path().join(dir).join("state"), &crate::Config::default()).unwrap()
     }
 
     /// Mounts a point-in-time copy of the image, which has only the data that reached the disk.

@@ -63,7 +63,8 @@ pub(super) fn check(dir: &Path) -> Result<(), EngineError> {
         // A power cut cannot leave a header that is neither valid nor empty: it is in the same block as the data
         // written directly after it, and unused segments are filled with zeros.
         if head != [0; HEAD_BYTES] {
-            heads.push(parse_head(at, &head).ok_or_else(|| format!("the segment at offset {at} is corrupt"))?);
+            heads
+                .push(parse_head(at, &head).ok_or_else(|| format!("the segment at offset {at} is corrupt"))?);
         }
     }
     let segment = SEGMENT_BYTES as i64;

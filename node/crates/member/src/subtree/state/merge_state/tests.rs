@@ -97,8 +97,8 @@ fn last_message(one: &TestReplica) -> Option<Timestamp> {
 fn a_merged_shard_equals_one_that_was_never_split() {
     for seed in 0..20 {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let open = |at: usize| Store::open(&folders[at].path().join("data"), Default::default()).unwrap();
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let open = |at: usize| Store::open(&dirs[at].path().join("data"), Default::default()).unwrap();
         let stores = [open(0), open(1)];
         let mut pair = Pair::new(&stores, rng);
         (0..100).for_each(|_| pair.write(rng));

@@ -141,9 +141,9 @@ fn the_two_halves_hold_the_same_records_as_an_unsplit_shard() {
 
 fn check(seed: u64) {
     let rng = &mut StdRng::seed_from_u64(seed);
-    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let config = banyan_storage::Config::default;
-    let stores = [0, 1].map(|at: usize| Store::open(&folders[at].path().join("data"), config()).unwrap());
+    let stores = [0, 1].map(|at: usize| Store::open(&dirs[at].path().join("data"), config()).unwrap());
     let shard = Shard::founded(OLD, Slot(0), Slot(u64::MAX), Vec::new());
     let whole = TestReplica::of(&stores[0], &shard);
     let old = TestReplica::of(&stores[1], &shard);

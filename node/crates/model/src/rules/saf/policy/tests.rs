@@ -157,7 +157,9 @@ fn a_category_has_a_delay_and_limits() {
     assert_eq!(policy.limits(rcat(0)), QueueLimits { entries_max: 10, octets_max: 2_048 });
     assert_eq!(policy.limits(rcat(3)).octets_max, 1 << 20);
     assert_eq!(policy.limits(rcat(7)), UNLIMITED);
-    for (text, expected) in [("999999999999999T", Some(u64::MAX)), ("7X", None), ("M", None), ("", None), ("7é", None)] {
+    for (text, expected) in
+        [("999999999999999T", Some(u64::MAX)), ("7X", None), ("M", None), ("", None), ("7é", None)]
+    {
         assert_eq!(octets(text), expected, "{text}");
     }
 }
