@@ -201,9 +201,9 @@ async fn import(node: &str, gateways: &[GatewayKey]) -> Result<(), String> {
     for some in gateways.chunks(200) {
         let keys = some.iter().map(|gateway| {
             Some(v1::ProvisionedKey {
-                node: octets(&gateway.node)?.into(),
+                node: decode_hex(&gateway.node)?.into(),
                 index: gateway.index,
-                kmr: octets(&gateway.kmr)?.into(),
+                kmr: decode_hex(&gateway.kmr)?.into(),
                 scl_id: Some(gateway.scl_id.clone()),
                 ..Default::default()
             })
@@ -353,9 +353,9 @@ fn request(method: &str, host: &str, path: &str, xml: &str) -> Vec<u8> {
 }
 
 pub(super) fn key(hex: &str) -> Option<Key> {
-    Key::from_slice(&octets(hex)?)
+    Key::from_slice(&decode_hex(hex)?)
 }
 
-fn octets(hex: &str) -> Option<Vec<u8>> {
+fn decode_hex(hex: &str) -> Option<Vec<u8>> {
     HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok()
 }
