@@ -152,7 +152,7 @@ impl ManagedGateway {
             // The gateway has restarted since the command was started.
             Some(_) => end_after_restart(&command.cmd_type, result(SOFTWARE).map_or("", String::as_str)),
             None if command.representation.text("execStatus") == Some("CANCELLING") => {
-                Err(("9001".to_owned(), "cancelled before it was started".to_owned()))
+                Err(("9001".to_owned(), "cancelled before execution started".to_owned()))
             }
             None => {
                 let now = Timestamp(clock::now().0 / 1_000 * 1_000).to_string();
@@ -205,7 +205,7 @@ fn end_after_restart(cmd_type: &str, version_before: &str) -> Result<(), (String
     if has_restarted || version_before != version() {
         return Ok(());
     }
-    Err(("9002".to_owned(), "outcome unknown: the gateway stopped meanwhile".to_owned()))
+    Err(("9002".to_owned(), "outcome unknown: the gateway stopped during execution".to_owned()))
 }
 
 /// Returns the outcome that the process reports: its exit status, and the last line that it wrote to standard error.
@@ -217,7 +217,7 @@ fn end_of(output: std::io::Result<Output>) -> Result<(), (String, String)> {
             let line = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
             Err(("9002".to_owned(), format!("{}: {line}", output.status).chars().take(LINE_MAX).collect()))
         }
-        Err(error) => Err(("9002".to_owned(), format!("the program does not start: {error}"))),
+        Err(error) => Err(("9002".to_owned(), format!("failed to start the program: {error}"))),
     }
 }
 

@@ -63,8 +63,8 @@ test("a device is restarted and updated, and a failure shows its reason", async 
   await expect(commands.getByRole("row", { name: /download/ }).first()).toContainText("Waiting for an earlier transfer to finish.");
   expect(await send("PUT", "/m2m/scls/box-7/remTriggerAddr", { remTriggerAddr: `${process.env.SILENT}/wake` }, SCL)).toBe(200);
   await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("A connection request was sent.");
-  wake_failures = [{ device: "box-7", at_ms: Date.now(), why: "the device refuses the credentials" }];
-  await expect(page.getByText("the device refuses the credentials")).toBeVisible();
+  wake_failures = [{ device: "box-7", at_ms: Date.now(), why: "the device rejected the credentials" }];
+  await expect(page.getByText("the device rejected the credentials")).toBeVisible();
   await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("The wake-up failed.");
   await commands.getByRole("row", { name: /reboot/ }).getByRole("button", { name: "Cancel" }).click();
   await expect(commands.getByRole("row", { name: /reboot/ })).toContainText("canceling");
@@ -123,7 +123,7 @@ test("a large campaign shows its progress and why it stopped", async ({ page }) 
   await made("/m2m/scls/mgmtObjs", { mgmtObj: { id: "firmware-3", moID: "campaign", searchStrings: { searchString: ["banyan:campaign"] }, ...elements(wished) } });
   const status = page.getByRole("status");
   await open(page, "/devices/m2m/scls/mgmtObjs/firmware-3");
-  await expect(status).toContainText("Stuck: /m2m/groups/routers is no group that the campaign's creator may read.");
+  await expect(status).toContainText("Stuck: /m2m/groups/routers is not a group that the campaign's creator may read.");
 
   const failure = ["/m2m/scls/box-19: 9015 timeout", "/m2m/scls/box-4: 9002 outcome unknown: the device did not report it in time"];
   const numbers = { devices: "12000", begun: "1200", succeeded: "1103", failed: "2", failure };

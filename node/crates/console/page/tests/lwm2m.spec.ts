@@ -39,7 +39,7 @@ test("an LwM2M device shows its registration, and why a command failed or is pen
   const restart = page.getByRole("button", { name: "Restart" });
   const commands = page.getByRole("table", { name: "Commands" });
   await restart.click();
-  await expect(commands).toContainText("the device refuses POST /3/0/4", { timeout: 15_000 });
+  await expect(commands).toContainText("the device rejected POST /3/0/4", { timeout: 15_000 });
   await pictures(page, "device-lwm2m");
 
   send([CONFIRMABLE, DELETE, 0, 2, ...option(URI_PATH, "rd"), ...option(0, "meter-7")]);
