@@ -71,7 +71,7 @@ async fn time_and_zone_may_be_given_in_the_query() {
         .await;
     assert_eq!(span(&bench), Some(MeasuredSpan::at(midnight)));
     let table = "time;level\r\n23.12.2025 01:00;1,5\r\n23.12.2025 01:15;2\r\n";
-    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n{table}"), "400\n| line 3: time: names no zone").await;
+    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n{table}"), "400\n| line 3: time: has no time zone").await;
     bench.check(&format!("{POST}?zone=+01:00 {HEAD}\n{typed}\n\n{table}"), "201\n| \"readings\":2").await;
     assert_eq!(span(&bench).map(|span| span.first), Some(midnight));
     for (query, info) in [
@@ -102,10 +102,15 @@ async fn invalid_input_is_rejected_with_its_position() {
         ),
         ("application/senml+json", r#"[{"n":"a","v":NaN}]"#, 400, "[0].v: not a number"),
         ("application/json", "[5,1e999]", 400, "[1]: 1e999 is too large"),
-        ("application/senml+json", r#"[{"n":"a","v":1,"x_":1}]"#, 400, "[0].x_: a label"),
+        (
+            "application/senml+json",
+            r#"[{"n":"a","v":1,"x_":1}]"#,
+            400,
+            "[0].x_: unsupported must-understand label",
+        ),
         ("text/csv", "time,a,b\n2025-12-23T00:00:00Z,1\n", 400, "line 2: 2 fields"),
         ("application/json", &many, 413, "[10000]: more than 10000 readings"),
-        ("application/json", r#"{"v":"#, 400, "readings: not JSON"),
+        ("application/json", r#"{"v":"#, 400, "readings: invalid JSON"),
         ("application/json", r#"{"contentInstance":{"content":{}}}"#, 400, "readings: a document"),
         ("text/plain", "", 400, "readings: missing"),
         ("application/senml+cbor", "x", 415, "send application/senml+json"),
