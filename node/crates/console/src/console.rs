@@ -267,7 +267,7 @@ impl<D: SclHandler> Console<D> {
 }
 
 fn cluster_unavailable() -> Response {
-    refusal(StatusCode::SERVICE_UNAVAILABLE, "the edge is not connected to the cluster yet")
+    refusal(StatusCode::SERVICE_UNAVAILABLE, "the edge has not connected to the cluster yet")
 }
 
 /// Returns the source of a sign-in for the throttle: an IPv4 address or an IPv6 /64, since an attacker may control a
