@@ -115,7 +115,7 @@ impl Driver {
         if !progress.has_roster {
             let members = self.members(&campaign).await?;
             for (name, page) in roster::pages(&members) {
-                self.store(&name, page).await.map_err(|why| format!("{name} was not stored: {why}"))?;
+                self.store(&name, page).await.map_err(|why| format!("failed to store {name}: {why}"))?;
             }
             // A campaign started by an earlier release may have progress but no roster.
             progress.plan.devices = members.len().max(progress.plan.begun);
@@ -135,7 +135,7 @@ impl Driver {
     async fn members(&self, campaign: &Campaign) -> Result<Vec<String>, String> {
         match self.retrieve(&campaign.group).await {
             Ok(group) if group.resource_type == ResourceType::Group => Ok(group::members(&group).to_vec()),
-            _ => Err(format!("{} is no group that the campaign's creator may read", campaign.group)),
+            _ => Err(format!("{} is not a group that the campaign's creator may read", campaign.group)),
         }
     }
 
@@ -148,7 +148,7 @@ impl Driver {
     ) -> Result<BTreeSet<usize>, String> {
         let running = progress.plan.running.clone();
         let roster = &roster::members(&self.shard, &self.path, running.iter().map(|run| run.device))
-            .map_err(|error| format!("the roster cannot be read: {error}"))?;
+            .map_err(|error| format!("failed to read the roster: {error}"))?;
         let mut in_group = HashSet::new();
         if running.iter().any(|run| run.instance.is_empty()) {
             in_group.extend(self.members(campaign).await?);
@@ -160,7 +160,7 @@ impl Driver {
             let member = roster.get(&run.device).map_or("", String::as_str);
             let turn = Turn { driver: self, campaign, member, run: &run };
             let state = if member.is_empty() || (run.instance.is_empty() && !in_group.contains(member)) {
-                TurnState::Skipped("it is no longer in the group")
+                TurnState::Skipped("no longer a member of the group")
             } else if run.instance.is_empty() {
                 turn.execute().await
             } else {

@@ -63,7 +63,7 @@ fn end(command: &Representation, now: i64) -> Option<(&'static str, &'static str
     match (command.text("execStatus")?, sent_at) {
         ("CANCELLING", None) => Some(("9001", "cancelled before it was sent")),
         ("STARTED" | "CANCELLING", Some(sent_at)) if now > sent_at.0 + delay + SILENT_MS => {
-            Some(("9002", "outcome unknown: the device has been silent for a day"))
+            Some(("9002", "outcome unknown: the device reported no result within a day"))
         }
         _ => None,
     }

@@ -1117,7 +1117,7 @@ async fn recovery_rejects_reachable_members_and_groups_that_have_a_quorum() {
         }
         assert!(!directory.is_removed(NodeId(node)), "a rejected request leaves no state");
     }
-    for (group, why) in [(GROUP, "a majority of its voters is left"), (99, "no replica of group 99")] {
+    for (group, why) in [(GROUP, "a quorum of voters remains"), (99, "no replica of group 99")] {
         let request = v1::GoOnRequest { cluster: number, group };
         let said = directory.go_on_alone(&cluster.net, request).await.expect_err(why).to_string();
         assert!(said.contains(why), "{said}");

@@ -634,7 +634,7 @@ async fn an_explanation_predicts_the_status_of_a_request() {
         (Method::Retrieve, "/containers/open/contentInstances", "", "gives /m2m/applications/b READ by all"),
         (Method::Delete, "/containers/open", "STATUS_PERMISSION_DENIED", "no permission gives it DELETE"),
         (Method::Retrieve, "/containers/closed", "STATUS_NOT_FOUND", "/m2m/applications/b is not among them"),
-        (Method::Retrieve, "/containers/none", "STATUS_NOT_FOUND", "nothing stands there"),
+        (Method::Retrieve, "/containers/none", "STATUS_NOT_FOUND", "the resource does not exist"),
     ] {
         let v1::Explanation { refused: seen, because } = explained(&node, b, method, path).await;
         assert_eq!(seen, refused, "{because:?}");

@@ -65,17 +65,17 @@ impl Campaign {
             None => Ok(default),
             Some(text) => match text.trim_end_matches('%').trim().parse() {
                 Ok(number) if number <= max => Ok(number),
-                _ => Err(format!("{name}: {text:?} is no number up to {max}")),
+                _ => Err(format!("{name}: {text:?} is not an integer from 0 to {max}")),
             },
         };
         let stages = text("stages").unwrap_or("100").split([' ', ',', ';']).filter(|stage| !stage.is_empty());
         let stages = stages.map(|stage| match stage.trim_end_matches('%').parse() {
             Ok(percent @ 1..=100) => Ok(percent),
-            _ => Err(format!("stages: {stage:?} is no share of 1 to 100 percent")),
+            _ => Err(format!("stages: {stage:?} is not a percentage from 1 to 100")),
         });
         let argument = |element: &Element| match element.text.split_once('=') {
             Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-            None => Err(format!("argument: {:?} is not name=value", element.text)),
+            None => Err(format!("argument: {:?} is not of the form name=value", element.text)),
         };
         let arguments = elements.iter().filter(|element| element.name == "argument").map(argument);
         let state = match text("state").unwrap_or("running") {
@@ -133,7 +133,7 @@ fn window(text: &str) -> Result<(u32, u32), String> {
     };
     let times =
         text.split_once(['-', '\u{2013}']).and_then(|(from, to)| Some((minutes(from)?, minutes(to)?)));
-    times.ok_or_else(|| format!("window: {text:?} is not like 01:00-05:00"))
+    times.ok_or_else(|| format!("window: {text:?} is not a time range such as 01:00-05:00"))
 }
 
 impl Progress {

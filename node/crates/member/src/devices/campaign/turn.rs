@@ -91,7 +91,7 @@ impl Turn<'_> {
                 None => self.verify(&instance, is_late).await,
             },
             (false, true) if is_late => {
-                TurnState::Failed(format!("it has the command, and reported no end for {minutes} minutes"))
+                TurnState::Failed(format!("the device received the command but reported no result within {minutes} minutes"))
             }
             (false, false) if is_late => self.withdraw(&target, TurnEnd::Unreached).await,
             (false, false) if is_closed => self.withdraw(&target, TurnEnd::TakenBack).await,
@@ -110,11 +110,11 @@ impl Turn<'_> {
             Ok(info) if is_late => {
                 let actual = VERSIONS.iter().find_map(|name| info.text(name)).unwrap_or_default();
                 TurnState::Failed(format!(
-                    "it reported success, but runs version {actual:?}, not {version:?}"
+                    "the device reported success but runs version {actual:?}, not {version:?}"
                 ))
             }
             Err(response) if is_late && !is_transient(response.status) => {
-                TurnState::Failed(format!("its version cannot be read: {}", describe(&response)))
+                TurnState::Failed(format!("failed to read the device's version: {}", describe(&response)))
             }
             _ => TurnState::Pending,
         }
@@ -139,9 +139,9 @@ impl Turn<'_> {
                 Err(response) if is_transient(response.status) => TurnState::Pending,
                 _ => failure,
             },
-            Ok(_) => TurnState::Skipped("it is not a device"),
+            Ok(_) => TurnState::Skipped("not a device"),
             Err(response) if is_transient(response.status) => TurnState::Pending,
-            Err(_) => TurnState::Skipped("it was deleted, or the campaign's creator may not read it"),
+            Err(_) => TurnState::Skipped("deleted, or not readable by the campaign's creator"),
         }
     }
 
