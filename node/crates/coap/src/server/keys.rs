@@ -66,7 +66,7 @@ impl Keys {
             .borrow()
             .as_ref()
             .map(|map| map.scl.clone())
-            .ok_or("not connected to the cluster yet")?;
+            .ok_or("the edge has not connected to the cluster yet")?;
         let record =
             self.client.resolve_key(identity, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await;
         let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };

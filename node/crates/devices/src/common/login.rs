@@ -287,7 +287,7 @@ impl Logins {
     fn device_of_inform(&self, inform: &Inform, peer: &Peer) -> Result<Authenticated, AuthFailure> {
         open_device(&inform.device.serial_number).ok_or_else(|| {
             let why = "the device sent neither a user name nor a valid serial number";
-            warn!(source = %peer.address, why, "rejected a device");
+            warn!(source = %peer.address, why, "device rejected");
             self.metrics.strangers.add(&inform.device, "", peer.address, why);
             AuthFailure::Other(plain(StatusCode::FORBIDDEN, why).into())
         })
@@ -441,7 +441,7 @@ impl Logins {
             },
         };
         self.metrics.sessions.refused.inc();
-        warn!(user, why, "rejected an unknown OMA DM device");
+        warn!(user, why, "device rejected");
         self.metrics.strangers.add(&dm_device(user), user, source, why);
         Ok(Vec::new())
     }

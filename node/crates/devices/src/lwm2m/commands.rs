@@ -66,7 +66,7 @@ impl Session<'_> {
         };
         let resource = argument(command, "resource").unwrap_or(usual);
         let Some(path) = ResourcePath::parse(resource).filter(|path| path.ids().len() == 3) else {
-            return Ok(Some(Err(invalid(format!("resource: {resource:?} is none, such as {usual}")))));
+            return Ok(Some(Err(invalid(format!("resource: {resource:?} is not a path like {usual}")))));
         };
         if !self.record_start(&command.key, "").await? {
             return Ok(None);
@@ -197,7 +197,7 @@ impl Session<'_> {
             let mut package = Vec::new();
             while let Some(part) = body.next().await.map_err(|error| with_causes(&error))? {
                 if package.len() + part.len() > PACKAGE_BYTES_MAX {
-                    return Err(format!("more than {PACKAGE_BYTES_MAX} octets"));
+                    return Err(format!("more than {PACKAGE_BYTES_MAX} bytes"));
                 }
                 // Reserve twice the size, because the package is copied when it is sent.
                 if let Err(refusal) = self.server.budget.grow(share, 2 * (package.len() + part.len())) {
@@ -207,12 +207,10 @@ impl Session<'_> {
             }
             Ok(Ok(package))
         };
-        match tokio::time::timeout(FETCH_TIMEOUT, fetch)
-            .await
-            .unwrap_or_else(|_| Err("it takes too long".to_owned()))
+        match tokio::time::timeout(FETCH_TIMEOUT, fetch).await.unwrap_or_else(|_| Err("timed out".to_owned()))
         {
             Ok(package) => package.map(Ok),
-            Err(why) => Ok(Err(invalid(format!("url: the edge cannot fetch it: {why}")))),
+            Err(why) => Ok(Err(invalid(format!("url: the edge failed to download the package: {why}")))),
         }
     }
 }

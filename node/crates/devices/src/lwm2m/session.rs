@@ -221,7 +221,7 @@ impl<'a> Session<'a> {
                 self.request(request, &object).await?
             }
             None => Err(invalid(
-                "an instance is added to an object, with resources such as r5750 of their types".to_owned(),
+                "a new instance needs an object path and correctly typed resources such as r5750".to_owned(),
             )),
         };
         let location = result.as_ref().ok().and_then(|response| response.texts(option::LOCATION_PATH).pop());
@@ -323,7 +323,7 @@ impl<'a> Session<'a> {
         }
         Ok(Err(Fault {
             code: response.code.to_string(),
-            text: format!("the device refuses {method} {path}"),
+            text: format!("the device rejected {method} {path}"),
         }))
     }
 

@@ -60,7 +60,7 @@ impl Service for Devices {
             return response;
         }
         let Some(scl) = self.scl() else {
-            return try_later("the edge is not connected to the cluster yet");
+            return try_later("the edge has not connected to the cluster yet");
         };
         let too_large = StatusCode::PAYLOAD_TOO_LARGE;
         let (body, _permit) = match self.read_message(&scl, &head, body, peer).await {

@@ -35,10 +35,10 @@ fn the_error_names_the_invalid_setting() {
         ("listen = \"nowhere\"", "invalid socket address"),
         (&format!("{VALID}tokens = false"), "credentials: no client can authenticate"),
         (VALID, "plaintext_credentials: no client can authenticate over listen"),
-        (&format!("{VALID}open = true\n[onem2m]\nname = \"cse/in\""), "onem2m.name: begins with"),
+        (&format!("{VALID}open = true\n[onem2m]\nname = \"cse/in\""), "onem2m.name: must start with"),
         (
             &format!("{VALID}plaintext_credentials = true\n[onem2m]\nwithout_rights = true"),
-            "onem2m.without_rights: needs",
+            "onem2m.without_rights: requires `open`",
         ),
         (
             &format!("{VALID}open = true\n[[credentials]]\ntoken = \"t\"\nentity = \"e\""),
@@ -84,18 +84,18 @@ fn the_error_names_the_invalid_setting() {
         ),
         (
             &format!("{VALID}open = true\n[devices]\nlisten_tls = \"127.0.0.1:0\""),
-            "devices.listen_tls: [tls] must be set",
+            "devices.listen_tls: requires the [tls] section",
         ),
         (
             &format!("{VALID}open = true\n[devices]\nlisten_udp = \"127.0.0.1:0\""),
-            "devices.listen_udp: needs devices.listen",
+            "devices.listen_udp: requires devices.listen",
         ),
         (
             &format!(
                 "{VALID}plaintext_credentials = true\n[devices]\nlisten = \"127.0.0.1:0\"\n[[credentials]]\nuser = \"u\"\n\
                  password = \"p\"\nentity = \"/m2m/scls/*\""
             ),
-            "credentials: entity: /scls/* is for certificates",
+            "credentials: entity: /scls/* is allowed only with certificates",
         ),
         (&format!("{VALID}open = true\n[mid]\nival_mask = 1"), "mid.ival: "),
         (&format!("{VALID}open = true\n[mid]\nmax_session_age_s = 0"), "mid.max_session_age_s"),

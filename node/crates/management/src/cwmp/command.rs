@@ -164,7 +164,7 @@ impl Command {
                 return invalid(format!("{name}: more than {most} characters"));
             }
             if is_number(name) && value.parse::<u32>().is_err() {
-                return invalid(format!("{name}: {value:?} is no number of seconds or octets"));
+                return invalid(format!("{name}: {value:?} is not a valid number of seconds or bytes"));
             }
             if *name == "operation" && !matches!(value, "Install" | "Update" | "Uninstall") {
                 return invalid(format!("{name}: {value:?} is neither Install, Update nor Uninstall"));

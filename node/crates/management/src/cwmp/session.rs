@@ -179,7 +179,7 @@ impl Session {
     pub fn step(&mut self, message: Option<&Envelope>) -> Step {
         let Some(envelope) = message else {
             // Some devices respond to an unknown RPC with an empty message.
-            return self.handle_missing_response("9000", "answered with nothing");
+            return self.handle_missing_response("9000", "the device sent an empty response");
         };
         match &envelope.message {
             Message::Complete(_) | Message::Inform(_) | Message::Other(_) => {
@@ -282,7 +282,7 @@ impl Session {
             }
             Message::Fault(fault) => (String::new(), Some(fault.clone())),
             _ => {
-                let text = "the device did not tell the number of the new object".to_owned();
+                let text = "the device did not return the instance number of the new object".to_owned();
                 (String::new(), Some(Fault { code: "9002".to_owned(), text }))
             }
         };

@@ -109,7 +109,7 @@ impl Edits {
         match (operation, status) {
             (_, 200..300) | (Operation::Delete, NOT_FOUND) => {}
             (Operation::Replace, NOT_FOUND) => self.missing.push(item),
-            (_, 0) => self.refusals.push(format!("{}: no answer", item.uri)),
+            (_, 0) => self.refusals.push(format!("{}: no response", item.uri)),
             (_, status) => self.refusals.push(format!("{}: {status}", item.uri)),
         }
         if self.unanswered_commands.is_empty() && self.missing.is_empty() {
@@ -120,7 +120,7 @@ impl Edits {
     fn finish(&mut self) {
         let refusals = mem::take(&mut self.refusals);
         let fault = (!refusals.is_empty()).then(|| {
-            let text = format!("the device refuses {}", refusals.join(", "));
+            let text = format!("the device rejected {}", refusals.join(", "));
             Fault { code: "9003".to_owned(), text }
         });
         let outcome = match self.running.take() {

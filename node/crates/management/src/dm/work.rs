@@ -180,11 +180,11 @@ impl Work {
             (Operation::Exec, BEGUN) => None,
             (Operation::Exec, status) if SUCCESSES.contains(&status) => Some(None),
             (Operation::Exec, 0) => {
-                Some(Some(("9002", "outcome unknown: the device did not answer".to_owned())))
+                Some(Some(("9002", "outcome unknown: the device did not respond".to_owned())))
             }
-            (Operation::Exec, status) => Some(Some(("9001", format!("the device answers {status}")))),
+            (Operation::Exec, status) => Some(Some(("9001", format!("the device returned {status}")))),
             (_, status) => {
-                let text = format!("not executed: the device answers {status} to {node}/{ADDRESS}");
+                let text = format!("not executed: the device returned {status} for {node}/{ADDRESS}");
                 Some(Some(("9001", text)))
             }
         };
@@ -232,7 +232,7 @@ impl Work {
         while let Some(command) = self.waiting.pop_front() {
             let nodes: VecDeque<String> = self.mapping.commands(command.kind.cmd_type()).collect();
             if nodes.is_empty() {
-                let text = "no node is known that does this by OMA DM; devices.mapping can name one";
+                let text = "no OMA DM node is known for this command; specify one in devices.mapping";
                 self.outcomes.push(end_of(&command, Some(("9000", text))));
                 continue;
             }

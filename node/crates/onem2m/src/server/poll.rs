@@ -61,10 +61,7 @@ impl Call {
             return Err(OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, no_longer_valid().info));
         };
         let Ok(Exchange { response, handed, .. }) = polled else {
-            return Err(OneM2mResponse::refusal(
-                Code::TIMEOUT,
-                "no request arrived before the timeout; poll again",
-            ));
+            return Err(OneM2mResponse::refusal(Code::TIMEOUT, "no message arrived; poll again"));
         };
         let carried = match &response.body {
             Body::Message(notify) => notify.get("representation"),

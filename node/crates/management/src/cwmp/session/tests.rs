@@ -429,7 +429,10 @@ fn a_wrong_argument_ends_a_command_before_it_is_sent() {
     for (command, expected) in [
         (with(CommandKind::Download, &[]), "url: missing"),
         (with(CommandKind::Download, &[("url", &long)]), "url: more than 256 characters"),
-        (with(CommandKind::Download, &[("url", "u"), ("fileSize", "big")]), "fileSize: \"big\" is no number"),
+        (
+            with(CommandKind::Download, &[("url", "u"), ("fileSize", "big")]),
+            "fileSize: \"big\" is not a valid number",
+        ),
         (with(CommandKind::Reboot, &[("when", "now")]), "when: there is no such argument"),
         (with(CommandKind::ChangeSoftware, &[("operation", "install")]), "operation: \"install\" is neither"),
     ] {
