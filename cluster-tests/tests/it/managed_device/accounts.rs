@@ -20,7 +20,7 @@ fn a_device_gets_its_password_from_the_cluster() {
         assert!(matches!(device("guessed").session(["1 BOOT"]).await, Err(SessionError::Refused(401))));
         let first = added(&cluster).await;
         let show = cluster.ctl(&["device", "show", "a"], 0).await.expect("a device that has never connected");
-        assert!(show.contains("it has not had a session"), "{show}");
+        assert!(show.contains("the device has not had a session"), "{show}");
         let list = cluster.ctl(&["-o", "json", "device", "list"], 0).await.expect("a list");
         assert!(list.contains("\"a\""), "{list}");
         let first_device = device(&first);

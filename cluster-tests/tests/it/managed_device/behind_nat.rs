@@ -111,13 +111,13 @@ fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
         let device = CwmpBox::new(cwmp_box::Config { parameters, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("a session");
 
-        let refused = "the device refuses the credentials";
+        let refused = "the device rejected the credentials";
         let wake = ["device", "wake", "a", "--seconds", "5"];
         cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
         let until = Instant::now() + TIMEOUT;
         loop {
             let output = cluster.ctl(&["device", "show", "a"], 0).await.expect("the device");
-            if output.contains("not woken") && output.contains(refused) {
+            if output.contains("wake failure") && output.contains(refused) {
                 break;
             }
             assert!(Instant::now() < until, "{output}");
@@ -125,7 +125,7 @@ fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
         }
         let why = cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
         assert!(why.contains(refused), "{why}");
-        let strangers = cluster.ctl(&["device", "strangers"], 0).await.expect("a list");
+        let strangers = cluster.ctl(&["device", "rejected"], 0).await.expect("a list");
         assert!(!strangers.contains(refused), "{strangers}");
 
         edge.restart_with("devices.wake_user = \"factory\"\ndevices.wake_password = \"secret\"\n").await;

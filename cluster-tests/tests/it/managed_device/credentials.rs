@@ -37,7 +37,7 @@ fn a_removed_device_is_rejected_with_a_password_from_the_settings() {
         let list = json(&cluster, &["device", "list"]).await;
         assert_eq!([0, 1].map(|at| list["devices"][at]["removed"].as_bool()), [Some(true), Some(false)]);
         let mistyped = cluster.ctl(&["device", "remove", "c"], 0).await.expect_err("there is no such device");
-        assert!(mistyped.contains("there is no /scls/c"), "{mistyped}");
+        assert!(mistyped.contains("/scls/c not found"), "{mistyped}");
 
         add(&cluster, "a").await;
         until_status(&edge, "a", FACTORY_PASSWORD, 200).await;

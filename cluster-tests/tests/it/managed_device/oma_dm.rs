@@ -181,7 +181,7 @@ fn another_client_cannot_continue_a_device_session() {
         let login = message(&edge, 3, &credentials("open sesame"));
         let reply = device.request("POST", "/", &headers, login.as_bytes()).await;
         expect("a device that ignores the address", 403, reply);
-        listed(&cluster, |list| list.contains("it ignores RespURI")).await;
+        listed(&cluster, |list| list.contains("the device ignores RespURI")).await;
 
         edge.restart_with("devices.direct = true\n").await;
         let mut device = Device::new([&edge.devices], "");

@@ -85,7 +85,7 @@ fn a_device_authenticates_with_its_certificate() {
             assert!(Instant::now() < until, "the certificate of a removed device is still accepted");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        listed(&cluster, |list| list.contains("it was removed")).await;
+        listed(&cluster, |list| list.contains("the device was removed")).await;
     });
 }
 
@@ -134,11 +134,13 @@ fn a_device_that_cannot_authenticate_is_logged_and_listed() {
         assert!(matches!(new.session(["0 BOOTSTRAP"]).await, Err(SessionError::Refused(401))));
         let nameless = device("b", Quirks { no_cookie: true, login_once: true, ..Quirks::default() });
         assert!(matches!(nameless.session(["0 BOOTSTRAP"]).await, Err(SessionError::Refused(401))));
-        listed(&cluster, |list| list.contains("does not log in") && list.contains("devices.direct")).await;
+        listed(&cluster, |list| list.contains("does not authenticate") && list.contains("devices.direct"))
+            .await;
         let log = edge.process.as_ref().expect("it runs").log();
-        assert_eq!(log.matches("a device was refused").count(), 2, "{log}");
+        let messages = ["device rejected", "rejected a device", "device authentication failed"];
+        assert_eq!(messages.map(|message| log.matches(message).count()), [2, 0, 0], "{log}");
         device("a", Quirks::default()).session(["0 BOOTSTRAP"]).await.expect("it has got its password");
-        listed(&cluster, |list| !list.contains("does not log in")).await;
+        listed(&cluster, |list| !list.contains("does not authenticate")).await;
     });
 }
 
@@ -158,7 +160,7 @@ fn without_a_proxy_a_device_can_be_identified_by_its_connection() {
 pub(super) async fn listed(cluster: &Cluster, is_so: impl Fn(&str) -> bool) {
     let until = Instant::now() + TIMEOUT;
     loop {
-        let list = cluster.ctl(&["device", "strangers"], 0).await.expect("a list");
+        let list = cluster.ctl(&["device", "rejected"], 0).await.expect("a list");
         if is_so(&list) {
             return;
         }

@@ -71,7 +71,7 @@ async fn register_with_retries(edge: &str, id: &str, name: &str) -> Response {
     let mut application = Application::new(edge, id);
     loop {
         let response = application.create("cse-in", 2, &ae(name)).await.expect("a response");
-        if response.status < 500 && !response.text.contains("is held") {
+        if response.status < 500 && !response.text.contains("is reserved by another create") {
             return response;
         }
         sleep(Duration::from_millis(200)).await;

@@ -133,6 +133,6 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
         for key in [&first.key, &second.key] {
             assert!(!logs.contains(&hex(key)) && !lines.contains(&hex(key)), "a key was logged");
         }
-        assert!(logs.contains("a root key was handed over"), "{logs}");
+        assert!(logs.contains("imported a root key from the handover port"), "{logs}");
     });
 }

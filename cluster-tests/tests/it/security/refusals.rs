@@ -126,7 +126,7 @@ fn plaintext_at_a_tls_port_is_rejected_and_not_logged() {
         // A log line from a later step shows that the logs include the earlier events.
         for edge in 0..2 {
             let log = cluster.edge_log(edge);
-            assert!(log.contains("cluster found"), "{log}");
+            assert!(log.contains("connected to the cluster"), "{log}");
             assert!(!log.contains(&marker), "edge {edge} logged a body");
         }
         for node in 0..cluster.len() {
