@@ -51,7 +51,7 @@ pub(crate) fn read(query: &str) -> Result<(FilterCriteria, Vec<String>), Refusal
             "ifNoneMatch" => criteria.if_none_match.extend(tags(value)),
             "ifMatch" => if_match.extend(tags(value)),
             // A criterion of V1.1.1 only: instances do not record their creator.
-            "creator" => return Err(refuse(name, "this V1.1.1 criterion is not supported")),
+            "creator" => return Err(refuse(name, "this V1.1.1 filter criterion is not supported")),
             "searchString" => criteria.search_string.push(value),
             "contentType" => criteria.content_type.push(value),
             // Ignoring a misspelled criterion would return more than the client requested.
@@ -251,7 +251,7 @@ mod tests {
             ("searchPrefix=/a&searchPrefix=/b", "searchPrefix: given twice"),
             ("searchString=%ff", "searchString: invalid percent-encoding"),
             ("x%=1", "x%: invalid percent-encoding"),
-            ("creator=/m2m/applications/a", "creator: this V1.1.1 criterion is not supported"),
+            ("creator=/m2m/applications/a", "creator: this V1.1.1 filter criterion is not supported"),
             ("searchstring=a", "searchstring: unknown criterion; did you mean searchString?"),
             ("searchString[]=a", "searchString[]: unknown criterion; did you mean searchString?"),
             ("searchStrings=a", "searchStrings: unknown criterion; did you mean searchString?"),

@@ -489,7 +489,7 @@ impl Write<'_> {
             return Ok(Edit::Put(value));
         }
         let Some(entry) = partial::entry(field) else {
-            return Err(Refusal::attribute(field.name, "is not a list, so an entry cannot be added"));
+            return Err(Refusal::attribute(field.name, "is not a list, so no entry can be added"));
         };
         let mut value = body::element(body, entry)?;
         if partial::entry_name(&value).is_none() {
