@@ -181,7 +181,7 @@ fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
             write.answer == Answer::Acknowledged && (start..end).contains(&write.answered_at)
         };
         assert!(histories.iter().flatten().any(|write| meanwhile(&write)), "writes continued");
-        let sound = format!("{output}\nThe backup is complete and undamaged.\n");
+        let sound = format!("{output}\nThe backup is complete and intact.\n");
         assert_eq!(output_of(&["verify", path(&backup)]), sound);
         let second_backup = ctl(&["backup", path(&backup), "--node", old.node_rpc(0)]);
         assert!(!second_backup.status.success(), "a backup is not overwritten");
@@ -258,7 +258,8 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
         let file = one.folder().join("node-0.toml");
         let text = fs::read_to_string(&file).expect("the configuration is there");
         fs::write(&file, format!("restore = {:?}\n{text}", path(&backup))).expect("it can be written");
-        assert_start_fails(&mut one, "a node with a cluster", &["belongs to cluster", "empty data folder"]);
+        let words = ["belongs to cluster", "empty data directory"];
+        assert_start_fails(&mut one, "a node with a cluster", &words);
         fs::write(&file, text).expect("it can be written");
         one.start_node(0);
         one.wait_node(0).await;
@@ -271,8 +272,8 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
         let mut damaged = whole.clone();
         damaged[whole.len() / 2] ^= 1;
         for (what, bytes, word) in [
-            ("a flipped bit", Some(damaged.as_slice()), "is damaged"),
-            ("a short file", Some(&whole[..whole.len() - 1]), "bytes, the manifest says"),
+            ("a flipped bit", Some(damaged.as_slice()), "is corrupt"),
+            ("a short file", Some(&whole[..whole.len() - 1]), "bytes, but the manifest lists"),
             ("a missing file", None, "is missing"),
         ] {
             match bytes {
@@ -292,7 +293,8 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
         let text = fs::read_to_string(&manifest).expect("the backup is there");
         fs::write(&manifest, text.replace("\"format\":1", "\"format\":2"))
             .expect("the backup can be written");
-        assert_start_fails(&mut new, "a newer backup", &["has format 2, this release knows up to 1"]);
+        let too_new = "in format 2, but this release supports formats up to 1";
+        assert_start_fails(&mut new, "a newer backup", &[too_new]);
         fs::remove_file(&manifest).expect("it is there");
         assert_start_fails(&mut new, "an interrupted backup", &["interrupted"]);
         fs::write(&manifest, text).expect("the backup can be written");
@@ -333,22 +335,22 @@ fn an_object_store_backup_is_atomic_and_restores_a_cluster() {
         assert!(!success && why.contains("403 Forbidden"), "{why}");
         bucket.limit_parts(1);
         let (success, [_, why]) = ctl(&back_up, None);
-        assert!(!success && why.contains("shard-2.snapshot cannot be written"), "{why}");
+        assert!(!success && why.contains(&format!("failed to write {place}/shard-2.snapshot")), "{why}");
         assert_eq!((bucket.names().len(), bucket.open_uploads()), (1, 0), "no partial object remains");
         let (success, [_, why]) = ctl(&["verify", &place], None);
-        assert!(!success && why.contains("holds no manifest.jsonl"), "{why}");
+        assert!(!success && why.contains("has no manifest.jsonl"), "{why}");
 
         bucket.limit_parts(0);
         let (success, [output, why]) = ctl(&back_up, None);
         assert!(success && bucket.open_uploads() == 0, "{why}");
-        let sound = output + "\nThe backup is complete and undamaged.\n";
-        assert_eq!(ctl(&["verify", &place], None), (true, [sound, "reading the backup\n".to_owned()]));
+        let sound = output + "\nThe backup is complete and intact.\n";
+        assert_eq!(ctl(&["verify", &place], None), (true, [sound, "verifying the backup\n".to_owned()]));
         let (success, [_, why]) = ctl(&back_up, None);
-        assert!(!success && why.contains("holds a backup already"), "{why}");
+        assert!(!success && why.contains("already contains a backup"), "{why}");
         let part = "of/monday/shard-1.snapshot";
         bucket.damage(part);
         let (sound, [output, _]) = ctl(&["verify", &place], None);
-        assert!(!sound && output.contains("shard-1.snapshot: is damaged"), "{output}");
+        assert!(!sound && output.contains("shard-1.snapshot: is corrupt"), "{output}");
         bucket.damage(part);
         old.kill_all();
 

@@ -74,11 +74,7 @@ fn an_unusable_data_directory_stops_the_node_with_a_reason() {
                 *byte ^= 0x5a;
             }
             fs::write(&damaged, bytes).expect("the file can be written");
-            assert_start_fails(
-                &mut cluster,
-                what,
-                &["corrupt", "damaged", "cannot be read", "not readable", "checksum"],
-            );
+            assert_start_fails(&mut cluster, what, &["corrupt", "cannot read", "checksum"]);
         }
 
         restore(&keep, &data);

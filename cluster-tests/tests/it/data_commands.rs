@@ -109,9 +109,9 @@ fn data_is_stored_listed_read_and_deleted() {
         let content = "get /m2m/applications/meter/containers/hall/contentInstances/latest/content";
         assert_eq!(trial.prints(content, ""), DAY);
 
-        trial.fails("rm meter/hall", 2, "give --yes");
+        trial.fails("rm meter/hall", 2, "pass --yes");
         assert_eq!(trial.prints("rm meter/hall --yes", ""), "");
-        trial.fails("get meter/hall", 1, "there is no such resource");
+        trial.fails("get meter/hall", 1, "resource not found");
     });
 }
 
@@ -123,13 +123,13 @@ fn errors_have_a_message_and_an_exit_code() {
         trial.prints("put meter/power 1", "");
         trial.fails("get", 2, "PATH");
         trial.fails("get meter//power", 2, "as meter/power");
-        trial.fails("put meter 1", 2, "only containers take values");
+        trial.fails("put meter 1", 2, "only containers store values");
         trial.fails("get meter --newest 5", 2, "only containers have readings");
         trial.fails("get meter/power --since yesterday", 4, "since");
         trial.fails("put meter/power --time 2999-01-01 5", 4, "time");
-        trial.fails("get meter/power --from stranger", 1, "you may not see it");
-        trial.fails("get meter/power --edge http://127.0.0.1:9", 3, "http://127.0.0.1:9 does not answer");
-        trial.fails("get meter/power -o json --profile none", 1, "{\"error\":\"there is no profile none");
+        trial.fails("get meter/power --from stranger", 1, "you lack permission to see it");
+        trial.fails("get meter/power --edge http://127.0.0.1:9", 3, "request to http://127.0.0.1:9 failed");
+        trial.fails("get meter/power -o json --profile none", 1, "{\"error\":\"profile none not found");
         trial.prints("profile add wrong --edge http://127.0.0.1:9 --from meter", "");
         let mut get = trial.command("get meter/power --profile wrong -o raw");
         // The environment variable takes precedence over the profile.
@@ -154,7 +154,8 @@ fn a_tail_waits_for_its_container() {
         let mut tail = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
         let mut notes = BufReader::new(tail.stderr.take().expect("it is piped")).lines();
         let note = notes.next().expect("a line").expect("text");
-        assert!(note.contains("meter/containers/power") && note.ends_with("Waiting for it"), "{note}");
+        assert!(note.contains("meter/containers/power"), "{note}");
+        assert!(note.ends_with("waiting for it to be created"), "{note}");
         trial.prints("put meter/power", "[1, 2]");
         let lines = BufReader::new(tail.stdout.take().expect("it is piped")).lines();
         let printed: Vec<String> = lines.take(2).map(|line| line.expect("text")).collect();

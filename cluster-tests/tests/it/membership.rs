@@ -150,7 +150,7 @@ fn nodes_join_and_leave_under_load_and_no_request_fails() {
             let address = cluster.node_rpc(node).to_owned();
             let printed = cluster.ctl(&["node", "drain", &address, "--wait-s", "90"], 2).await;
             let printed = printed.unwrap_or_else(|why| panic!("node-{node} is not drained: {why}"));
-            assert!(printed.contains("has no replica"), "{printed}");
+            assert!(printed.contains("is drained"), "{printed}");
             let status = cluster.status(node).await.expect("it runs");
             assert!(
                 status.groups.iter().all(|group| group.group == 0 || group.role != "Leader"),
@@ -275,7 +275,7 @@ fn leadership_can_be_transferred_and_returns_after_a_restart() {
         .await;
         for (words, why) in [
             (vec!["shard", "transfer", "99", cluster.node_rpc(0)], "there is no shard 99"),
-            (vec!["shard", "transfer", &shard, "nowhere:1"], "there is no member nowhere:1"),
+            (vec!["shard", "transfer", &shard, "nowhere:1"], "member nowhere:1 not found"),
             (
                 vec!["node", "drain", cluster.node_rpc(0)],
                 "2 nodes would be left for 3 replicas of each shard",

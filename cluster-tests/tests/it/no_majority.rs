@@ -88,7 +88,8 @@ fn the_remaining_node_reports_everywhere_that_there_is_no_leader() {
         let count = cluster.shards() + 2;
         let line = format!("attention silent members: 2, groups without a leader: {count}, moving: 0");
         assert!(status.contains(&line), "{line:?} is not in\n{status}");
-        let missed = status.lines().find(|line| line.contains("miss these members")).unwrap_or_default();
+        let missed =
+            status.lines().find(|line| line.contains("waiting for these members")).unwrap_or_default();
         for node in [0, 1] {
             assert!(missed.contains(cluster.node_rpc(node)), "{status}");
         }

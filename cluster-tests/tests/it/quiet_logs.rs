@@ -25,7 +25,7 @@ fn a_lost_peer_is_logged_once_and_a_shutdown_logs_no_error() {
         let founded = cluster.node_log(0);
         let founded = founded
             .lines()
-            .find(|line| line.contains("founding a cluster"))
+            .find(|line| line.contains("initializing a new cluster"))
             .expect("the node logs the initialization");
         let number =
             founded.split("cluster=").nth(1).and_then(|rest| rest.split(' ').next()).unwrap_or_default();
@@ -42,7 +42,7 @@ fn a_lost_peer_is_logged_once_and_a_shutdown_logs_no_error() {
             let log: Vec<&str> = log.lines().skip(before).collect();
             let loud: Vec<&&str> =
                 log.iter().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")).collect();
-            let count = loud.iter().filter(|line| line.contains("peer lost")).count();
+            let count = loud.iter().filter(|line| line.contains("lost connection to peer")).count();
             assert_eq!(count, 1, "node-{node}: {loud:#?}");
             assert!(loud.iter().any(|line| line.contains(&away)), "node-{node}: {loud:#?}");
             assert!(loud.len() <= LINES_MAX, "node-{node}: {} lines, {loud:#?}", loud.len());

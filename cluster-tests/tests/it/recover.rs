@@ -48,7 +48,7 @@ fn one_of_three_nodes_recovers_and_the_lost_two_cannot_return() {
         let addresses = [0, 1, 2].map(|node| cluster.node_rpc(node).to_owned());
         let [left, one, other] = &addresses;
         let recover = ["recover", "--lost", one, "--lost", other, "--yes"];
-        expect_refusal(&cluster, &recover, 0, "answers: it is not lost").await;
+        expect_refusal(&cluster, &recover, 0, "still responds, so it is not lost").await;
 
         // Writes that the two nodes acknowledge while the third is down exist only there.
         let before = last_entries(&cluster).await;
@@ -69,11 +69,11 @@ fn one_of_three_nodes_recovers_and_the_lost_two_cannot_return() {
         .await;
 
         let output = cluster.ctl(&["recover"], 0).await.expect("a read-only report");
-        for expected in ["NO MAJORITY", "directory", "shard 1", "keys", left, "if anything"] {
+        for expected in ["NO QUORUM", "directory", "shard 1", "keys", left, "any writes acknowledged after"] {
             assert!(output.contains(expected), "{expected} is not in\n{output}");
         }
-        expect_refusal(&cluster, &["recover", "--lost", one, "--yes"], 0, "does not answer either").await;
-        expect_refusal(&cluster, &["recover", "--lost", one, "--lost", other], 0, "say --yes").await;
+        expect_refusal(&cluster, &["recover", "--lost", one, "--yes"], 0, "is also unresponsive").await;
+        expect_refusal(&cluster, &["recover", "--lost", one, "--lost", other], 0, "pass --yes").await;
         let start = Instant::now();
         let output = cluster.ctl(&recover, 0).await.unwrap_or_else(|why| panic!("not recovered: {why}"));
         eprintln!("recovered in {:?}:\n{output}", start.elapsed());

@@ -188,8 +188,8 @@ fn an_invalid_split_is_rejected_with_a_reason() {
         let mut cluster = cluster(Config { shards: 2, keys: true, ..Config::default() }).await;
         let keys = (1_u64 << 32).to_string();
         for (words, why) in [
-            (vec!["0"], "the directory has no slots"),
-            (vec![keys.as_str()], "the keys' group has no slots"),
+            (vec!["0"], "the metadata group has no slots"),
+            (vec![keys.as_str()], "the key group has no slots"),
             (vec!["99"], "there is no shard 99"),
             (vec!["1", "--at", "ffffffffffffffff"], "the new shard's first slot must be between"),
         ] {
@@ -206,7 +206,7 @@ fn an_invalid_split_is_rejected_with_a_reason() {
         }
         // The killed node may have led the metadata group.
         while let refused = cluster.ctl(&["shard", "split", "1"], 0).await.expect_err("a replica is away")
-            && !refused.contains("and is away")
+            && !refused.contains("and is unreachable")
         {
             assert!(Instant::now() < until, "{refused}");
             tokio::time::sleep(POLL).await;

@@ -36,7 +36,7 @@ fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
         };
         let mut cluster = cluster(config).await;
         let output = leave(&cluster, 3).await.expect("there is nobody to leave");
-        assert!(output.contains("there is no such member"), "{output}");
+        assert!(output.contains("no member matches"), "{output}");
         let refused = leave(&cluster, 1).await.expect_err("three replicas need three nodes");
         assert!(refused.contains("1 nodes would be left for 3 replicas"), "{refused}");
 
@@ -51,7 +51,7 @@ fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
         let before = [number(&cluster, 3).await, number(&cluster, 4).await];
 
         let output = leave(&cluster, 3).await.unwrap_or_else(|why| panic!("they do not leave: {why}"));
-        assert!(output.contains("have nothing any more"), "{output}");
+        assert!(output.contains("the machines can now be removed"), "{output}");
         let state = spread_over(&cluster, 3).await;
         assert_eq!((state.members.len(), state.leaving.len()), (5, 2), "they are there still");
         for node in [3, 4] {
@@ -67,7 +67,7 @@ fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
         for node in [3, 4] {
             cluster.wait_node(node).await;
             assert!(!before.contains(&number(&cluster, node).await), "it is a new member");
-            assert!(cluster.node_log(node).contains("its folder begins anew"));
+            assert!(cluster.node_log(node).contains("clearing the data directory"));
         }
         assert_eq!(spread_over(&cluster, 5).await.members.len(), 5);
 

@@ -66,9 +66,9 @@ fn ends(cluster: &mut Cluster, node: usize) {
     let status = cluster.wait_for_exit(node, EXIT_TIMEOUT);
     let log = cluster.node_log(node);
     assert_eq!(status.code(), Some(1), "node-{node}: {status}\n{log}");
-    assert!(log.contains("storage ended trust, the process must leave"), "{log}");
+    assert!(log.contains("fatal storage error, the process must exit"), "{log}");
     // sled's own thread may still log write errors.
-    assert!(log.lines().rev().take(3).any(|line| line.contains("banyan ends")), "{log}");
+    assert!(log.lines().rev().take(3).any(|line| line.contains("banyan exiting")), "{log}");
 }
 
 #[test]
@@ -221,12 +221,12 @@ fn a_node_with_a_hung_disk_reports_it_and_leads_nothing() {
         let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let silent = cluster.leader("/m2m/applications/busy0").await;
         cluster.disk(silent).delay_syncs(Duration::from_secs(600));
-        not_ready(&cluster, silent, "the disk does not answer").await;
+        not_ready(&cluster, silent, "the disk is unresponsive").await;
         leads_nothing(&cluster, silent).await;
         cluster.disk(silent).repair();
         ready_again(&cluster, silent).await;
         let log = cluster.node_log(silent);
-        assert!(log.contains("ERROR banyan_member::node::disk: the disk does not answer"), "{log}");
+        assert!(log.contains("ERROR banyan_member::node::disk: the disk is unresponsive"), "{log}");
         let histories = load.check(&cluster).await;
         eprintln!("{} writes; longest gap {:?}", acknowledged(&histories), longest_gap(&histories));
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
@@ -279,7 +279,7 @@ fn a_node_with_a_corrupt_data_directory_is_replaced_at_its_address() {
             let output = outcome.expect_err(why);
             assert!(output.contains(why), "{output}");
         };
-        refused(cluster.ctl(&replace, 1).await, "answers: stop it first");
+        refused(cluster.ctl(&replace, 1).await, "still responds; stop it first");
 
         cluster.stop_node(0, Duration::from_secs(20));
         let db = cluster.data(0).join("state/db");
@@ -296,14 +296,14 @@ fn a_node_with_a_corrupt_data_directory_is_replaced_at_its_address() {
         let file = cluster.folder().join("node-0.toml");
         let config = std::fs::read_to_string(&file).expect("the configuration is there");
         std::fs::write(&file, config.replace("founders =", "join =")).expect("it can be written");
-        let ended = |cluster: &Cluster| cluster.node_log(0).matches("peer lost").count();
+        let ended = |cluster: &Cluster| cluster.node_log(0).matches("lost connection to peer").count();
         let before = ended(&cluster);
         cluster.start_node(0);
         cluster.wait_node(0).await;
         let new = number(&cluster, 0).await;
         assert_ne!(old, new);
         let output = cluster.ctl(&replace, 1).await.unwrap_or_else(|why| panic!("not replaced: {why}"));
-        assert!(output.contains(&format!("{old:016x} at {address} is replaced")), "{output}");
+        assert!(output.contains(&format!("{old:016x} at {address} was replaced")), "{output}");
 
         let state = cluster.directory().await.expect("the cluster is initialized");
         let members: BTreeSet<u64> = state.members.iter().map(|member| member.node).collect();

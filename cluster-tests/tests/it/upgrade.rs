@@ -51,7 +51,7 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
         let refused = cluster.ctl(&["feature", "enable", TOMORROW], 1).await;
         let refused = refused.expect_err("one node does not know it");
         let expected = format!(
-            "at {} runs release {THIS}, which does not know {TOMORROW}: upgrade it to {VERSION}",
+            "at {} runs release {THIS}, which does not support {TOMORROW}: upgrade it to {VERSION}",
             cluster.rpc(2)
         );
         assert!(refused.contains(&expected), "{refused}");

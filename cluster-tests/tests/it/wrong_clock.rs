@@ -85,7 +85,7 @@ fn a_member_whose_clock_is_a_day_ahead_is_reported() {
         assert!(matches!(&wrong[..], [(name, offset)] if name == member && *offset > 86_000.0), "{wrong:?}");
         let warned = (0..3).any(|node| {
             let log = cluster.node_log(node);
-            log.lines().any(|line| line.contains("the clock of a member differs") && line.contains(member))
+            log.lines().any(|line| line.contains("member's clock differs") && line.contains(member))
         });
         assert!(warned, "the metadata group's leader logs a warning");
     });
@@ -130,7 +130,7 @@ fn an_edge_reports_why_no_node_responds() {
         let admin = cluster.edge_admins()[0].clone();
         wait_for_readyz_reason(
             &admin,
-            &format!("{}: not reachable: Connection refused", cluster.node_rpc(0)),
+            &format!("{}: node is unreachable: Connection refused", cluster.node_rpc(0)),
         )
         .await;
         cluster.start_node(0);
