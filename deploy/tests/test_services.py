@@ -25,7 +25,7 @@ ExecStopPost=/bin/systemctl exit ${{EXIT_STATUS}}
 SAMPLES = """
 cd /etc/banyan
 {certificates}
-sed -i 's/^founders = .*/founders = ["node-0.example.net:7000"]/' node.toml
+sed -i 's/^initial_members = .*/initial_members = ["node-0.example.net:7000"]/' node.toml
 echo 127.0.0.1 node-0.example.net >/etc/hosts
 {start}
 systemctl start banyan-edge

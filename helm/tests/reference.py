@@ -29,8 +29,8 @@ SPEC_OWN = {
 # no pod knows before it runs.
 SETTINGS_OWN = {
     "node": {
-        "data", "listen", "advertise", "admin", "zone", "founders", "join", "restore", "shards", "replication_factor", "scl_id",
-        "scl_base", "authorities", "public_uri", "plaintext", "keys.kek", "keys.kek_old",
+        "data", "listen", "advertise", "admin", "zone", "founders", "initial_members", "join", "restore", "shards",
+        "replication_factor", "scl_id", "scl_base", "authorities", "public_uri", "plaintext", "keys.kek", "keys.kek_old",
     },
     "edge": {
         "listen", "plaintext_anywhere", "listen_tls", "admin", "nodes", "plaintext", "open", "plaintext_credentials", "public_uri",
@@ -41,6 +41,8 @@ SETTINGS_OWN = {
         "console.people", "console.read_only",
     },
 }
+# Renamed settings, and the old name that the chart still writes: every release accepts it, and older images know no other.
+OLD_NAMES = {"initial_members": "founders"}
 
 
 @dataclass
@@ -100,7 +102,7 @@ def read(chart=CHART):
 
 
 def settings(program, page=CONFIGURATION):
-    """All settings of a program by their dotted name, with the JSON schema that follows from their default."""
+    """All settings of a program by the dotted name that the chart writes, with the JSON schema that follows from their default."""
     heading = {"node": "## Node", "edge": "## banyan edge"}[program]
     part = page.read_text().split(f"\n{heading}\n")[1].split("\n## ")[0]
     table, found = "", {}
@@ -112,7 +114,8 @@ def settings(program, page=CONFIGURATION):
         cells = [cell.strip() for cell in line.strip("| ").split(" | ")]
         default = cells[2] if program == "edge" else cells[1]
         for name in re.findall(r"`([\w.]+)`", cells[0]):
-            found[name if "." in name else f"{table}{name}"] = type_of(default, cells[1] if program == "edge" else "")
+            name = name if "." in name else f"{table}{name}"
+            found[OLD_NAMES.get(name, name)] = type_of(default, cells[1] if program == "edge" else "")
     return found
 
 

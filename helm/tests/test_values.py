@@ -23,6 +23,8 @@ WRONG = [
     ("node.zones.0", {"node": {"zones": ["Zone_1"]}}),
     ("node.zones.1", {"node": {"zones": ["a", 1]}}),
     ("node.config", {"node": {"config": {"data": "/elsewhere"}}}),
+    ("node.config", {"node": {"config": {"founders": ["node-0:7000"]}}}),
+    ("node.config", {"node": {"config": {"initial_members": ["node-0:7000"]}}}),
     ("node.config.raft", {"node": {"config": {"raft": {"heartbeat": 200}}}}),
     ("node.config.raft.heartbeat_ms", {"node": {"config": {"raft": {"heartbeat_ms": "200 ms"}}}}),
     ("node.config.keys", {"node": {"config": {"keys": {"kek": "/kek"}}}}),

@@ -294,8 +294,8 @@ impl Faults {
         let words = ["shard", what, &number, "--wait-s", "0"];
         let mut result = cluster.ctl(&words, node).await;
         for attempt in 1..=RESHAPE_RETRIES {
-            // The metadata group may be electing a leader.
-            if !result.as_ref().is_err_and(|why| why.contains("unavailable")) {
+            // The metadata group may be electing a leader. An aborted merge is not retried.
+            if !result.as_ref().is_err_and(|why| why.contains("unavailable") && !why.contains("not merged")) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(500)).await;

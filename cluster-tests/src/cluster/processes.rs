@@ -14,8 +14,8 @@ use crate::process::{POLL, Process};
 const READY_WITHIN: Duration = Duration::from_secs(40);
 /// Timeout for a node to log that a sync or a write has failed.
 const NOTICES_WITHIN: Duration = Duration::from_secs(5);
-/// Message that a node logs before it exits because of its disk.
-const DISK_FAILURE: &str = "storage ended trust";
+/// Message that a node logs before it exits because of its disk: the current text, and that of older releases.
+const DISK_FAILURE: [&str; 2] = ["fatal storage error", "storage ended trust"];
 
 /// Release of a node. Releases other than the current one are simulated: see `banyan_proto::release::next`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -204,7 +204,7 @@ impl Cluster {
                 .node_log(index)
                 .rsplit("node started")
                 .next()
-                .is_some_and(|life| life.contains(DISK_FAILURE));
+                .is_some_and(|life| DISK_FAILURE.iter().any(|text| life.contains(*text)));
             let may_end = ends || disk_failed && start.elapsed() < NOTICES_WITHIN;
             if !may_end && is_ready(&self.nodes[index].admin).await {
                 return;

@@ -1,9 +1,9 @@
-/* Stands between a program and the files below one folder, by LD_PRELOAD: syncs and writes fail or take their time as the
- * control file says, which is named by BANYAN_DISK_CONTROL and mapped, so that a running program sees a change at once.
- * `disk.rs` writes the file; both know its layout: numbers of 8 bytes, then the folder, ending in a zero.
+/* An LD_PRELOAD shim that fails or delays syncs and writes of the files below one directory, as set in a control file.
+ * BANYAN_DISK_CONTROL names that file. It is memory-mapped, so a running process sees changes immediately.
+ * `disk.rs` writes it and shares its layout: 8-byte integers, then the NUL-terminated directory path.
  *
- * Where it is asked for, what a write replaces is kept until a sync: `disk.rs` puts it back when the power is cut. The wall
- * clock goes wrong by as much as the control file says. */
+ * If enabled, the data that a write overwrites is saved in an undo log until the next sync; `disk.rs` restores it to simulate
+ * a power cut. The control file also sets the skew of the wall clock. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -40,7 +40,7 @@ __attribute__((constructor)) static void map_control(void) {
     if (at != MAP_FAILED) control = at;
 }
 
-/* Whether the file is below the folder. */
+/* Whether the file is below the configured directory. */
 static int is_ours(int fd) {
     char link[64], path[PATH_MAX];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
@@ -52,7 +52,7 @@ static int is_ours(int fd) {
     return long_ > 0 && strncmp(path, folder, long_) == 0;
 }
 
-/* Takes one from a number, unless it is 0; the largest number has no end. */
+/* Decrements a counter, or returns 0 if it is already 0. UINT64_MAX means unlimited. */
 static int takes(int left) {
     uint64_t now = __atomic_load_n(&control[left], __ATOMIC_SEQ_CST);
     do {
@@ -62,7 +62,7 @@ static int takes(int left) {
     return 1;
 }
 
-/* The error that this call ends with, 0: none. Takes one from how often it may fail. */
+/* Returns the errno to inject into this call, or 0. Decrements the number of remaining failures. */
 static int fails(int fd, int error, int left, int count) {
     uint64_t wanted = control ? control[error] : 0;
     if (!wanted || !is_ours(fd) || (error == SYNC_ERRNO && takes(SYNCS_SPARED)) || !takes(left)) return 0;
@@ -74,14 +74,14 @@ static void delay(int fd) {
     uint64_t ms = control ? control[SYNC_DELAY_MS] : 0;
     if (!ms || !is_ours(fd)) return;
     __atomic_fetch_add(&control[SYNCS_DELAYED], 1, __ATOMIC_SEQ_CST);
-    /* In pieces, so that who takes the delay away is not waited for. */
+    /* Sleep in short steps, so that removing the delay takes effect promptly. */
     for (uint64_t slept = 0; slept < ms && slept < control[SYNC_DELAY_MS]; slept += 10) {
         struct timespec piece = {0, 10 * 1000 * 1000};
         nanosleep(&piece, NULL);
     }
 }
 
-/* One write that was not synced yet, in the file of what was replaced; `kept` octets follow. */
+/* Undo log record of one unsynced write; `kept` bytes of the old data follow. */
 struct replaced {
     uint64_t when, at, count, file_size, kept;
 };
@@ -93,14 +93,14 @@ static uint64_t now(void) {
     return (uint64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
-/* Loud: a test that goes on without it would find losses that there were none, or none where there were. */
+/* Aborts on failure: with an incomplete undo log, a test would report false data loss or miss real loss. */
 static void must(int holds, const char *what) {
     if (holds) return;
     fprintf(stderr, "disk shim: cannot %s: %s\n", what, strerror(errno));
     abort();
 }
 
-/* The name of the file that keeps what was replaced in this one, by what no other file ever has: inode and birth. */
+/* Builds the path of the file's undo log from its inode and birth time, which together are unique. */
 static int keeper_of(int fd, struct statx *file, char path[PATH_MAX]) {
     if (!control || !control[KEEPS]) return 0;
     if (statx(fd, "", AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, file) || !S_ISREG(file->stx_mode)) return 0;
@@ -109,7 +109,7 @@ static int keeper_of(int fd, struct statx *file, char path[PATH_MAX]) {
                     (long long)file->stx_btime.tv_sec, file->stx_btime.tv_nsec) < PATH_MAX;
 }
 
-/* Called before a write of `count` octets; `at` -1: where the file stands. */
+/* Saves the old data before a write of `count` bytes. An `at` of -1 means the current file offset. */
 static void keep(int fd, off64_t at, size_t count) {
     struct statx file;
     char path[PATH_MAX], self[64];
@@ -124,12 +124,12 @@ static void keep(int fd, off64_t at, size_t count) {
     snprintf(self, sizeof self, "/proc/self/fd/%d", fd);
     int old = open(self, O_RDONLY | O_CLOEXEC), kept = open(path, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
     must(old >= 0 && kept >= 0, "open what is replaced");
-    /* Less than was there a moment ago, if another thread has just made the file shorter. */
+    /* The read can be short if another thread has just truncated the file. */
     ssize_t read = syscall(SYS_pread64, old, record + sizeof head, head.kept, at);
     must(read >= 0, "read what is replaced");
     head.kept = read;
     memcpy(record, &head, sizeof head);
-    /* In one go: a process that is killed in it leaves a record without its end, and has not written yet. */
+    /* A single write: a process killed during it leaves a truncated record, and has not modified the file yet. */
     must(syscall(SYS_write, kept, record, sizeof head + head.kept) == (ssize_t)(sizeof head + head.kept), "keep it");
     close(old);
     close(kept);
@@ -137,7 +137,7 @@ static void keep(int fd, off64_t at, size_t count) {
     pthread_mutex_unlock(&keeping);
 }
 
-/* Called after a sync that began at `since`: what was written before is on disk. */
+/* Called after a sync that started at `since`. Drops the records of earlier writes, which are now durable. */
 static void forget(int fd, uint64_t since) {
     struct statx file;
     char path[PATH_MAX], next[PATH_MAX + 8];
@@ -155,7 +155,7 @@ static void forget(int fd, uint64_t since) {
         if (from >= end) {
             must(!ftruncate(kept, 0), "forget what is on disk");
         } else if (from > 0) {
-            /* Written while the sync ran. By a new file, so that a kill leaves the one or the other. */
+            /* Keep the writes made during the sync. Replace the log atomically, in case the process is killed. */
             char *rest = malloc(end - from);
             must(rest && syscall(SYS_pread64, kept, rest, end - from, from) == end - from, "read what was kept");
             snprintf(next, sizeof next, "%s.next", path);
@@ -175,7 +175,7 @@ static size_t length_of(const struct iovec *parts, int count) {
     return length;
 }
 
-/* Rust asks for the wall clock here and nowhere else. What waits, waits by the monotonic one. */
+/* Rust reads the wall clock only through this function. Timers use the monotonic clock, which is not skewed. */
 int clock_gettime(clockid_t clock, struct timespec *time) {
     int failed = real_clock ? real_clock(clock, time) : (int)syscall(SYS_clock_gettime, clock, time);
     if (!failed && control && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
@@ -190,10 +190,10 @@ static void *real(const char *name) {
     return found;
 }
 
-/* A disk tries before it gives up, so syncs that began later end first. */
+/* A real disk retries before it fails, so syncs that started later can complete first. */
 static const struct timespec UNTIL_FAILURE = {0, 50 * 1000 * 1000};
 
-/* `lasting`: what it returns for is on disk. */
+/* `lasting`: whether a successful call makes the data durable. */
 #define SYNC(name, parameters, arguments, lasting)                                \
     int name parameters {                                                         \
         static __typeof__(&name) next;                                            \

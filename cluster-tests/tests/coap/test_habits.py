@@ -48,7 +48,7 @@ class Habits(DeviceTest):
         self.node_program.process.send_signal(signal.SIGSTOP)
         try:
             device.send(update)
-            wait_for("the edge gives up", lambda: "a device has to repeat its request" in edge.log.read_text(), 60)
+            wait_for("the edge gives up", lambda: "the device must retransmit it" in edge.log.read_text(), 60)
             time.sleep(0.5)
         finally:
             self.node_program.process.send_signal(signal.SIGCONT)
@@ -60,7 +60,7 @@ class Habits(DeviceTest):
     def test_an_edge_without_a_cluster_opens_its_port_and_drops_requests(self):
         edge = Edge(self.folder, f"127.0.0.1:{free_port()}", is_open=True)
         self.addCleanup(edge.kill)
-        wait_for("the edge to start", lambda: "coap.listen takes CoAP" in edge.log.read_text())
+        wait_for("the edge to start", lambda: "coap.listen accepts CoAP" in edge.log.read_text())
         peer = Peer(self, edge.coap)
         # Only a connected UDP socket reports that the remote port is closed.
         peer.udp.connect(peer.server)

@@ -49,7 +49,7 @@ class Wakaama(DeviceTest):
     def test_the_client_is_bootstrapped(self):
         self.start("new", self.edge.coaps, *self.add("new"), BOOTSTRAP="1")
         self.wait_for_temperature("new", 21.5, 60)
-        self.assertIn("a device was bootstrapped", self.edge.log.read_text())
+        self.assertIn("bootstrapped an LwM2M device", self.edge.log.read_text())
 
     def test_the_client_survives_an_edge_crash_over_dtls(self):
         first = self.another_edge()

@@ -1,5 +1,5 @@
 {{/* The node settings, as JSON. The first three nodes initialize the cluster unless one of them already belongs to one; all other
-     nodes join it. */}}
+     nodes join it. `founders` is the old name of `initial_members`, and the only one that older images accept. */}}
 {{- define "banyan.nodeSettings" -}}
 {{- $sets := include "banyan.nodeSets" . | fromJsonArray -}}
 {{- $founders := list -}}
