@@ -41,7 +41,7 @@ export function decision(because: string[]) {
   const found = (pattern: RegExp) => because.map(line => pattern.exec(line)?.[1]).find(Boolean);
   const flag = found(/no permission gives it (\w+)/) ?? found(/the flag (\w+) is needed/);
   const right = found(/^the accessRight (\S+) holds/);
-  const owners = found(/^there is no accessRightID: the default access right lets in (.*)$/);
+  const owners = found(/^there is no accessRightID: the default access right allows (.*)$/);
   return { flag, right, owners: owners?.split(", ").filter(name => name.startsWith("/")) };
 }
 

@@ -100,7 +100,7 @@ test("who may not read is told why", async ({ page }) => {
   await open(page, `/tree${DATA}?as=/m2m/applications/heating`);
   const why = page.getByRole("region", { name: "Explanation" });
   await expect(why.getByRole("heading")).toContainText("404");
-  await expect(why).toContainText("the default access right lets in");
+  await expect(why).toContainText("the default access right allows");
   await pictures(page, "tree-denied");
 });
 
@@ -174,7 +174,7 @@ test("requests are written down as they come in", async ({ page }) => {
   await send("GET", DATA, undefined, lifts);
   await expect(seen).toHaveCount(3);
   await seen.filter({ hasText: "DATA" }).getByRole("button").click();
-  await expect(page.getByRole("region", { name: "Explanation" })).toContainText("the default access right lets in");
+  await expect(page.getByRole("region", { name: "Explanation" })).toContainText("the default access right allows");
   await pictures(page, "recorder");
   await page.getByLabel("Only rejected and failed").check();
   await expect(seen).toHaveCount(0);

@@ -58,5 +58,5 @@ pub(super) fn check_siblings<V: TreeView>(
 }
 
 fn taken(name: &str) -> Refusal {
-    Refusal::new(StatusCode::Conflict, format!("rn: {name} is taken"))
+    Refusal::new(StatusCode::Conflict, format!("rn: {name} is already in use"))
 }

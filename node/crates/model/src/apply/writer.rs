@@ -274,5 +274,5 @@ pub(super) fn set_time(representation: &mut Representation, name: &str, at: Time
 
 /// Returns a STATUS_CONFLICT that names the id.
 pub(super) fn conflict(name: &str) -> Refusal {
-    Refusal::new(StatusCode::Conflict, format!("id: {name} is taken"))
+    Refusal::new(StatusCode::Conflict, format!("id: {name} is already in use"))
 }

@@ -220,9 +220,9 @@ fn a_chosen_name_can_be_reused_after_its_resource_is_removed() {
          create applications/a/containers/c container
          instance containers/none x",
         "Created
-         Conflict; id: c is taken
+         Conflict; id: c is already in use
          Created
-         Conflict; id: x is taken
+         Conflict; id: x is already in use
          Created
          Created
          BadRequest; id: latest is reserved

@@ -50,7 +50,7 @@ fn rule(
         }
         GoverningRight::Default(right) => {
             lines.push(format!(
-                "there is no accessRightID: the default access right lets in {}",
+                "there is no accessRightID: the default access right allows {}",
                 allowed_entities(right)
             ));
         }

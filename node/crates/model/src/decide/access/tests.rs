@@ -286,18 +286,18 @@ fn an_explanation_names_the_deciding_rule() {
         creator: Entity("/m2m/applications/c".into()),
         otherwise: Box::new(by_right.clone()),
     };
-    let lets_in = "there is no accessRightID: the default access right lets in /m2m/applications/a";
+    let allows = "there is no accessRightID: the default access right allows /m2m/applications/a";
     let holds = "the accessRight /m2m/accessRights/r holds, the accessRightID of /m2m/containers/c";
     let gone = "there is no accessRight /m2m/accessRights/r, the accessRightID of /m2m/containers/c, or it cannot be \
                 retrieved: the default access right allows /m2m/applications/a";
     for (governing, resolved, entity, expected) in [
-        (&GoverningRight::Default(owner()), None, A, &[lets_in, "/m2m/applications/a is among them"][..]),
-        (&GoverningRight::Default(owner()), None, "x", &[lets_in, "x is not among them"]),
+        (&GoverningRight::Default(owner()), None, A, &[allows, "/m2m/applications/a is among them"][..]),
+        (&GoverningRight::Default(owner()), None, "x", &[allows, "x is not among them"]),
         (
             &GoverningRight::Default(owner()),
             None,
             "/m2m",
-            &[lets_in, "/m2m is this SCL, which has full access"],
+            &[allows, "/m2m is this SCL, which has full access"],
         ),
         (&by_right, None, "x", &[gone, "x is not among them"]),
         (
