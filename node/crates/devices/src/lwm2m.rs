@@ -33,7 +33,7 @@ use banyan_net::Budget;
 use lru::LruCache;
 use parking_lot::Mutex;
 use registrations::short_name;
-use session::{PendingWork, Session};
+use session::{PendingWork, Lwm2mSession};
 use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -277,7 +277,7 @@ impl LwM2m {
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
             let _permit = server.permits.acquire().await;
             while let Some(needs) = device.next_session() {
-                Session::new(&server, &device, needs).run().await;
+                Lwm2mSession::new(&server, &device, needs).run().await;
             }
         }));
     }

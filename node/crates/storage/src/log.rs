@@ -19,7 +19,7 @@ use cache::{Index, LogLookup};
 use writer::{Op, WriteCallback};
 
 #[cfg(debug_assertions)]
-pub(crate) use writer::Writer;
+pub(crate) use writer::LogWriter;
 pub(crate) use writer::{LogQueue, run};
 
 /// The log of one group; cheap to clone. The calls for one group take effect in the order in which they are made.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::engine::StateEngine;
 pub use crate::engine::double::SimulatedDisk;
 use crate::header::Header;
-use crate::log::Writer;
+use crate::log::LogWriter;
 use crate::state;
 use crate::store::StoreContext;
 use crate::{Config, Fatal, OpenError, Store};
@@ -28,14 +28,14 @@ pub fn open(dir: &Path, disk: &SimulatedDisk, config: Config) -> Result<(Store, 
     let engine = Arc::new(disk.clone());
     let header = Header { ready: !disk.is_new(), identity: IDENTITY };
     let shared = Store::load(dir, None, header, engine.clone(), engine, config)?;
-    let writer = Mutex::new(Writer::new(shared.config.log_cache_bytes_max));
+    let writer = Mutex::new(LogWriter::new(shared.config.log_cache_bytes_max));
     Ok((Store::without_threads(shared.clone()), StoreDriver { shared, writer }))
 }
 
 /// Does the work of a store's threads.
 pub struct StoreDriver {
     shared: Arc<StoreContext>,
-    writer: Mutex<Writer>,
+    writer: Mutex<LogWriter>,
 }
 
 impl StoreDriver {

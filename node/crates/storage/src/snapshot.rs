@@ -21,7 +21,7 @@ use crate::engine::{Change, EngineError, StateEngine};
 use crate::state::{Capture, Overlay};
 use crate::store::StoreContext;
 use crate::{DiskReserve, Fatal, GroupState, KeyRange, ReadView, SnapshotError};
-use file::{Reader, Writer, failed};
+use file::{Reader, SnapshotFileWriter, failed};
 use marker::{Marker, file_path};
 
 /// Limits for reading in one view, so that commits do not wait long.
@@ -79,7 +79,7 @@ impl Export {
             dirty_max,
         };
         for _ in 0..PASSES {
-            let mut out = Writer::create(file)?;
+            let mut out = SnapshotFileWriter::create(file)?;
             if let Some(end) = copy.make(&mut out)? {
                 let result = at_end(&end);
                 drop(end);
@@ -106,7 +106,7 @@ struct Copy<'a> {
 
 impl<'a> Copy<'a> {
     /// Copies everything and returns the view that corresponds to the copy; `None` if writes were faster.
-    fn make(&mut self, out: &mut Writer) -> Result<Option<ReadView<'a>>, SnapshotError> {
+    fn make(&mut self, out: &mut SnapshotFileWriter) -> Result<Option<ReadView<'a>>, SnapshotError> {
         for (number, (from, to)) in self.capture.ranges().iter().enumerate() {
             let mut next = from.clone();
             loop {
@@ -159,7 +159,7 @@ impl<'a> Copy<'a> {
         Ok((rows, ended))
     }
 
-    fn catch_up(&mut self, out: &mut Writer) -> Result<Option<ReadView<'a>>, SnapshotError> {
+    fn catch_up(&mut self, out: &mut SnapshotFileWriter) -> Result<Option<ReadView<'a>>, SnapshotError> {
         let mut rounds = 0;
         loop {
             let view = self.state.view();
@@ -180,7 +180,7 @@ impl<'a> Copy<'a> {
         }
     }
 
-    fn copy_again(&self, dirty: BTreeSet<Vec<u8>>, out: &mut Writer) -> Result<(), SnapshotError> {
+    fn copy_again(&self, dirty: BTreeSet<Vec<u8>>, out: &mut SnapshotFileWriter) -> Result<(), SnapshotError> {
         let dirty: Vec<_> = dirty.into_iter().collect();
         for keys in dirty.chunks(STEP_KEYS) {
             let view = self.state.view();
@@ -194,7 +194,7 @@ impl<'a> Copy<'a> {
     }
 }
 
-fn write(out: &mut Writer, key: &[u8], value: Option<Bytes>) -> Result<(), SnapshotError> {
+fn write(out: &mut SnapshotFileWriter, key: &[u8], value: Option<Bytes>) -> Result<(), SnapshotError> {
     match value {
         Some(value) => out.put(key, &value),
         None => out.delete(key),

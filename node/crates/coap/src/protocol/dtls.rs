@@ -8,7 +8,7 @@ mod handshake;
 mod hello;
 mod session;
 
-pub(super) use session::Session;
+pub(super) use session::DtlsSession;
 
 use super::{
     DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, psk_owner::PskOwner, udp,
@@ -94,7 +94,7 @@ pub struct DtlsListener {
 }
 
 struct Peers {
-    sessions: LruCache<SocketAddr, Arc<Session>>,
+    sessions: LruCache<SocketAddr, Arc<DtlsSession>>,
     /// The keys of `sessions`, sorted so that the ports of one IP address are adjacent.
     addresses: BTreeSet<SocketAddr>,
     /// The number of entries in `sessions` for each identity.
@@ -189,7 +189,7 @@ impl DtlsListener {
             }
             peers.sessions.get(&source).cloned()
         };
-        let open = |session: Arc<Session>| {
+        let open = |session: Arc<DtlsSession>| {
             if session.owner.has_expired(clock::now_ms()) {
                 session.close();
             }
@@ -220,7 +220,7 @@ impl DtlsListener {
         &self,
         source: SocketAddr,
         sequence: u64,
-    ) -> impl Iterator<Item = (SocketAddr, Arc<Session>)> {
+    ) -> impl Iterator<Item = (SocketAddr, Arc<DtlsSession>)> {
         let mut candidates = Vec::new();
         if self.admits(source) {
             let peers = self.peers.lock();
@@ -284,7 +284,7 @@ impl DtlsListener {
             Err(why) => return tracing::debug!(%address, why, "DTLS handshake failed"),
         };
         let may_be_revoked = revocations != self.revocations.load(Ordering::Acquire);
-        let session = Arc::new(Session::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
+        let session = Arc::new(DtlsSession::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
         peers.insert(address, Arc::clone(&session));
         peers.trim(self.sessions_max);
         session.flush();
@@ -298,14 +298,14 @@ impl DtlsListener {
 }
 
 impl Peers {
-    fn insert(&mut self, address: SocketAddr, session: Arc<Session>) {
+    fn insert(&mut self, address: SocketAddr, session: Arc<DtlsSession>) {
         self.remove(address).into_iter().for_each(|older| older.discard());
         self.addresses.insert(address);
         *self.counts.entry(session.owner.identity.clone()).or_default() += 1;
         self.sessions.put(address, session);
     }
 
-    fn remove(&mut self, address: SocketAddr) -> Option<Arc<Session>> {
+    fn remove(&mut self, address: SocketAddr) -> Option<Arc<DtlsSession>> {
         self.addresses.remove(&address);
         let session = self.sessions.pop(&address)?;
         match self.counts.get_mut(&session.owner.identity) {

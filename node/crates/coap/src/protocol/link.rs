@@ -2,7 +2,7 @@
 //! (RFC 7252 4.2, 5.3).
 
 use super::{
-    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::Session, link_error::LinkError,
+    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::DtlsSession, link_error::LinkError,
     proof::VerifiedAddresses, tcp_connection::Connection,
 };
 use bytes::Bytes;
@@ -40,7 +40,7 @@ pub struct Link {
 #[derive(Clone)]
 pub(super) enum Route {
     Udp { socket: DatagramSocket, path: DatagramPath, is_proved: bool },
-    Dtls(Arc<Session>),
+    Dtls(Arc<DtlsSession>),
     Tcp(Arc<Connection>),
 }
 

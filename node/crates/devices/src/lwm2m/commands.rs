@@ -2,7 +2,7 @@
 //!
 //! The edge keeps no state for an update. Each session reads the device's object 5 and takes the next step based on it.
 
-use super::session::{Reply, Session, SessionError, invalid};
+use super::session::{Reply, Lwm2mSession, SessionError, invalid};
 use crate::common::{commands, now};
 use banyan_coap::protocol::{Code, Message, TEXT, option};
 use banyan_management::{
@@ -29,7 +29,7 @@ const MINUTES: u64 = 60;
 /// The result of a command; `None` while it is running.
 type CommandResult = Option<Result<(), Fault>>;
 
-impl Session<'_> {
+impl Lwm2mSession<'_> {
     /// Sends the pending commands and checks the running ones. `has_registered` means that the device has just started.
     pub(super) async fn run_commands(&mut self, has_registered: bool) -> Result<(), SessionError> {
         let mut is_updating = false;

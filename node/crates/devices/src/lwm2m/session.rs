@@ -52,7 +52,7 @@ pub(super) enum SessionError {
 /// The device's response to a request: its content or a fault.
 pub(super) type Reply<T> = Result<Result<T, Fault>, SessionError>;
 
-pub(super) struct Session<'a> {
+pub(super) struct Lwm2mSession<'a> {
     pub(super) server: &'a LwM2m,
     pub(super) device: &'a Device,
     pub(super) registration: Registration,
@@ -61,10 +61,10 @@ pub(super) struct Session<'a> {
     trace: Trace,
 }
 
-impl<'a> Session<'a> {
-    pub(super) fn new(server: &'a LwM2m, device: &'a Device, needs: PendingWork) -> Session<'a> {
+impl<'a> Lwm2mSession<'a> {
+    pub(super) fn new(server: &'a LwM2m, device: &'a Device, needs: PendingWork) -> Lwm2mSession<'a> {
         let registration = device.contact.lock().registration.clone();
-        Session {
+        Lwm2mSession {
             server,
             device,
             registration,

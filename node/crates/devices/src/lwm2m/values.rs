@@ -3,7 +3,7 @@
 use super::{
     LwM2m,
     commands::update,
-    session::{Session, SessionError},
+    session::{Lwm2mSession, SessionError},
 };
 use crate::common::stored::check_status;
 use banyan_coap::protocol::{Answer, Code, Link, Message, option};
@@ -32,7 +32,7 @@ pub(super) struct Observation {
     unit: Option<String>,
 }
 
-impl Session<'_> {
+impl Lwm2mSession<'_> {
     /// Observes the resources that are mapped to containers, and the state of a running firmware update.
     pub(super) async fn observe_all(&mut self) -> Result<(), SessionError> {
         let tokens = std::mem::take(&mut self.device.contact.lock().tokens);

@@ -243,7 +243,7 @@ pub(crate) fn run(
     written: &dyn Fn(),
 ) {
     queue.state.lock().writer = Some(std::thread::current().id());
-    let mut writer = Writer::new(cache_bytes_max);
+    let mut writer = LogWriter::new(cache_bytes_max);
     let mut cores = CoreGauge::new();
     let mut gather = Duration::ZERO;
     while let Some(ops) = queue.take(gather) {
@@ -255,15 +255,15 @@ pub(crate) fn run(
 }
 
 /// The state of the writer between batches.
-pub(crate) struct Writer {
+pub(crate) struct LogWriter {
     cache_bytes_max: usize,
     /// Appends in the order in which they reached the disk, which is the order in which they may leave memory.
     evictable: VecDeque<(Arc<GroupIndex>, u64)>,
 }
 
-impl Writer {
-    pub(crate) fn new(cache_bytes_max: usize) -> Writer {
-        Writer { cache_bytes_max, evictable: VecDeque::new() }
+impl LogWriter {
+    pub(crate) fn new(cache_bytes_max: usize) -> LogWriter {
+        LogWriter { cache_bytes_max, evictable: VecDeque::new() }
     }
 
     pub(crate) fn round(

@@ -35,7 +35,7 @@ pub(super) struct Record {
     pub(super) value: Option<Bytes>,
 }
 
-pub(super) struct Writer {
+pub(super) struct SnapshotFileWriter {
     path: PathBuf,
     out: BufWriter<File>,
     block: Vec<u8>,
@@ -43,10 +43,10 @@ pub(super) struct Writer {
     pub(super) bytes: u64,
 }
 
-impl Writer {
-    pub(super) fn create(path: &Path) -> Result<Writer, SnapshotError> {
+impl SnapshotFileWriter {
+    pub(super) fn create(path: &Path) -> Result<SnapshotFileWriter, SnapshotError> {
         let file = File::create(path).map_err(|source| failed("create", path, source))?;
-        let mut writer = Writer {
+        let mut writer = SnapshotFileWriter {
             path: path.to_owned(),
             out: BufWriter::with_capacity(64 << 10, file),
             block: Vec::with_capacity(BLOCK_BYTES + (16 << 10)),
@@ -225,7 +225,7 @@ mod tests {
     fn a_file_is_written_and_read_as_the_first_release_wrote_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("golden.snapshot");
-        let mut writer = Writer::create(&path).unwrap();
+        let mut writer = SnapshotFileWriter::create(&path).unwrap();
         writer.put(b"k", b"value").unwrap();
         writer.delete(b"gone").unwrap();
         writer.finish().unwrap();

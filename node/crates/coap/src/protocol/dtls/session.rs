@@ -59,7 +59,7 @@ pub(super) fn flush(stream: &mut SslStream<Datagrams>, socket: &DatagramSocket, 
 }
 
 /// A session with the owner of a key.
-pub(in crate::protocol) struct Session {
+pub(in crate::protocol) struct DtlsSession {
     pub(in crate::protocol) number: u64,
     pub(in crate::protocol) owner: PskOwner,
     socket: DatagramSocket,
@@ -79,18 +79,18 @@ struct State {
     last_heard: Instant,
 }
 
-impl Session {
+impl DtlsSession {
     pub(super) fn new(
         stream: SslStream<Datagrams>,
         owner: PskOwner,
         socket: DatagramSocket,
         path: DatagramPath,
         gauge: Gauge,
-    ) -> Session {
+    ) -> DtlsSession {
         gauge.inc();
         let lengths = record_lengths(&stream);
         let state = State { stream: Some(stream), path, sequence: 0, last_heard: Instant::now() };
-        Session { number: rand::random(), owner, socket, lengths, gauge, state: Mutex::new(state) }
+        DtlsSession { number: rand::random(), owner, socket, lengths, gauge, state: Mutex::new(state) }
     }
 
     pub(in crate::protocol) fn address(&self) -> SocketAddr {
