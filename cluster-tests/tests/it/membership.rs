@@ -274,7 +274,7 @@ fn leadership_can_be_transferred_and_returns_after_a_restart() {
         })
         .await;
         for (words, why) in [
-            (vec!["shard", "transfer", "99", cluster.node_rpc(0)], "there is no shard 99"),
+            (vec!["shard", "transfer", "99", cluster.node_rpc(0)], "shard 99 does not exist"),
             (vec!["shard", "transfer", &shard, "nowhere:1"], "member nowhere:1 not found"),
             (
                 vec!["node", "drain", cluster.node_rpc(0)],

@@ -190,7 +190,7 @@ fn an_invalid_split_is_rejected_with_a_reason() {
         for (words, why) in [
             (vec!["0"], "the metadata group has no slots"),
             (vec![keys.as_str()], "the key group has no slots"),
-            (vec!["99"], "there is no shard 99"),
+            (vec!["99"], "shard 99 does not exist"),
             (vec!["1", "--at", "ffffffffffffffff"], "the new shard's first slot must be between"),
         ] {
             let words = [&["shard", "split"], words.as_slice()].concat();

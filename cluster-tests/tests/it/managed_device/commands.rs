@@ -133,7 +133,7 @@ fn a_device_fault_becomes_the_result_of_the_command() {
         for (arguments, code, text) in [
             (vec![("url", missing.as_str())], "9016", ""),
             (vec![], "9003", "url: missing"),
-            (vec![("url", "http://x/"), ("size", "1")], "9003", "size: there is no such argument"),
+            (vec![("url", "http://x/"), ("size", "1")], "9003", "size: unknown argument"),
         ] {
             let command = execute(&mut application, &download, &arguments).await;
             sessions(&device, "2 PERIODIC").await.expect("a session");

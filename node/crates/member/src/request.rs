@@ -240,7 +240,7 @@ impl RequestRouter {
         // Leave time for the response to reach the client.
         let deadline = Instant::now() + (budget - (budget / 10).min(self.inner.config.margin_max));
         if budget.is_zero() {
-            return answer(busy(self.inner.config.retry_after, "the deadline has passed"));
+            return answer(busy(self.inner.config.retry_after, "the request's deadline passed before the node could start it"));
         }
         let asleep =
             self.inner.shards.get(ShardId(submission.shard)).filter(|shard| shard.group().is_asleep());
@@ -286,7 +286,7 @@ impl RequestRouter {
             Some(submission::What::Internal(_)) => {
                 answer(What::Refused("only a node may send this query".to_owned()));
             }
-            None => answer(What::Refused("the submission is empty".to_owned())),
+            None => answer(What::Refused("the submission contains no request of a known type".to_owned())),
         }
     }
 

@@ -207,7 +207,7 @@ pub(crate) async fn send(
     loop {
         if offset > copy.len {
             return Err(TransferError::Broken(format!(
-                "the receiver reports {offset} of {} bytes",
+                "the receiver acknowledged {offset} bytes, but the snapshot has only {}",
                 copy.len
             )));
         }
@@ -227,7 +227,7 @@ pub(crate) async fn send(
         }
         if reply.received != next {
             return Err(TransferError::Broken(format!(
-                "the receiver reports {} bytes, expected {next}",
+                "the receiver acknowledged {} bytes of the snapshot, expected {next}",
                 reply.received
             )));
         }

@@ -33,7 +33,7 @@ impl FailureLatch {
             .fatal
             .borrow()
             .clone()
-            .unwrap_or_else(|| Fatal::new("continue", "an earlier operation failed")))
+            .unwrap_or_else(|| Fatal::new("continue", "the store was stopped by an earlier fatal error; see the log")))
     }
 
     pub(crate) fn is_set(&self) -> bool {

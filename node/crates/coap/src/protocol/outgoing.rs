@@ -30,7 +30,7 @@ const BLOCK_BYTES: usize = 512;
 enum OutgoingError {
     #[error("{0} is not a valid unicast address")]
     Address(SocketAddr),
-    #[error("failed to reach the port")]
+    #[error("failed to reach the CoAP peer's UDP port")]
     Socket(#[from] io::Error),
     #[error(transparent)]
     Link(#[from] LinkError),

@@ -78,7 +78,7 @@ async fn instances_after(edge: &Edge, container: &str, last: Option<&str>) -> Re
     let mut document = edge.document(&format!("{container}/contentInstances{query}")).await?;
     match document["contentInstances"]["contentInstanceCollection"]["contentInstance"].take() {
         Value::Array(instances) => Ok(instances),
-        _ => Err(edge.unexpected("missing list of contentInstances")),
+        _ => Err(edge.unexpected("the response has no list of contentInstances")),
     }
 }
 
@@ -91,7 +91,7 @@ fn readings(edge: &Edge, instance: &Value) -> Result<Vec<Row>, DataError> {
         _ => Vec::new(),
     };
     let created = instance["creationTime"].as_str().and_then(Timestamp::parse);
-    let created = created.ok_or_else(|| edge.unexpected("an instance without creationTime"))?;
+    let created = created.ok_or_else(|| edge.unexpected("a contentInstance has no valid creationTime"))?;
     let readings = stored(content["contentType"].as_str(), &bytes, created, None);
     let lines = Writer::new(Format::JsonLines, false).readings(&readings);
     let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());

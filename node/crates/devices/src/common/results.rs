@@ -104,7 +104,7 @@ impl ResultRecorder {
                 Outcome::Changed(CREDENTIALS, Ok(())) => {}
                 Outcome::Changed(CREDENTIALS, Err(fault)) => {
                     let fault = format!("{} {}", fault.code, fault.text);
-                    info!(%device, fault, "device keeps its own connection request credentials");
+                    info!(%device, fault, "failed to set the connection request credentials; the device keeps its own");
                 }
                 Outcome::Changed(number, result) => {
                     let fault = result.err().map(|fault| format!("{} {}", fault.code, fault.text));

@@ -62,7 +62,7 @@ impl Lwm2mSession<'_> {
             CommandKind::Reboot => "/3/0/4",
             CommandKind::Reset => "/3/0/5",
             CommandKind::ScheduleInform => "/1/0/8",
-            _ => return Ok(Some(Err(invalid("LwM2M has no such command".to_owned())))),
+            _ => return Ok(Some(Err(invalid("this command is not supported for LwM2M devices".to_owned())))),
         };
         let resource = argument(command, "resource").unwrap_or(usual);
         let Some(path) = ResourcePath::parse(resource).filter(|path| path.ids().len() == 3) else {
@@ -104,7 +104,7 @@ impl Lwm2mSession<'_> {
         {
             return Ok(Some(Err(Fault {
                 code,
-                text: format!("an earlier update cannot be cleared: {text}"),
+                text: format!("failed to clear the previous firmware update: {text}"),
             })));
         }
         self.observe(&update(&[3]), None).await?;
@@ -197,7 +197,7 @@ impl Lwm2mSession<'_> {
             let mut package = Vec::new();
             while let Some(part) = body.next().await.map_err(|error| with_causes(&error))? {
                 if package.len() + part.len() > PACKAGE_BYTES_MAX {
-                    return Err(format!("more than {PACKAGE_BYTES_MAX} bytes"));
+                    return Err(format!("the package is larger than {PACKAGE_BYTES_MAX} bytes"));
                 }
                 // Reserve twice the size, because the package is copied when it is sent.
                 if let Err(refusal) = self.server.budget.grow(share, 2 * (package.len() + part.len())) {

@@ -77,7 +77,7 @@ fn an_update_fails_if_the_device_does_not_clear_the_previous_one() {
         device.state().set(UPDATE_RESULT, 5);
         device.state().rejections = vec![(Code::PUT, PACKAGE_URI), (Code::PUT, PACKAGE)];
         let execution = scl.execute("stubborn", "download", &[("url", URL)]).await;
-        scl.wait_for_text(&execution, "an earlier update cannot be cleared").await;
+        scl.wait_for_text(&execution, "failed to clear the previous firmware update").await;
         assert!(!device.received(Code::PUT, PACKAGE_URI).contains(&URL.into()));
     });
 }

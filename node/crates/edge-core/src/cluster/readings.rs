@@ -67,7 +67,7 @@ async fn next_lines((mut source, permit): OpenSource) -> Result<Option<(Lines, O
         return Ok(None);
     }
     let page = source.next_page().await.map_err(|ResponsePrimitive { status, info, .. }| {
-        warn!(path = %source.request.target, ?status, info, "response with readings aborted");
+        warn!(path = %source.request.target, ?status, info, "failed to fetch the next page of readings; aborting the response");
         ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
     })?;
     let lines = source.selected.add(page);

@@ -72,7 +72,7 @@ pub(crate) async fn connection(
     let key = KeyRef::Kmc { connection: answer.connection, index: answer.index };
     if !sessions.add_connection_key(session, key, answer.expires, epoch) {
         // This session's key may have been revoked in the meantime. The M2M node retries if it is still authorized.
-        return Err(try_again("a revocation arrived during the request; retry"));
+        return Err(try_again("the key may have been revoked during the request; retry"));
     }
     let connection = Connection { id: answer.connection, index: answer.index };
     session.connected(connection, answer.scl.clone());

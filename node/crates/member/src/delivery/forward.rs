@@ -92,8 +92,8 @@ fn timed_out(why: &ResponsePrimitive) -> ResponsePrimitive {
         (StatusCode::Accepted, _) => {
             "the next SCL accepted the request, but its response did not arrive in time".to_owned()
         }
-        (status, "") => format!("the tolerable delay expired: {status:?}"),
-        (_, info) => format!("the tolerable delay expired: {info}"),
+        (status, "") => format!("the tolerable delay expired while forwarding the request: {status:?}"),
+        (_, info) => format!("the tolerable delay expired while forwarding the request: {info}"),
     };
     Refusal::new(StatusCode::GatewayTimeout, info).into()
 }

@@ -148,7 +148,7 @@ impl Driver {
     ) -> Result<BTreeSet<usize>, String> {
         let running = progress.plan.running.clone();
         let roster = &roster::members(&self.shard, &self.path, running.iter().map(|run| run.device))
-            .map_err(|error| format!("failed to read the roster: {error}"))?;
+            .map_err(|error| format!("failed to read the campaign's device list: {error}"))?;
         let mut in_group = HashSet::new();
         if running.iter().any(|run| run.instance.is_empty()) {
             in_group.extend(self.members(campaign).await?);

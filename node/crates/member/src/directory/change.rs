@@ -318,14 +318,14 @@ fn most_replicas(view: &View) -> usize {
 }
 
 fn find(view: &View, id: u64) -> Result<&Shard, ChangeRefused> {
-    view.placed().find(|shard| shard.id.0 == id).ok_or_else(|| refused(format!("there is no shard {id}")))
+    view.placed().find(|shard| shard.id.0 == id).ok_or_else(|| refused(format!("shard {id} does not exist")))
 }
 
 fn check_is_member(view: &View, node: NodeId) -> Result<(), ChangeRefused> {
     if view.map.members.contains_key(&node) {
         Ok(())
     } else {
-        Err(refused(format!("there is no node {:016x} in this cluster", node.0)))
+        Err(refused(format!("node {:016x} does not exist in this cluster", node.0)))
     }
 }
 

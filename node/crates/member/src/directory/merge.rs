@@ -56,7 +56,7 @@ pub(super) fn is_merging(merges: &[v1::Merge], shard: ShardId) -> bool {
 /// The reason why the merge is not possible now, with the remedy.
 pub(super) fn planned(state: &v1::DirectoryState, shards: &[Shard], shard: u64) -> Result<v1::Merge, String> {
     let at = shards.iter().position(|one| one.id.0 == shard);
-    let at = at.ok_or_else(|| format!("there is no shard {shard}"))?;
+    let at = at.ok_or_else(|| format!("shard {shard} does not exist"))?;
     let (lower, upper) = match (&shards[..at], &shards[at..]) {
         ([.., lower], [upper, ..]) => (lower, upper),
         (_, [_, next, ..]) => {

@@ -114,7 +114,7 @@ impl Directory {
                 return Err(refused("this node is not lost: it is responding"));
             }
             if !view.map.members.contains_key(&NodeId(*node)) {
-                return Err(refused(format!("there is no node {node:016x} in this cluster")));
+                return Err(refused(format!("node {node:016x} does not exist in this cluster")));
             }
         }
         if new.is_empty() {

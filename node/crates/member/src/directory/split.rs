@@ -97,7 +97,7 @@ pub(super) fn plan(
 /// true, the shard may be split concurrently with shards on other nodes.
 pub(super) fn refusal(shards: &[Shard], plan: &v1::PlannedSplit, together: bool) -> Option<String> {
     let Some(shard) = shards.iter().find(|shard| shard.id.0 == plan.shard) else {
-        return Some(format!("there is no shard {}", plan.shard));
+        return Some(format!("shard {} does not exist", plan.shard));
     };
     let first = shard.first.0;
     let last = shard.last.0;

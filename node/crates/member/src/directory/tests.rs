@@ -700,11 +700,11 @@ async fn impossible_placements_are_rejected_with_a_remedy() {
     };
     let before = placed(&*cluster.all_agree().await);
     for (kind, expected) in [
-        (Kind::Prefer(v1::ReplicaOf { shard: 9, node: 1 }), "there is no shard 9"),
-        (Kind::Prefer(v1::ReplicaOf { shard: 1, node }), "there is no node 0000000000000077 in this cluster"),
+        (Kind::Prefer(v1::ReplicaOf { shard: 9, node: 1 }), "shard 9 does not exist"),
+        (Kind::Prefer(v1::ReplicaOf { shard: 1, node }), "node 0000000000000077 does not exist in this cluster"),
         (
             Kind::Move(v1::MoveReplica { shard: 1, from: 1, to: node }),
-            "there is no node 0000000000000077 in this cluster",
+            "node 0000000000000077 does not exist in this cluster",
         ),
         (
             Kind::Move(v1::MoveReplica { shard: 1, from: 1, to: 2 }),
@@ -713,7 +713,7 @@ async fn impossible_placements_are_rejected_with_a_remedy() {
         (Kind::Remove(v1::RemoveMember { node: 3 }), "node 0000000000000003 has 3 replicas: drain it first"),
         (
             Kind::Drain(v1::DrainMember { node, draining: true }),
-            "there is no node 0000000000000077 in this cluster",
+            "node 0000000000000077 does not exist in this cluster",
         ),
     ] {
         assert_eq!(refused(kind).await, expected);
@@ -1107,7 +1107,7 @@ async fn recovery_rejects_reachable_members_and_groups_that_have_a_quorum() {
     for (cluster, node, why) in [
         (number + 1, 2, "this node belongs to cluster"),
         (number, 1, "this node is not lost"),
-        (number, 9, "there is no node 0000000000000009"),
+        (number, 9, "node 0000000000000009 does not exist"),
         (number, 2, "it is still connected"),
     ] {
         for only_ask in [true, false] {

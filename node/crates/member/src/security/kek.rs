@@ -114,7 +114,7 @@ impl KeyEncryption for FileKeys {
     fn unwrap(&self, id: &[u8], wrapped: &[u8]) -> Result<Secret, String> {
         let entry = self.keys.iter().find(|(known, _)| known == id);
         let (id, key) =
-            entry.ok_or("it was wrapped with a key-encryption key that this node does not have")?;
+            entry.ok_or("the data key was wrapped with a key-encryption key that this node does not have")?;
         seal::open(key, id, wrapped).map_err(|error| error.to_string())
     }
 }

@@ -274,7 +274,7 @@ impl<R: Records> Ledger<'_, R> {
         let node = node_id(&record.node)?;
         let of_node: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
         if of_node.barred || of_node.scl_id.is_empty() {
-            return Ok(refused("the node is unknown, or its keys were revoked"));
+            return Ok(refused("the M2M node is unknown, or its keys were revoked"));
         }
         if let Some(key) = self.records.get(&storage_keys::fingerprint(&record.fingerprint))? {
             return Ok(match find::<_, v1::ConnectionRecord>(self.records, &key)? {
@@ -333,7 +333,7 @@ impl<R: Records> Ledger<'_, R> {
     fn revoke(&mut self, revoke: &v1::Revoke) -> Result<OutcomeKind, ConversionError> {
         let node = node_id(&revoke.node)?;
         let Some(mut of_node) = find::<_, v1::NodeRecord>(self.records, &storage_keys::node(node))? else {
-            return Ok(refused("the node is unknown"));
+            return Ok(refused("the M2M node is unknown"));
         };
         let mut revoked = 0;
         for key in self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)? {

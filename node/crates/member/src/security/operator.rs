@@ -120,7 +120,7 @@ impl Inner {
     pub(super) async fn rotate(&self, rotate: v1::RotateKey) -> Result<v1::RotatedKey, KeysError> {
         let node = node_id(&rotate.node)?;
         let of_node: Option<v1::NodeRecord> = self.find(&storage_keys::node(node))?;
-        let of_node = of_node.ok_or(KeysError::Refused("the node is unknown".to_owned()))?;
+        let of_node = of_node.ok_or(KeysError::Refused("the M2M node is unknown".to_owned()))?;
         let key = Secret::new(rand::random());
         let event = Event {
             what: "rotate".to_owned(),

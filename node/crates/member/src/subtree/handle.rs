@@ -152,7 +152,7 @@ impl ShardHandle {
         let command = Command { id, at: self.inner.signals.stamp(), entity, operation, hops: 0, trace: None };
         let reply = self.propose(convert::command_to_bytes(&command)).await?;
         convert::response_from_bytes(reply)
-            .map_err(|_| ShardError::OutcomeUnknown("cannot decode the response"))
+            .map_err(|_| ShardError::OutcomeUnknown("cannot decode the shard's response to the write"))
     }
 
     pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, ShardError> {
@@ -163,7 +163,7 @@ impl ShardHandle {
         });
         match answered.await {
             Ok(outcome) => outcome_of(outcome),
-            Err(_) => Err(ShardError::OutcomeUnknown("the proposal was dropped")),
+            Err(_) => Err(ShardError::OutcomeUnknown("the replica dropped the write without reporting its result")),
         }
     }
 }

@@ -160,7 +160,7 @@ impl Cse {
         deliveries
             .into_iter()
             .min_by_key(|delivery| delivery.label == "confirmed")
-            .ok_or_else(|| "the result has no notification target".to_owned())
+            .ok_or_else(|| "cannot send the result of a non-blocking request: the request names no notification target".to_owned())
     }
 
     /// Restores the request from its stored note, and returns it with the targets for its result.

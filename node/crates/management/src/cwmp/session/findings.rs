@@ -57,7 +57,7 @@ impl Findings {
                 self.values.push(parameter.clone());
                 continue;
             }
-            let text = format!("{}: more than {} KiB", parameter.name, VALUE_BYTES_MAX >> 10);
+            let text = format!("{}: the value is larger than {} KiB", parameter.name, VALUE_BYTES_MAX >> 10);
             let object = parameter.name.rfind('.').map_or("", |dot| &parameter.name[..=dot]);
             if let Some(object_fault) = self.objects.get_mut(object) {
                 *object_fault = Some(Fault { code: "9004".to_owned(), text });

@@ -433,7 +433,7 @@ fn a_wrong_argument_ends_a_command_before_it_is_sent() {
             with(CommandKind::Download, &[("url", "u"), ("fileSize", "big")]),
             "fileSize: \"big\" is not a valid number",
         ),
-        (with(CommandKind::Reboot, &[("when", "now")]), "when: there is no such argument"),
+        (with(CommandKind::Reboot, &[("when", "now")]), "when: unknown argument"),
         (with(CommandKind::ChangeSoftware, &[("operation", "install")]), "operation: \"install\" is neither"),
     ] {
         let mut session =

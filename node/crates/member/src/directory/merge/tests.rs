@@ -36,7 +36,7 @@ fn with_plan(shard: u64) -> (v1::DirectoryState, v1::Merge) {
 #[test]
 fn an_impossible_merge_is_rejected_with_the_reason() {
     let refused = |state: &v1::DirectoryState, shard| planned_merge(state, shard).expect_err("not possible");
-    assert_eq!(refused(&state(), 9), "there is no shard 9");
+    assert_eq!(refused(&state(), 9), "shard 9 does not exist");
     assert!(refused(&state(), 1).contains("merge shard 2"));
     let (merging, merge) = with_plan(5);
     assert_eq!(refused(&merging, 2), "shard 2 is being merged: wait until the merge has finished");

@@ -58,7 +58,7 @@ impl<R: Records> Ledger<'_, R> {
 
     pub(super) fn revoke_token(&mut self, digest: Bytes) -> Result<OutcomeKind, ConversionError> {
         let Some(record) = find::<_, v1::TokenRecord>(self.records, &storage_keys::token(&digest))? else {
-            return Ok(refused("there is no such token"));
+            return Ok(refused("the token does not exist"));
         };
         self.remove_token(&digest, &record)?;
         self.closed.push(v1::Closed { token: digest, ..Default::default() });

@@ -80,7 +80,7 @@ impl Drop for Reply {
     fn drop(&mut self) {
         let Some(answer) = self.answer.take() else { return };
         answer(Err(if self.proposed {
-            ShardError::OutcomeUnknown("the entry may still be committed")
+            ShardError::OutcomeUnknown("the write was not confirmed but may still be committed")
         } else if self.begun && std::thread::panicking() {
             // This request crashed its actor, not an earlier one in the mailbox. A retry would crash the next actor.
             ShardError::Defect

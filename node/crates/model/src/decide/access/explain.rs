@@ -55,8 +55,9 @@ fn rule(
             ));
         }
         GoverningRight::AccessRight { uri, otherwise } => {
+            let comma = if of.is_some() { "," } else { "" };
             let of = of.map_or(String::new(), |of| format!(", the accessRightID of {of}"));
-            lines.push(if resolved.is_some_and(is_right) { format!("the accessRight {uri} holds{of}") } else { format!(
+            lines.push(if resolved.is_some_and(is_right) { format!("the accessRight {uri}{of}{comma} applies") } else { format!(
                     "there is no accessRight {uri}{of}, or it cannot be retrieved: the default access right allows {}",
                     allowed_entities(otherwise)
                 ) });

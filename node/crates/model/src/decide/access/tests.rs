@@ -287,7 +287,7 @@ fn an_explanation_names_the_deciding_rule() {
         otherwise: Box::new(by_right.clone()),
     };
     let allows = "there is no accessRightID: the default access right allows /m2m/applications/a";
-    let holds = "the accessRight /m2m/accessRights/r holds, the accessRightID of /m2m/containers/c";
+    let holds = "the accessRight /m2m/accessRights/r, the accessRightID of /m2m/containers/c, applies";
     let gone = "there is no accessRight /m2m/accessRights/r, the accessRightID of /m2m/containers/c, or it cannot be \
                 retrieved: the default access right allows /m2m/applications/a";
     for (governing, resolved, entity, expected) in [

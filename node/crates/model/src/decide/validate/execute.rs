@@ -64,7 +64,7 @@ fn arguments(body: Body) -> Result<Option<Struct>, Refusal> {
         Body::None => Ok(None),
         Body::Attribute { name, value: Value::Struct(arguments) } if name == ARGUMENTS => Ok(Some(arguments)),
         Body::Malformed(refusal) => Err(refusal),
-        _ => Err(Refusal::attribute(ARGUMENTS, "expected this element or an empty body")),
+        _ => Err(Refusal::attribute(ARGUMENTS, "the body must consist of this element or be empty")),
     }
 }
 
