@@ -40,8 +40,8 @@ export function owner(target: string, scl: Scl): string | undefined {
 export function decision(because: string[]) {
   const found = (pattern: RegExp) => because.map(line => pattern.exec(line)?.[1]).find(Boolean);
   const flag = found(/no permission gives it (\w+)/) ?? found(/the flag (\w+) is needed/);
-  const right = found(/^the accessRight (\S+) holds/);
-  const owners = found(/^there is no accessRightID: the default access right allows (.*)$/);
+  const right = found(/^the accessRight (\S+?),? (?:the accessRightID|applies|holds)/);
+  const owners = found(/^there is no accessRightID: the default access right (?:allows|lets in) (.*)$/);
   return { flag, right, owners: owners?.split(", ").filter(name => name.startsWith("/")) };
 }
 
