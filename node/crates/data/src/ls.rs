@@ -153,7 +153,8 @@ async fn members(
         let name = name(reference["id"].as_str()?, &path);
         Some(Entry { name, path, is_container: kind == "container" })
     };
-    let references = references.as_array().ok_or_else(|| edge.unexpected("the response has no list of references"))?;
+    let references =
+        references.as_array().ok_or_else(|| edge.unexpected("the response has no list of references"))?;
     Ok(references.iter().filter_map(entry).collect())
 }
 

@@ -33,7 +33,7 @@ use banyan_net::Budget;
 use lru::LruCache;
 use parking_lot::Mutex;
 use registrations::short_name;
-use session::{PendingWork, Lwm2mSession};
+use session::{Lwm2mSession, PendingWork};
 use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;

@@ -65,8 +65,9 @@ impl ListingRest {
             Some(Ok(page)) => {
                 // Empty if none of the entries belongs to this document.
                 let entries = document.entries(&page.list, &page.entries);
-                entries
-                    .ok_or_else(|| ListingError(format!("received more entries for list {} after it had ended", page.list)))
+                entries.ok_or_else(|| {
+                    ListingError(format!("received more entries for list {} after it had ended", page.list))
+                })
             }
             Some(Err(broken)) => Err(broken),
             None => Ok(self.document.take().map(OpenDocument::end).unwrap_or_default()),

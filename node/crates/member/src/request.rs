@@ -240,7 +240,10 @@ impl RequestRouter {
         // Leave time for the response to reach the client.
         let deadline = Instant::now() + (budget - (budget / 10).min(self.inner.config.margin_max));
         if budget.is_zero() {
-            return answer(busy(self.inner.config.retry_after, "the request's deadline passed before the node could start it"));
+            return answer(busy(
+                self.inner.config.retry_after,
+                "the request's deadline passed before the node could start it",
+            ));
         }
         let asleep =
             self.inner.shards.get(ShardId(submission.shard)).filter(|shard| shard.group().is_asleep());

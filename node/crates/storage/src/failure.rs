@@ -29,11 +29,9 @@ impl FailureLatch {
         if !self.is_set() {
             return Ok(());
         }
-        Err(self
-            .fatal
-            .borrow()
-            .clone()
-            .unwrap_or_else(|| Fatal::new("continue", "the store was stopped by an earlier fatal error; see the log")))
+        Err(self.fatal.borrow().clone().unwrap_or_else(|| {
+            Fatal::new("continue", "the store was stopped by an earlier fatal error; see the log")
+        }))
     }
 
     pub(crate) fn is_set(&self) -> bool {

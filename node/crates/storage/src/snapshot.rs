@@ -180,7 +180,11 @@ impl<'a> Copy<'a> {
         }
     }
 
-    fn copy_again(&self, dirty: BTreeSet<Vec<u8>>, out: &mut SnapshotFileWriter) -> Result<(), SnapshotError> {
+    fn copy_again(
+        &self,
+        dirty: BTreeSet<Vec<u8>>,
+        out: &mut SnapshotFileWriter,
+    ) -> Result<(), SnapshotError> {
         let dirty: Vec<_> = dirty.into_iter().collect();
         for keys in dirty.chunks(STEP_KEYS) {
             let view = self.state.view();

@@ -284,7 +284,8 @@ impl DtlsListener {
             Err(why) => return tracing::debug!(%address, why, "DTLS handshake failed"),
         };
         let may_be_revoked = revocations != self.revocations.load(Ordering::Acquire);
-        let session = Arc::new(DtlsSession::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
+        let session =
+            Arc::new(DtlsSession::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
         peers.insert(address, Arc::clone(&session));
         peers.trim(self.sessions_max);
         session.flush();

@@ -45,7 +45,11 @@ impl Outbound for Locator {
     fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
         Box::pin(async move {
             let Some(What::Locate(scl)) = &job.what else {
-                return Delivery::failed(job.job, "the delivery job is not a position query".to_owned(), "undeliverable");
+                return Delivery::failed(
+                    job.job,
+                    "the delivery job is not a position query".to_owned(),
+                    "undeliverable",
+                );
             };
             match self.locate(&job.contact, scl, limit).await {
                 Ok(status) => Delivery::answered(job.job, status),

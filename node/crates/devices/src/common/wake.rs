@@ -69,7 +69,11 @@ impl Outbound for ConnectionRequests {
     fn deliver<'a>(&'a self, job: &'a DeliveryJob, limit: Duration) -> BoxFuture<'a, Delivery> {
         Box::pin(async move {
             let Some(What::Wake(scl)) = &job.what else {
-                return Delivery::failed(job.job, "the delivery job is not a connection request".to_owned(), "undeliverable");
+                return Delivery::failed(
+                    job.job,
+                    "the delivery job is not a connection request".to_owned(),
+                    "undeliverable",
+                );
             };
             let wakes = &self.metrics.wakes;
             match self.send(&job.contact, scl, limit).await {

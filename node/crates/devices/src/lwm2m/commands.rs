@@ -2,7 +2,7 @@
 //!
 //! The edge keeps no state for an update. Each session reads the device's object 5 and takes the next step based on it.
 
-use super::session::{Reply, Lwm2mSession, SessionError, invalid};
+use super::session::{Lwm2mSession, Reply, SessionError, invalid};
 use crate::common::{commands, now};
 use banyan_coap::protocol::{Code, Message, TEXT, option};
 use banyan_management::{

@@ -148,7 +148,10 @@ impl Command {
             }
             if !kind_arguments.iter().any(|(argument, _)| argument == name) {
                 let names: Vec<_> = kind_arguments.iter().map(|(name, _)| *name).collect();
-                return invalid(format!("{name}: unknown argument; this command accepts only {}", names.join(", ")));
+                return invalid(format!(
+                    "{name}: unknown argument; this command accepts only {}",
+                    names.join(", ")
+                ));
             }
         }
         for (name, default) in kind_arguments {

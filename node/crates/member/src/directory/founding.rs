@@ -428,7 +428,10 @@ impl Directory {
             }
             at = reply.leader_address;
         }
-        Err(NeighbourError { address: at, why: "the leader of the metadata group has just changed".to_owned() })
+        Err(NeighbourError {
+            address: at,
+            why: "the leader of the metadata group has just changed".to_owned(),
+        })
     }
 
     /// Stores the state of the cluster, which commits this node to it.

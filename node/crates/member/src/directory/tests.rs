@@ -701,7 +701,10 @@ async fn impossible_placements_are_rejected_with_a_remedy() {
     let before = placed(&*cluster.all_agree().await);
     for (kind, expected) in [
         (Kind::Prefer(v1::ReplicaOf { shard: 9, node: 1 }), "shard 9 does not exist"),
-        (Kind::Prefer(v1::ReplicaOf { shard: 1, node }), "node 0000000000000077 does not exist in this cluster"),
+        (
+            Kind::Prefer(v1::ReplicaOf { shard: 1, node }),
+            "node 0000000000000077 does not exist in this cluster",
+        ),
         (
             Kind::Move(v1::MoveReplica { shard: 1, from: 1, to: node }),
             "node 0000000000000077 does not exist in this cluster",

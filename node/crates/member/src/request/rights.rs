@@ -134,7 +134,9 @@ impl Rights for RightsCache {
             let answered = asking.wait_for(Option::is_some).await;
             match answered.ok().and_then(|response| response.clone()) {
                 Some(response) => response,
-                None => Err(RightsError { of, why: "the lookup was canceled before it completed".to_owned() }),
+                None => {
+                    Err(RightsError { of, why: "the lookup was canceled before it completed".to_owned() })
+                }
             }
         })
     }

@@ -640,8 +640,7 @@ async fn an_explanation_predicts_the_status_of_a_request() {
         assert_eq!(seen, refused, "{because:?}");
         assert!(because.last().unwrap().ends_with(last), "{because:?}");
         if path.starts_with("/containers/open") {
-            let named =
-                "the accessRight /m2m/accessRights/readers, the accessRightID of /m2m/containers/open, applies";
+            let named = "the accessRight /m2m/accessRights/readers, the accessRightID of /m2m/containers/open, applies";
             assert_eq!(because[1], named);
         }
     }

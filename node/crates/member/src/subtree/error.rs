@@ -43,7 +43,9 @@ impl From<ProposeError> for ShardError {
         match error {
             ProposeError::NotLeader { leader } => ShardError::NotLeader { leader },
             ProposeError::Busy => ShardError::busy("too many proposals in flight"),
-            ProposeError::Unknown => ShardError::OutcomeUnknown("the write was not confirmed but may still be committed"),
+            ProposeError::Unknown => {
+                ShardError::OutcomeUnknown("the write was not confirmed but may still be committed")
+            }
             ProposeError::Stopped => ShardError::NotLeader { leader: None },
         }
     }

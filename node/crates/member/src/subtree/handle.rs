@@ -163,7 +163,9 @@ impl ShardHandle {
         });
         match answered.await {
             Ok(outcome) => outcome_of(outcome),
-            Err(_) => Err(ShardError::OutcomeUnknown("the replica dropped the write without reporting its result")),
+            Err(_) => {
+                Err(ShardError::OutcomeUnknown("the replica dropped the write without reporting its result"))
+            }
         }
     }
 }

@@ -157,10 +157,10 @@ impl Cse {
             self.deliver(target, call.request(Method::Retrieve, Purpose::Contact), &notification)
         });
         let deliveries = join_all(deliveries).await;
-        deliveries
-            .into_iter()
-            .min_by_key(|delivery| delivery.label == "confirmed")
-            .ok_or_else(|| "cannot send the result of a non-blocking request: the request names no notification target".to_owned())
+        deliveries.into_iter().min_by_key(|delivery| delivery.label == "confirmed").ok_or_else(|| {
+            "cannot send the result of a non-blocking request: the request names no notification target"
+                .to_owned()
+        })
     }
 
     /// Restores the request from its stored note, and returns it with the targets for its result.

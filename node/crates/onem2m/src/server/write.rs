@@ -102,7 +102,9 @@ impl Call {
             // An unauthorized client must not learn that the name is taken.
             self.authorize(Method::Create, &Address::default(), resource).await?;
             return match self.cse.look_up(name).await {
-                Ok(_) => Err(OneM2mResponse::refusal(Code::CONFLICT, format!("rn: {name} is already in use"))),
+                Ok(_) => {
+                    Err(OneM2mResponse::refusal(Code::CONFLICT, format!("rn: {name} is already in use")))
+                }
                 Err(refusal) if refusal.status == StatusCode::NotFound => Ok(Path::scl_base()),
                 Err(failure) => Err((*failure).into()),
             };

@@ -90,9 +90,9 @@ impl Turn<'_> {
                 Some(fault) => TurnState::Failed(fault),
                 None => self.verify(&instance, is_late).await,
             },
-            (false, true) if is_late => {
-                TurnState::Failed(format!("the device received the command but reported no result within {minutes} minutes"))
-            }
+            (false, true) if is_late => TurnState::Failed(format!(
+                "the device received the command but reported no result within {minutes} minutes"
+            )),
             (false, false) if is_late => self.withdraw(&target, TurnEnd::Unreached).await,
             (false, false) if is_closed => self.withdraw(&target, TurnEnd::TakenBack).await,
             (false, false) if elapsed >= FETCH_MS => TurnState::Offline,

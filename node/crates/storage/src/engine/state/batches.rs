@@ -31,7 +31,10 @@ fn rows(state: &SledState, reverse: bool) -> Vec<(Vec<u8>, Bytes)> {
 fn check(state: &SledState, expected: &Rows, round: usize) {
     let expected: Vec<_> = expected.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
     assert!(rows(state, false) == expected, "a forward scan returns the wrong rows after batch {round}");
-    assert!(rows(state, true).into_iter().rev().eq(expected), "a reverse scan returns the wrong rows after batch {round}");
+    assert!(
+        rows(state, true).into_iter().rev().eq(expected),
+        "a reverse scan returns the wrong rows after batch {round}"
+    );
 }
 
 #[test]
