@@ -48,12 +48,13 @@ pub struct Outcome {
     pub response: ResponsePrimitive,
     /// The recorded response, if a command with this id was already applied. The state does not change.
     pub replayed: Option<bytes::Bytes>,
-    /// The key under which the replica writes the encoded `response` as `Record::Reply`, in the same write set (`new`);
-    /// this crate does not know the encoding. `None` for the leader's own commands and for duplicates.
+    /// The key under which the replica writes the encoded `response` as `Record::Reply`, in the same write set and with
+    /// `new` set on the `Change::Put`. This crate does not know the encoding. `None` for the leader's own commands and
+    /// for duplicates.
     pub reply: Option<Key>,
     /// The write set without the reply: at most one change for each key, in key order.
     pub changes: Vec<Change>,
-    /// Hints for the leader. Everything that must happen is in the changes.
+    /// Hints for the leader. They only prompt work that `changes` already records.
     pub effects: Vec<Effect>,
 }
 

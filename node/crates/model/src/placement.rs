@@ -93,7 +93,7 @@ impl Shard {
         self.parent.is_some() && self.moving && self.changes == 0
     }
 
-    /// Returns the extent that callers send when they query the whole shard.
+    /// Returns the shard's id and last slot, which callers send when they query the whole shard.
     pub fn extent(&self) -> Extent {
         Extent { id: self.id, last: self.last }
     }

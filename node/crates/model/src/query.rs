@@ -310,7 +310,8 @@ fn instance<V: TreeView>(
     }))
 }
 
-/// Returns the content: as stored for `content`, in that form for `content/textContent` and `content/binaryContent`.
+/// Returns an instance's content: as stored for the accessor `content`, or in the named form for `content/textContent`
+/// and `content/binaryContent`.
 fn raw(instance: &Instance, form: &[String]) -> Result<Body, Refusal> {
     let Content { content_type, bytes, form: stored } = &instance.content;
     let content_type = match (content_type.as_deref(), stored) {

@@ -6,9 +6,9 @@ use crate::{
     record::Resource,
 };
 
-/// Removes the delivered entries. If that empties the queue, also removes its counter, except for the queue of an
-/// existing subscription, of a dependent (the counter records the dependent), or of a root collection (sclBase's
-/// subtree stores the last sequence number that it received).
+/// Removes the delivered entries. If that empties the queue, also removes its sequence counter, unless the queue
+/// belongs to an existing subscription, to a dependent shard (which the counter registers), or to a root collection
+/// (sclBase's subtree stores the last sequence number that it received).
 pub(super) fn acknowledge<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     queue: &Path,

@@ -2,7 +2,7 @@
 //! they differ (docs/standard/procedures.md 10; `crate::announce`).
 //!
 //! Deregistering an scl does not update the resources that list it in announceTo, because there is no index of them.
-//! The entry is removed the next time such a resource is processed.
+//! The scl is removed from announceTo the next time such a resource is processed.
 
 use super::{
     Answer, queue,
@@ -72,7 +72,7 @@ pub(super) fn handle_deletion<V: TreeView>(
     if is_over { queue::drop_queue(writer, &resource.path) } else { enqueue_step(writer, &resource.path) }
 }
 
-/// Records the result of a step (AnnouncementDone). Idempotent.
+/// Records the result of an announcement request to one SCL (`Operation::AnnouncementDone`). Idempotent.
 pub(super) fn handle_outcome<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     path: &Path,
@@ -113,8 +113,8 @@ fn is_to_be_announced<V: TreeView>(
     Ok(resource.is_some_and(|resource| wish(writer.scl, &resource.representation).iter().any(|id| id == scl)))
 }
 
-/// Adds an SCL to sclList or removes it, so that sclList shows the actual announcements. Returns true if there is an
-/// original that may be announced.
+/// Adds an SCL to sclList or removes it, so that sclList shows the actual announcements. Returns true if the original
+/// resource still exists, is announceable, and has not deactivated announceTo.
 fn relist<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     path: &Path,

@@ -1,4 +1,5 @@
-//! Root collections. Each member is a separate subtree, so a member's shard reports changes to sclBase's subtree.
+//! Root collections, the collections directly below sclBase. Each member is a separate subtree, so a member's shard
+//! reports changes to sclBase's subtree.
 
 use super::{
     Answer, Effect, queue,
@@ -55,8 +56,8 @@ pub(super) fn member_changed<V: TreeView>(
     Ok(())
 }
 
-/// Handles the message in sclBase's subtree. Subscribers get the collection without its members, because the members
-/// are spread over all shards and a notification must not wait for every shard.
+/// Applies `Operation::CollectionChanged` in sclBase's subtree. Subscribers get the collection without its members,
+/// because the members are spread over all shards and a notification must not wait for every shard.
 pub(super) fn collection_changed<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     collection: &str,

@@ -107,7 +107,8 @@ pub(super) fn add<V: TreeView>(
     }
     let created = creation_time(writer, container, &state, representation, sent_time)?;
     let (span, arrived) = if forwarded::is_marked(representation) {
-        // Readings taken at the creationTime need no span, which saves the container from tracking measurement order.
+        // Readings taken at the creationTime need no stored time span, so the container need not track measurement
+        // order for them.
         let span = forwarded::span(representation).filter(|span| *span != MeasuredSpan::at(created));
         (span, arrival_time(writer.at, &state, created))
     } else {

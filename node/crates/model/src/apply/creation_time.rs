@@ -5,7 +5,7 @@
 //! advanced, or if instances from another container arrive late. As a result, a container that keeps receiving more
 //! than 1,000 instances per second runs ahead of the clock.
 //!
-//! Log entries without the mark of [`Operation::order_instances`](crate::Operation::order_instances) follow the rule of
+//! Log entries that [`Operation::order_instances`](crate::Operation::order_instances) has not marked follow the rule of
 //! the releases that wrote them, under which several instances may have the same time.
 
 use super::writer::CommandContext;
@@ -46,7 +46,7 @@ pub(super) fn creation_time<V: TreeView>(
 }
 
 /// Returns the time at which a forwarded instance arrives: the creationTime that a new instance would get here. Watches
-/// resume by this time, because the creationTime of a forwarded instance can be earlier than their position.
+/// resume by this time, because a forwarded instance can have a creationTime that a watch has already passed.
 pub(super) fn arrival_time(now: Timestamp, state: &InstancesState, created: Timestamp) -> Timestamp {
     now.max(created).max(Timestamp(state.last_modified_time.0.saturating_add(1)))
 }

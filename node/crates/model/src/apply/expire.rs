@@ -22,8 +22,8 @@ const DUE_MAX: usize = 256;
 /// Number of changes after which a command starts no further deletion. A resource is always deleted whole, with
 /// everything below it.
 const CHANGES_MAX: usize = 4096;
-/// Maximum expected delay in expiring an idle session, in milliseconds. The leader's timer is exact, but an election
-/// takes seconds.
+/// Maximum expected delay in expiring an idle client session of the reply table, in milliseconds. The leader's timer is
+/// exact, but an election takes seconds.
 const LATE_MS: i64 = 60_000;
 
 /// Deletes expired resources, evicts old instances and expires idle sessions. `Effect::Due` gives the time of the next
@@ -49,7 +49,7 @@ pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<
         if writer.change_count() >= CHANGES_MAX {
             break;
         }
-        // An entry that was deleted together with an ancestor is gone from the index.
+        // Skip a resource that this command has already deleted together with an ancestor.
         if writer.staged.get(&Key::due(at, &path))?.is_some() {
             expire_one(writer, at, &path)?;
         }

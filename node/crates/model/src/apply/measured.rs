@@ -1,19 +1,19 @@
-//! The position of a new instance in measurement order (`late`).
+//! The position of a new instance in measurement order, which determines whether the instance is late (`crate::late`).
 //!
 //! If no instance in a container has measurement times, measurement order equals arrival order and is not tracked.
 
 use crate::{Timestamp, late_group::LateGroup, readings::MeasuredSpan, record::InstancesState};
 
-/// Adds an instance to the order. If the instance is late, returns the time of the newest reading that arrived in
-/// order.
+/// Updates the container's measurement order for a new instance. If the instance is late, returns the time of the
+/// newest on-time reading.
 pub(super) fn place(
     state: &mut InstancesState,
     span: Option<MeasuredSpan>,
     created: Timestamp,
 ) -> Option<Timestamp> {
     let newest = match state.newest_reading {
-        // The first instance with measurement times. All others count at their creationTime, which is not later than
-        // `last_modified_time`.
+        // This is the first instance with measurement times. The earlier instances count as measured at their
+        // creationTime, which is not later than `last_modified_time`.
         None if span.is_some() && state.count > 0 => Some(state.last_modified_time),
         newest => newest,
     };

@@ -16,7 +16,7 @@ pub(super) fn first_sequence(at: Timestamp) -> u64 {
     u64::try_from(at.0).unwrap_or(0).saturating_mul(1024).saturating_add(1)
 }
 
-/// Adds an entry. `by`: see `Effect::Deliver`.
+/// Adds an entry. `by` is the delivery deadline of `Effect::Deliver`.
 pub(super) fn enqueue<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     queue: &Path,

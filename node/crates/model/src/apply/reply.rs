@@ -17,10 +17,10 @@ use std::ops::ControlFlow;
 const SESSION_IDLE_MS: i64 = 15 * 60_000;
 /// Age at which a session's `last_used` is refreshed, in milliseconds.
 const STALE_MS: i64 = 60_000;
-/// Maximum number of replies that one command deletes. The recorded watermark advances only as far as replies were
-/// deleted.
+/// Maximum number of replies that one command deletes. The session's stored `acked_below` advances only as far as
+/// replies were deleted.
 const FORGET_MAX: usize = 256;
-/// Up to this number, replies are deleted without checking that they exist.
+/// Maximum length of a sequence range whose replies are deleted without checking that they exist.
 const BLIND_DELETE_MAX: u64 = 4_096;
 
 /// The state of a request id.

@@ -75,7 +75,8 @@ fn name<'a>(id: &'a str, state: &InstancesState) -> InstanceName<'a> {
     }
 }
 
-/// The creationTimes are not compared, because they may have been adjusted.
+/// Returns true if a received instance duplicates a stored one. The creationTimes are not compared, because they may
+/// have been adjusted.
 fn is_same(stored_instance: &Instance, sent_instance: &Representation) -> bool {
     let list = |name| match sent_instance.get(name) {
         Some(Value::List(items)) => items.as_slice(),

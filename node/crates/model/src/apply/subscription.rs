@@ -5,7 +5,7 @@
 //! between notifications. This module queues every change, within the queue's limits:
 //!
 //! - If the subscription specifies a delay (minimalTimeBetweenNotifications, delayTolerance), and always above
-//!   `STATES_MAX` entries, states are coalesced: the newest replaces the previous one.
+//!   `STATES_MAX` entries, notifications of a resource's state are coalesced: the newest replaces the previous one.
 //! - New instances are never dropped by coalescing. Above `COPIES_MAX` entries they are queued by reference, up to a
 //!   full notification per entry.
 //! - A subscription that still reaches `ENTRIES_MAX` entries is terminated, and a final entry reports this.
@@ -50,7 +50,8 @@ pub(super) fn notify<V: TreeView>(
     Ok(())
 }
 
-/// Counts a new subscription and queues its first notification, unless its criteria exclude the current state.
+/// Increments the subscription count of the subscribed-to resource, and queues the new subscription's first
+/// notification unless its criteria exclude the current state.
 pub(super) fn begin<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
@@ -87,8 +88,8 @@ pub(super) fn end<V: TreeView>(
     if let Some(watched) = watched_path(path) {
         writer.count_subscription(&watched, false)?;
     }
-    // Only a DELETE raises an event. Otherwise, through another subscription, a change could terminate a subscription
-    // for which it is still queuing events.
+    // Only a DELETE raises a oneM2M child-deleted event. If a termination raised one, that event could terminate a
+    // second subscription for which the original change is still queuing events.
     if last.is_none() {
         event::child(writer, EventKind::ChildDeleted, subscription)?;
     }
@@ -124,8 +125,8 @@ fn unindex_subscription<V: TreeView>(
     Ok(())
 }
 
-/// Updates the index after a change of the accessRight that governs the resource at this path and those of its
-/// collections that have no accessRightID.
+/// Updates the index of subscriptions by governing accessRight, after a change of the accessRight that governs the
+/// resource at this path and those of its collections that have no accessRightID.
 pub(super) fn reindex_subscriptions<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     path: &Path,

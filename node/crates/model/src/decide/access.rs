@@ -165,8 +165,9 @@ impl GoverningRight {
     }
 }
 
-/// Decides without lookups. `resolved` is the accessRight named by `governing`, or `None` if it could not be retrieved.
-/// Holders that would need a lookup (groups, registered SCLs) grant nothing here; [`decide_with`] looks them up.
+/// Checks whether an entity has the permission `flag`, without lookups. `resolved` is the accessRight named by
+/// `governing`, or `None` if it could not be retrieved. Holders that would need a lookup (groups, registered SCLs)
+/// grant nothing here; [`decide_with`] looks them up.
 pub fn decide(
     scl: &Scl,
     governing: &GoverningRight,
@@ -215,8 +216,8 @@ pub fn is_visible<E>(
     Ok(judge(scl, governing, resolved, entity, Flag::Discover, find)?.tells_of_it())
 }
 
-/// Decides, using `find` to look up the holders. An error from `find` aborts the decision; the caller fetches the
-/// missing resource and retries.
+/// Like `decide`, but uses `find` to look up the permission holders. An error from `find` aborts the decision; the
+/// caller fetches the missing resource and retries.
 ///
 /// # Errors
 /// Returns any error from `find`.
@@ -482,8 +483,8 @@ impl<E> RightsCheck<'_, E> {
         Ok(resource.and_then(|resource| resource.text("link").map(|link| reference(self.scl, link))))
     }
 
-    /// Returns true if an scl has the permissions of its `link`, which only the oldest scl registered with that link
-    /// has.
+    /// Returns true if `entity` is the oldest scl registered with this `link`. Only that scl gets the permissions
+    /// granted to the link.
     fn is_first(&mut self, entity: &str, link: &str) -> Result<bool, E> {
         let Some(linked) = self.find(HolderLookup::Linked(link))? else { return Ok(false) };
         let scl = self.scl;
@@ -597,7 +598,7 @@ fn is_in_domain(scl: &Scl, domain: &str, entity: &str) -> bool {
     };
     match Uri::parse(entity) {
         Some(uri) => within(uri.authority),
-        // A local entity has all names of this SCL; text that is not a URI has none.
+        // A local entity is in the domain if any authority of this SCL is. Text that is not a URI is in no domain.
         None => scl.local_path(entity).is_some() && scl.authorities.iter().any(|authority| within(authority)),
     }
 }

@@ -311,15 +311,16 @@ pub fn governing<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Governi
     governing_with(tree, path, Inheritance::Always)
 }
 
-/// Cases in which a managed device's resource without an accessRightID inherits the device's access right (decision
+/// Specifies when a managed device's resource without an accessRightID inherits the device's access right (decision
 /// 86).
 #[derive(Clone, Copy)]
 enum Inheritance<'a> {
     Always,
-    /// Except for requests by an entity that the default access right allows, so that a device keeps access to its own
-    /// resources.
+    /// Inherits, except for requests by an entity that the default access right allows, so that a device keeps access
+    /// to its own resources.
     UnlessOwner(&'a Entity),
-    /// For the index, which `apply` writes and which must be the same in every release.
+    /// Never inherits. Used for the index of subscriptions by accessRight, which `apply` writes and which must be the
+    /// same in every release.
     Never,
 }
 
@@ -360,7 +361,7 @@ fn governing_of_with<V: TreeView>(
         (ResourceType::Subscriptions, Some(watched)) => governing_with(tree, &watched, inheritance),
         // execInstances have no accessRightID, like contentInstances.
         (ResourceType::ExecInstances, Some(command)) => governing_with(tree, &command, inheritance),
-        // A subscription follows the standard that created it.
+        // A subscription created through oneM2M follows the access rules of oneM2M, not those of ETSI M2M.
         (ResourceType::Subscription, _) if event::is_subscription(&resource.representation) => {
             let uris = policies(&resource.representation, extra::POLICIES);
             let otherwise = creator_only(resource);
@@ -391,7 +392,7 @@ fn governing_of_with<V: TreeView>(
     }
 }
 
-/// Returns the index name of the accessRight that governs a stored resource; `None` if there is none.
+/// Returns the name (`index::right`) of the accessRight that governs a stored resource; `None` if there is none.
 pub fn right_over<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<String>, V::Error> {
     Ok(rights_over(tree, path)?.into_iter().next())
 }

@@ -27,7 +27,7 @@ pub struct Command {
     pub at: Timestamp,
     /// Length of the notification chain that led to the command (`outbox::HOPS_MAX`).
     pub hops: u32,
-    /// The trace step that led to the command.
+    /// The trace span that led to the command.
     pub trace: Option<Trace>,
     /// requestingEntity.
     pub entity: Entity,
@@ -53,8 +53,8 @@ pub enum Operation {
         container: Path,
         /// The id chosen by the client; otherwise `apply` generates it from the sequence number.
         id: Option<String>,
-        /// Attributes as sent (delayTolerance, searchStrings, contentTypes, content), and the mark of
-        /// [`Operation::order_instances`].
+        /// Attributes as sent (delayTolerance, searchStrings, contentTypes, content), and the marker attribute that
+        /// [`Operation::order_instances`] sets.
         representation: Representation,
         /// The instance's readings. Requires the feature `readings`, because releases before 0.3.0 do not support them.
         readings: Option<NewReadings>,
@@ -63,8 +63,9 @@ pub enum Operation {
     StoreNotify {
         /// The container's path.
         container: Path,
-        /// Attributes of the instances in their order, with `id` and `creationTime` if an instance has them already, and
-        /// the marks of [`Operation::order_instances`] and [`forwarded::mark`](crate::forwarded::mark).
+        /// Attributes of the instances in their order, with `id` and `creationTime` if an instance has them already,
+        /// and the marker attributes that [`Operation::order_instances`] and
+        /// [`forwarded::mark`](crate::forwarded::mark) set.
         instances: Vec<Representation>,
     },
     /// Full UPDATE: RW attributes are replaced, absent optional ones removed (docs/standard/sources.md D-12).
@@ -223,7 +224,7 @@ pub enum Operation {
         /// The validated attributes to change; [`Value::Empty`] removes one.
         changes: Representation,
     },
-    /// Reserves a name below CSEBase before its holder is created. Idempotent.
+    /// Reserves a name below CSEBase before the resource with that name is created. Idempotent.
     ClaimName {
         /// The name.
         name: String,

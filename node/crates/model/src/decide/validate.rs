@@ -189,7 +189,7 @@ impl TargetState {
         Ok(stored)
     }
 
-    /// Reads the state elsewhere in the same subtree.
+    /// Reads the counts that the quotas need: the resources in the target's subtree, and the m2mPocs of its scl.
     fn read_around<V: TreeView>(
         &mut self,
         tree: &Tree<'_, V>,
@@ -295,7 +295,8 @@ impl Write<'_> {
                 Ok(Operation::Delete { path: request.target, conditions: request.conditions })
             }
             (Method::Notify | Method::Create | Method::Execute, Target::Contact { channel }) => {
-                // Only the SCL itself may send requests, because others could forge their requestingEntity.
+                // Only the SCL itself may queue requests in a channel, because others could forge their
+                // requestingEntity.
                 let takes_requests =
                     channel::carries_requests(channel) && request.requesting_entity.0 == self.scl.base;
                 let message = body::notification(request.body, takes_requests)?;

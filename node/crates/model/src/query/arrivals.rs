@@ -13,7 +13,8 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of containers examined in one call, because no log entry is applied during the call.
+/// Maximum number of containers examined in one call. The limit is needed because the replica applies no log entries
+/// during the call.
 const CONTAINERS_MAX: usize = 500;
 /// Maximum number of instances in a page.
 const INSTANCES_MAX: usize = 100;

@@ -166,7 +166,7 @@ impl Search {
     }
 }
 
-/// One way to find candidates.
+/// A stage of a search: one source of candidates, either an index term or the instances of containers.
 enum Stage<'a> {
     Index(Term<'a>),
     Instances(Path),
@@ -395,7 +395,8 @@ impl<V: TreeView> Step<'_, V> {
     }
 
     fn check_resource(&mut self, path: &Path) -> Result<(), V::Error> {
-        // The entries of a root collection's members are in one range with all others of the shard.
+        // If the prefix is a root collection, the index range covers the whole shard, so it includes resources outside
+        // the prefix.
         if !path.is_below_or_at(&self.search.prefix) {
             return Ok(());
         }

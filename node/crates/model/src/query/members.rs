@@ -31,7 +31,7 @@ pub fn cut(
     let at = match listing {
         Listing::From(place) => lists.iter().position(|(name, _)| *name == place.list),
         Listing::First if more => Some(0),
-        // The lists are complete.
+        // All members fit into this response, so there is no next page.
         Listing::First | Listing::Whole => return (members, None),
     };
     let Some((at, (list, member_type))) = at.and_then(|at| Some((at, lists.get(at)?))) else {

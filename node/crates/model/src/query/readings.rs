@@ -154,7 +154,8 @@ impl<V: TreeView> Search<'_, V> {
                 return Err(corrupt);
             }
             let Some((sequence, behind)) = last_late else { break };
-            // Late instances do not change the newest reading, so the next on-time instance is where it changes.
+            // A late instance does not advance `newest_reading`, so a binary search for the next change of that value
+            // finds the next on-time instance.
             match self.query.order {
                 ReadingsOrder::OldestFirst => {
                     from = self.first_not((sequence + 1, to), |newest| newest <= behind)?;
@@ -180,7 +181,7 @@ impl<V: TreeView> Search<'_, V> {
             },
             ReadingsOrder::NewestFirst => match (after, until) {
                 (Some(after), _) => (oldest, self.first_not((oldest, next), |newest| newest <= after)?),
-                // The instance that reaches this time may start before it.
+                // The first instance whose readings reach `until` may start before that time, so include it.
                 (None, Some(until)) => {
                     let reaching = self.first_not((oldest, next), |newest| newest < until)?;
                     (oldest, next.min(reaching + 1))
@@ -208,7 +209,7 @@ impl<V: TreeView> Search<'_, V> {
                 };
                 let span = instance.span;
                 let longest = Timestamp(span.first.0.saturating_add_unsigned(group.length_max()));
-                // This instance and the rest of the group have at least this rank.
+                // A lower bound on the rank of this instance and of the remaining instances in its `LateGroup`.
                 let (lowest, _) = self.rank(self.place(MeasuredSpan { last: longest, ..span }, 0));
                 if end.is_some_and(|end| (lowest, 0) > end) {
                     return ControlFlow::Break(());
@@ -229,7 +230,7 @@ impl<V: TreeView> Search<'_, V> {
         corrupt.map_or(Ok(instances), Err)
     }
 
-    /// Returns the time range in which the selected late instances of a group can start.
+    /// Returns the time range in which the selected instances of a `LateGroup` can start.
     fn start_range(&self, group: LateGroup) -> (Timestamp, Timestamp) {
         let ReadingsQuery { since, until, order, after, .. } = *self.query;
         let reaching = since.map(|since| Timestamp(since.0.saturating_sub_unsigned(group.length_max())));

@@ -165,7 +165,7 @@ fn an_accessor_in_the_query_also_applies_to_an_instance() {
         ("oldest", "content", "text/plain; charset=utf-8"),
         ("oldest", "content/textContent", "text/plain; charset=utf-8"),
         ("two", "colour", "NotFound"),
-        // The path has priority.
+        // An accessor in the path has priority over attributeAccessor.
         ("two/contentSize", "searchStrings", "contentSize"),
     ] {
         let filter =

@@ -32,7 +32,7 @@ pub const ANNOUNCE_TO: &str = "announceTo";
 /// Maximum number of SCLs that one resource may be announced to.
 pub const SCLS_MAX: usize = 100;
 
-/// The result of a step at one SCL.
+/// The result of an announcement request to one SCL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AnnouncementOutcome {
     /// The announcement exists with this content.

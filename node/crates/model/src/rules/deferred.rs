@@ -198,7 +198,7 @@ impl StoredBacklog {
 /// The SCL, the entity and the category of [`StoredBacklog`].
 pub type StoredBacklogKey = (String, String, Rcat);
 
-/// Returns the totals under a key.
+/// Returns the request totals stored under a key.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.

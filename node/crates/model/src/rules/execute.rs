@@ -36,11 +36,12 @@ pub fn action_status(of: ResourceType) -> Option<&'static AttributeDef> {
     of.def().attributes.iter().find(|attribute| attribute.field.shape == Shape::Struct("ActionStatus"))
 }
 
-/// Returns the reporting resource with the final status of `action`; `None` if it now reports a different action.
+/// Returns the resource that reports an action's status, with the final status of `action` set; `None` if it now
+/// reports a different action.
 pub fn action_ended(reporting: &Representation, action: &str, is_success: bool) -> Option<Representation> {
     let status = action_status(reporting.resource_type)?.field.name;
     let Some(Value::Struct(known)) = reporting.get(status) else {
-        // A running action is not shown.
+        // A representation omits the status of a running action, so a missing status is not a mismatch.
         return Some(with_status(reporting, status, action, is_success, 0));
     };
     let progress = match known.get("progress") {

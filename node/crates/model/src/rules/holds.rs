@@ -1,4 +1,5 @@
-//! Where resources may be created (tree.csv). Used by the leader's validation and by `apply`.
+//! Where resources may be created (tree.csv). Used by the leader's validation and by `apply`. In this module, the
+//! holder is the direct parent of the new resource.
 
 use crate::{Refusal, ResourceType, StatusCode};
 

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// Maximum number of entries in a queue. A subscription that exceeds it is terminated with a final notification.
 pub const ENTRIES_MAX: u64 = 10_000;
-/// Number of queued notifications above which a newer state replaces the previous one.
+/// Number of queued notifications above which a notification of a resource's state replaces the previous one.
 pub const STATES_MAX: u64 = 64;
 /// Number of queued notifications above which instances are queued by reference instead of being copied.
 pub const COPIES_MAX: u64 = 1_000;
@@ -93,7 +93,7 @@ impl From<Body> for Notification {
         match part {
             Body::Representation(whole) => Notification::Representation(whole),
             Body::Attribute { name, value } => Notification::Attribute { name, value },
-            // The accessor selects nothing, or an entry that is its own value.
+            // The accessor selects nothing, or a simple list entry, which has no body.
             _ => Notification::Bare,
         }
     }

@@ -123,7 +123,7 @@ fn apply(field: &'static FieldDef, value: &mut Value, at: &[String], edit: &Edit
                 *value = put.clone();
                 Ok(())
             }
-            // The caller that holds the value removes it.
+            // A value is removed from its parent, one level up, and cannot remove itself.
             Edit::Remove => Err(Refusal::attribute(field.name, "cannot be removed")),
         };
     };

@@ -1,10 +1,11 @@
 //! Deduplicates readings, which devices resend if the acknowledgment does not arrive in time.
 //!
-//! A duplicate has the same content and times as a stored instance, so it is late. Only late instances are looked up.
+//! A duplicate has the same content and times as a stored instance, so it would be a late instance (`crate::late`).
+//! Only a new instance that would be late is therefore compared with the stored ones.
 //!
-//! A batch is no longer a duplicate once a later batch has replaced one of its readings. Deciding that requires the
-//! names in the content, so the leader does it with [`newest`] and [`overlapping`], and proposes such a batch without
-//! `once`.
+//! A batch of readings is no longer a duplicate once a later batch has replaced one of its readings. Deciding that
+//! requires the readings' names, which are in the content, so the leader does it with [`newest`] and [`overlapping`],
+//! and proposes such a batch without `NewReadings::once`.
 
 use crate::{
     Path, Representation, ResponsePrimitive, StatusCode, Timestamp, TreeView, Value,
@@ -187,8 +188,8 @@ fn same_late<V: TreeView>(
     Ok(None)
 }
 
-/// Returns the on-time instance that may start with these readings. Searches from the end, because most duplicates are
-/// recent.
+/// Returns the only on-time instance that could have this span; the caller compares the content. Searches from the end,
+/// because most duplicates are recent.
 fn on_time<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,

@@ -309,7 +309,7 @@ impl Key {
     /// Returns the queue that an outbox entry or its counter belongs to; `None` for invalid bytes.
     pub fn queue(bytes: &[u8]) -> Option<Path> {
         let path = bytes.get(1 + size_of::<u64>()..)?;
-        // No segment contains this byte.
+        // The `CHILD` byte ends the path, because no segment contains it.
         segments(&path[..path.iter().position(|byte| *byte == CHILD)?])
     }
 
@@ -448,13 +448,13 @@ impl Range {
         Range { space: space(container), from: key(from), to: key(to) }
     }
 
-    /// The late instances of a group whose first reading is at `from` or later and before `to`.
+    /// The late instances of a `LateGroup` whose first reading is at `from` or later and before `to`.
     pub fn late(container: &Path, group: LateGroup, from: Timestamp, to: Timestamp) -> Range {
         let at = |first| late_bytes(container, group, first);
         Range { space: space(container), from: at(from), to: at(to) }
     }
 
-    /// The late instances of a group that start at `first` and whose content has this digest.
+    /// The late instances of a `LateGroup` that start at `first` and whose content has this digest.
     pub fn late_with(container: &Path, group: LateGroup, first: Timestamp, digest: u64) -> Range {
         let mut from = late_bytes(container, group, first);
         from.extend_from_slice(&digest.to_be_bytes());

@@ -44,7 +44,8 @@ pub fn read(key: &[u8], record: &Record) -> Option<LateInstance> {
     Some(LateInstance { span: MeasuredSpan { first, last }, sequence })
 }
 
-/// Returns the key range of the late instances that probably have this span and content.
+/// Returns the index range of the late instances with the same `LateGroup`, start time and content digest. These are
+/// only candidate duplicates: the caller must compare their spans and contents.
 pub fn similar(container: &Path, span: MeasuredSpan, content: &Content) -> Range {
     Range::late_with(container, LateGroup::of(span), span.first, digest(content))
 }

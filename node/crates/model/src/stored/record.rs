@@ -107,7 +107,7 @@ pub struct InstancesState {
     pub subscriptions: u32,
     /// Time of the newest on-time reading (`late`). `None` while no instance has readings with their own timestamps.
     pub newest_reading: Option<Timestamp>,
-    /// The groups that may contain late instances.
+    /// The span-length groups of the late instance index that may have entries for this container.
     pub late: LateGroups,
 }
 

@@ -318,8 +318,8 @@ pub struct ResponsePrimitive {
 }
 
 impl ResponsePrimitive {
-    /// Returns true if repeating the request can return the final response. An EXECUTE also returns 202, but includes
-    /// the address of the execution that it started.
+    /// Returns true for the 202 to an asynchronous request, whose final response the issuer gets by repeating the
+    /// request. An EXECUTE also returns 202, but includes the address of the execution that it started.
     pub fn is_pending(&self) -> bool {
         self.status == StatusCode::Accepted && self.resource_uri.is_none()
     }

@@ -157,7 +157,7 @@ impl Shard {
         announce::plan(&self.tree(), original, ORIGIN).unwrap()
     }
 
-    /// Sends one step. Returns the result to record, or `None` if the step must be retried.
+    /// Sends the request of one step. Returns the result to record, or `None` if the step must be retried.
     fn send(&self, others: &mut RemoteScls, step: &Step) -> Option<AnnouncementOutcome> {
         if others.gone.contains(&step.scl) {
             return Some(step.unregistered());
@@ -299,7 +299,7 @@ fn children_of_an_application_go_below_its_announcement_and_wait_for_it() {
     let mut others = RemoteScls::default();
     shard.apply(create("applications/a", ResourceType::Application, "x", "gw1"));
     shard.apply(create("applications/a/containers/c", CONTAINER, "x", "gw1"));
-    // The child may be processed first, if its node is faster.
+    // The dispatcher may process the container's queue before the application's.
     let child = path("applications/a/containers/c");
     assert!(matches!(shard.look(&child).steps[0].action, Action::Wait));
     shard.settle(&mut others);

@@ -283,7 +283,7 @@ impl Naive {
             if matches!(above, "applications" | "containers" | "accessRights") {
                 return matches!(collection.strip_prefix(above), Some("" | "/subscriptions"));
             }
-            // Only collections may be in between; any other name is a deleted resource.
+            // Skip only collections on the way up; any other missing ancestor is a deleted resource.
             if !matches!(
                 above.rsplit('/').next().unwrap(),
                 "applications"

@@ -38,8 +38,8 @@ pub(in crate::apply) fn updated<V: TreeView>(
     notify_all(writer, &after.path, EventKind::Updated, &view, &changed)
 }
 
-/// Queues the events for a child that was created or is about to be deleted. `collection` handles the children of
-/// CSEBase.
+/// Queues the events for a child that was created or is about to be deleted. The module `collection` handles the
+/// children of CSEBase.
 pub(in crate::apply) fn child<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     kind: EventKind,
@@ -169,7 +169,8 @@ fn notify_one<V: TreeView>(
     Ok(has_room)
 }
 
-/// Counts a notification, and terminates the subscription if its counter runs out or a queue is full.
+/// Decrements the subscription's expiration counter. Terminates the subscription if the counter runs out or a queue is
+/// full.
 fn count<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     mut subscription: Resource,

@@ -56,8 +56,8 @@ pub(super) fn default(policy: &Policy, attribute: &AttributeDef) -> Option<Value
 /// The value for "no limit", as in OpenMTC.
 const UNLIMITED: i64 = -1;
 
-/// Applies the policy to a given value: caps limits at the operator's limits (returned as M*), and removes duplicate
-/// group members.
+/// Applies the policy to a given value: caps a requested limit at the operator's limit (the response reports the
+/// changed value, mode M*), and removes duplicate group members.
 pub(super) fn within_policy(scl: &Scl, policy: &Policy, attribute: &str, value: Value) -> Value {
     match (attribute, value) {
         ("maxNrOfInstances", Value::Long(wanted)) => Value::Long(clip(wanted, policy.instances_max)),
@@ -121,7 +121,8 @@ pub(super) fn at_create(
             };
             representation.set("channelData", Value::Struct(data));
         }
-        // The resource had no name when the creator wrote this attribute, so the given value cannot be correct.
+        // execEnable contains the resource's address, which the creator could not know yet, so the given value is
+        // replaced.
         ResourceType::MgmtCmd => representation.set("execEnable", below("execEnable")),
         _ => {}
     }

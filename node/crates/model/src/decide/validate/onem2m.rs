@@ -53,7 +53,8 @@ impl Write<'_> {
         Ok(Operation::Patch { path: path.clone(), changes })
     }
 
-    /// Completes the command of a CREATE.
+    /// Adds the values that the server derives to a CREATE: an instance's state tag, a resource's owner, and a group's
+    /// memberTypeValidated. Rejects an instance that has already expired.
     pub(super) fn complete(&self, operation: &mut Operation, entity: &Entity) -> Result<(), Refusal> {
         match operation {
             Operation::CreateInstance { representation, .. } => {

@@ -77,7 +77,7 @@ fn has_nameless(field: &'static FieldDef, value: &Value) -> bool {
             let is_list = partial::entry(field).is_some();
             let fields = struct_def(inner.name).map_or(&[][..], |def| def.fields);
             inner.fields.iter().any(|(name, value)| {
-                // The path `/` counts as a name.
+                // An aPoCPath with the path `/` is not nameless.
                 let is_nameless = match value {
                     Value::Text(text) => text.is_empty(),
                     Value::Struct(entry) => {
@@ -119,7 +119,7 @@ fn check_content_type(attribute: &str, content_type: &str) -> Result<(), Refusal
         let why = format_args!("has {} bytes, {CONTENT_TYPE_BYTES_MAX} are allowed", content_type.len());
         return Err(Refusal::attribute(attribute, why));
     }
-    // MQTT 5 (1.5.4) excludes both.
+    // MQTT 5 (1.5.4) excludes control characters and noncharacters.
     let is_noncharacter = |c: char| matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe;
     if content_type.contains(|c: char| c.is_control() || is_noncharacter(c)) {
         return Err(Refusal::attribute(

@@ -282,7 +282,7 @@ fn names_are_checked() {
         (&long, Some(StatusCode::BadRequest)),
         ("subscriptions", Some(StatusCode::BadRequest)),
         ("accessRightID", Some(StatusCode::BadRequest)),
-        // Reserved only below `applications` and `scls`.
+        // `mgmtObjs` is reserved only below `applications` and `scls`, so a container may have this name.
         ("mgmtObjs", None),
     ] {
         let body = representation(ResourceType::Container, &[("id", text(name))]);

@@ -1,5 +1,5 @@
-//! Tracks the members while a plan is built: their replica and leader counts, the copies that they send and receive,
-//! and the members of each zone that can receive another copy.
+//! Tracks the members while a plan is built: their replica and leader counts, the copies (transfers of a shard's state
+//! to a new replica) that they send and receive, and the members of each zone that can receive another copy.
 
 use super::{NodeEligibility, ShardLeader};
 use crate::placement::{NodeId, Shard};
@@ -169,9 +169,10 @@ impl Members {
         self.zone(to).map_or(0, |zone| count(&self.other_zones(shard, Some(from)), zone))
     }
 
-    /// Chooses the member for a new replica that replaces the one at `from`. Prefers the zones with the fewest
-    /// conflicts, then a member that still has a replica of the shard, then the lowest replica count. Returns `None`
-    /// until a member of the best zones is free, so that the replica does not have to move again.
+    /// Chooses the member for a new replica that replaces the one at `from`. Prefers the zones with the fewest other
+    /// replicas of the shard, then a member that still has a replica of the shard, then the lowest replica count.
+    /// Returns `None` until a member of the best zones can receive a copy, so that the replica does not have to move
+    /// again.
     pub(super) fn candidate(&self, shard: &Shard, from: Option<NodeId>) -> Option<NodeId> {
         let others = self.other_zones(shard, from);
         let is_open = |(_, zone): &(usize, &Zone)| zone.takers.iter().any(|node| may_get(shard, *node));
@@ -187,14 +188,14 @@ impl Members {
         back.or_else(|| self.least_loaded(shard, &others, fewest).map(|(_, node)| node))
     }
 
-    /// Returns the replica count and id of the least loaded free member that can replace `from` without adding zone
-    /// conflicts.
+    /// Returns the replica count and id of the least loaded member that can receive a copy now and can replace `from`
+    /// without putting more replicas into one zone.
     pub(super) fn rebalance_target(&self, shard: &Shard, from: NodeId) -> Option<(usize, NodeId)> {
         self.least_loaded(shard, &self.other_zones(shard, Some(from)), self.conflicts(shard, from, from))
     }
 
-    /// Returns the least loaded free member in the zones that have at most `conflicts_max` of the shard's other
-    /// replicas.
+    /// Returns the least loaded member that can receive a copy now, in the zones that have at most `conflicts_max` of
+    /// the shard's other replicas.
     fn least_loaded(&self, shard: &Shard, others: &[usize], conflicts_max: usize) -> Option<(usize, NodeId)> {
         let zones = self.zones.iter().enumerate().filter(|(zone, _)| count(others, *zone) <= conflicts_max);
         let free = zones.filter_map(|(_, zone)| zone.free.iter().find(|(_, node)| may_get(shard, *node)));

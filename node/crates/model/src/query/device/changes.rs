@@ -12,7 +12,7 @@ pub struct ParameterChange {
     pub parameters: Vec<(String, String)>,
     /// An object that the device must delete.
     pub deleted: Option<String>,
-    /// True if the outcome should include the session's messages.
+    /// True if the outcome should include the messages exchanged with the device.
     pub is_traced: bool,
 }
 
@@ -37,7 +37,8 @@ pub fn parameter_changes<V: TreeView>(
                 parameters(wanted.elements()).filter(|parameter| !parameters_before.contains(parameter));
             change.parameters = changed.map(|(name, value)| (full_name(original, &name), value)).collect();
         }
-        // A mgmtObj only mirrors its device object. Objects added below it are deleted with their resources.
+        // Deleting a mgmtObj leaves its object on the device. Only deleting a parameters resource below it deletes a
+        // device object.
         (Method::Delete, _) if stored.representation.resource_type == ResourceType::Parameters => {
             change.deleted = Some(original.to_owned());
         }

@@ -174,7 +174,7 @@ fn collection(of: ResourceType, application: &ParentApplication, scl: &str) -> P
         of.announcement().is_some_and(|announcement| child.holds.contains(&announcement))
     };
     let segment = ResourceType::Scl.def().children.iter().find(holds).map_or("", |child| child.segment);
-    // Every announceable type has one: see the test of this module.
+    // The scl type has a collection for every announceable type, which this module's test checks.
     below.child(segment)
 }
 

@@ -2,7 +2,8 @@
 //! and an application's name can differ from its id. A create therefore first reserves the name, in the slot of an
 //! application with that id.
 //!
-//! A reservation does not guarantee that its holder exists or has the name; the holder's own subtree checks that.
+//! A reservation does not guarantee that its holder, the resource for which the name is reserved, exists or has the
+//! name. The holder's own subtree checks that.
 
 use crate::{
     Path, TreeView,

@@ -1,5 +1,5 @@
-//! Names of the extras that the server derives from oneM2M attributes or adds to a view. All are stored or sent, so
-//! none may change.
+//! Names of the extras (oneM2M-only attributes) that the server derives from oneM2M attributes or adds to a view. All
+//! are stored or sent, so none may change.
 
 use super::types::TYPES;
 use crate::{Representation, Value, value::NamedReference};

@@ -13,7 +13,7 @@ use crate::{
     record::{instance_id, instance_sequence},
 };
 
-/// Collections with their letters. Both are stored by clients: never change or reuse a letter.
+/// Collections with their letters. Clients store resource-IDs that contain the letters, so never change or reuse one.
 const COLLECTIONS: [(&str, char); 17] = [
     ("accessRights", 'r'),
     ("applications", 'a'),

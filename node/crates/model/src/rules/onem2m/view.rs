@@ -19,7 +19,7 @@ pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Resul
     if view.resource_type.is_container()
         && let Some(state) = tree.instances(&path)?
     {
-        // Both count from 1.
+        // `version` and `state.next` both start at 1.
         let changes = (version + state.next).saturating_sub(2);
         for (name, number) in [("cni", state.count), ("cbs", state.bytes), (extra::STATE_TAG, changes)] {
             view.set(name, Value::Long(i64::try_from(number).unwrap_or(i64::MAX)));
@@ -74,8 +74,8 @@ pub fn reduced(view: &Representation, further: &[&str]) -> Representation {
     Representation { resource_type: view.resource_type, attributes }
 }
 
-/// Returns the result of a location query for a resource; `None` if it does not exist. A container's `latest` and
-/// `oldest` always resolve, so that they can be group members.
+/// Returns the result of a `Purpose::Location` request for a resource; `None` if it does not exist. A container's
+/// `latest` and `oldest` always resolve, so that they can be group members.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
@@ -84,7 +84,7 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     let view =
         if is_end { Some(Representation::new(ResourceType::ContentInstance)) } else { at(tree, path)? };
     let Some(view) = view else { return Ok(None) };
-    // The members of a group are checked against these when they change.
+    // A change of a group's members is validated against the group's member type and consistency strategy.
     let mut location = reduced(&view, &["mt", "csy", "memberType", "consistencyStrategy"]);
     location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
     if let Some(name) = root_name(tree, path)? {
