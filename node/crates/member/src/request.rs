@@ -365,7 +365,8 @@ impl RequestRouter {
             return self.retrieve(routed);
         }
         if routed.request.onem2m.is_some() {
-            // The edge has already checked a group's members, and a oneM2M request changes no device.
+            // A oneM2M request skips the steps below: the edge has already checked any group members, and the request
+            // changes no managed device.
             let Some(open) = self.open(routed, kind) else { return };
             return self.prepare_and_write(open);
         }

@@ -39,9 +39,9 @@ pub(super) enum QueueAction {
     Rest,
     /// The head was removed; check the queue again after this delay.
     Again(Duration),
-    /// The entries may be held back for this long.
+    /// The queue's entries may be delayed; check the queue again after this long.
     Held(Duration),
-    /// The head was not delivered; retry after this delay.
+    /// The head was not delivered; retry after this delay instead of the dispatcher's own backoff.
     Tried(Duration),
     /// The head was not delivered; retry with backoff, but not before `retry_after`.
     Failed { retry_after: Option<Duration> },
@@ -240,7 +240,8 @@ fn still_collecting<S: Source>(
     }
     let covered = next_notify(source.scl(), entries).map_or(0, |notify| notify.up_to);
     let time_left = source.collects(queue, first, context.config.aggregation_window)?;
-    // New entries do not wake a waiting aggregation, so it is polled.
+    // Further member notifications may fill the notifyCollection before `time_left` has passed. They do not wake the
+    // dispatcher, so the queue is polled.
     let is_full = covered < last.sequence;
     Ok((!is_full && !time_left.is_zero()).then(|| time_left.min(AGGREGATION_POLL_INTERVAL)))
 }

@@ -82,14 +82,14 @@ pub(super) struct Dispatcher<S> {
 #[derive(Default)]
 struct Queue {
     tries: FailedAttempts,
-    /// Failures since the last early retry. The backoff grows with this count.
+    /// Failures since the last early retry (see `try_again`). The backoff grows with this count.
     pauses: u32,
     /// Number of early retries that failed.
     hastened: u32,
     /// When the last attempt failed. `None` if the contact specified a retry delay.
     failed: Option<Instant>,
     running: bool,
-    /// Entries that were added during a delivery, or during the interval between two notifications.
+    /// Due time of the entries that were added during a delivery, or during the interval between two notifications.
     more: Option<Due>,
     /// Time of the next attempt, and the reason for waiting.
     waits: Option<(Instant, WaitReason)>,
@@ -195,7 +195,8 @@ impl<S: Source> Dispatcher<S> {
         for (path, due) in queues {
             match self.queues.get_mut(&path) {
                 Some(queue) if queue.running => queue.more = Some(queue.more.unwrap_or_default().and(due)),
-                // A newer announcement may concern other SCLs than the one that the queue waits for.
+                // The new entry may concern SCLs other than the one whose failure caused the backoff, so try
+                // immediately.
                 Some(_) if announces(&path) => self.schedule(now, path, WaitReason::Turn),
                 Some(queue) => {
                     if let Some((at, waits)) = queue.waits
@@ -231,7 +232,8 @@ impl<S: Source> Dispatcher<S> {
         }
     }
 
-    /// Returns the earlier time at which added entries make a waiting queue due, or `None` to keep its schedule.
+    /// Returns the new time at which to check a waiting queue if its added entries are due before `at`, or `None` to
+    /// keep its schedule.
     fn sooner(&self, now: Instant, at: Instant, waits: WaitReason, due: Due) -> Option<Instant> {
         let by = due.by.map(|by| now + self.source.until(by).min(WAIT_MAX));
         let sooner = match waits {
@@ -258,8 +260,8 @@ impl<S: Source> Dispatcher<S> {
         queues.insert(waiting);
     }
 
-    /// Wakes the announcement queues below an application. Their announced resources are created below the
-    /// application's, so they wait for it.
+    /// Wakes the announcement queues below an application. They wait until the application is announced, because their
+    /// announced resources are created below its announced resource.
     fn wake_children(&mut self, application: &Path, now: Instant) {
         let soon = Due { soon: true, by: None };
         let below = self.queues.range_mut(application.clone()..).skip(1);

@@ -70,7 +70,7 @@ async fn new_members<S: Source>(
     let filter = FilterCriteria {
         search_prefix: Some(scl.address(collection)),
         created_after: Some(Timestamp(at.0.saturating_sub(age))),
-        // Types without this attribute are not searched.
+        // Restricts the search to resource types that have this id attribute.
         attribute_accessor: member_type.id_attribute().map(|id| id.field.name.to_owned()),
         ..FilterCriteria::default()
     };

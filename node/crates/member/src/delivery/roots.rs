@@ -45,7 +45,7 @@ pub(super) async fn pass_on<S: Source>(
         free_name(source, &deleted.member).await?;
     }
     let shard = source.shard();
-    // Without subscriptions the children themselves need not pass through sclBase's log.
+    // sclBase's log needs the list of created and deleted children only if sclBase has subscriptions.
     if !changes.is_empty() && has_subscriptions(source, context).await? {
         source
             .operate_at(&Path::scl_base(), Operation::MembersChanged { collection, shard, changes })

@@ -120,7 +120,7 @@ impl Source for ShardSource {
 
     async fn tell(&self, dependent: &Dependent) -> Result<(), SourceError> {
         let Dependent { right, shard, .. } = dependent;
-        // The shard that took over the subscriptions is a dependent in its own right.
+        // After a merge, the shard that took over the subscriptions registers as a dependent itself.
         if self.router.is_merged(*shard) {
             return Ok(());
         }

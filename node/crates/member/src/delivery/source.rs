@@ -52,7 +52,7 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns how long the subscription's notifications must or may be delayed.
     fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError>;
 
-    /// Returns the remaining time for which an aggregation collects: until delayTolerance if that is later than the
+    /// Returns how much longer an aggregation collects notifications: until delayTolerance if that is later than the
     /// oldest notification, otherwise until `window` after that notification. Returns zero once the aggregation is
     /// gone.
     fn collects(
@@ -107,7 +107,8 @@ pub(super) trait Source: Send + Sync + 'static {
         deadline: Instant,
     ) -> impl Future<Output = ResponsePrimitive> + Send;
 
-    /// Returns the record of the request at `place`, and how many more bytes may be stored for its entity.
+    /// Returns the record of the asynchronous request stored at `place`, and how many more bytes may be stored for its
+    /// requestingEntity.
     fn deferred(&self, place: &Path) -> Result<Option<(DeferredRequest, u64)>, SourceError>;
 
     /// Executes a previously accepted request. Returns `Err` if the outcome is unknown.
@@ -118,7 +119,8 @@ pub(super) trait Source: Send + Sync + 'static {
         deadline: Instant,
     ) -> impl Future<Output = Result<ResponsePrimitive, ResponsePrimitive>> + Send;
 
-    /// Returns true if the request at `place` is the first that its entity has stored for the same SCL.
+    /// Returns true if the request at `place` is first in its requestingEntity's store-and-forward queue for the SCL
+    /// `target`.
     fn is_first(&self, place: &Path, target: &str) -> Result<bool, SourceError>;
 
     /// Forwards a stored request (`RequestRouter::forward`).

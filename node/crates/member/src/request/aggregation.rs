@@ -42,7 +42,8 @@ impl Contact {
         let configured = public_uri.map(|uri| uri.trim_end_matches('/').to_owned());
         let origin = configured.or_else(|| Some(format!("http://{}", scl.authorities.first()?)));
         let uri = origin.map(|origin| format!("{origin}{address}"));
-        // A member may be a group with members in other SCLs.
+        // Local members also get the absolute URI if it resolves to this SCL, because a member may itself be a group
+        // with members in other SCLs.
         let is_ours = |uri: &&String| scl.local_path(uri).is_some();
         Contact { here: uri.as_ref().filter(is_ours).unwrap_or(&address).clone(), elsewhere: uri }
     }

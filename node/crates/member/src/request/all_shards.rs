@@ -171,7 +171,7 @@ impl RequestRouter {
             }
             question => self.read_shard(shard, question)?,
         };
-        // Checked after the read: a read that precedes the loss of slots includes all of them.
+        // Checked after the read: if the shard still owns all these slots, no split has removed any from the result.
         if shard.reaches(Slot(place.last_slot)) {
             Ok(response)
         } else {

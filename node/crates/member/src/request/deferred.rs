@@ -152,7 +152,8 @@ impl RequestRouter {
     }
 }
 
-/// Returns the state of a oneM2M non-blocking request: its note as `info`, its time, and its encoded response, if any.
+/// Returns the state of a oneM2M non-blocking request: the data that the edge stored with it (`note`) as `info`, its
+/// time, and its encoded response, if any.
 fn state(request: Option<DeferredRequest>) -> ResponsePrimitive {
     let Some(request) = request.filter(|request| !request.note.is_empty()) else {
         return Refusal::not_found().into();

@@ -259,7 +259,8 @@ impl<'a> MemberRequest<'a> {
         }
         let text = |text: &str| Value::Text(text.to_owned());
         let name = match response.status {
-            // This field is a free-form string, unlike in `notify` (docs/standard/sources.md D-2).
+            // The status of a member's entry is a free-form string, unlike the status in `notify`
+            // (docs/standard/sources.md D-2).
             StatusCode::Created => "STATUS_CREATED",
             status => status_name(status),
         };

@@ -32,7 +32,7 @@ struct FanOutRecords {
     answers: HashMap<(u64, u64), Answer>,
     answers_bytes: usize,
     expanded: HashMap<(Path, String), RequestId>,
-    /// Keys of both maps by expiry.
+    /// Keys of `answers` and `expanded`, ordered by expiry time.
     forget: BTreeMap<(Instant, u64), Key>,
     next: u64,
 }

@@ -19,7 +19,8 @@ impl RequestRouter {
     pub(super) fn check_features(&self, routed: &RoutedRequest) -> Option<What> {
         let RoutedRequest { request, shard, responsible, .. } = routed;
         let required = required(request);
-        // A log without the oldest feature is new and is about to record all features. Some of them affect every write.
+        // A log without `Placement`, the oldest feature, is new and is about to record all features. Some of them
+        // affect every write, so writes wait for that.
         let awaited = required.or((request.method != Method::Retrieve).then_some(Feature::Placement))?;
         let group = shard.group();
         if group.uses(awaited) {
@@ -29,7 +30,8 @@ impl RequestRouter {
             return Some(responsible.encode(Err(not_leader.into())));
         }
         if self.inner.views.borrow().as_ref().is_some_and(|view| view.knows(awaited)) {
-            // A leader that names itself is elected but not ready, so the client waits.
+            // If this node is the leader, the redirect names this node. The client takes that as "elected but not
+            // ready" and waits.
             return Some(responsible.not_leader(group.leadership().borrow().leader));
         }
         required.map(|feature| response_of(&upgrade_pending(feature)))
@@ -42,8 +44,8 @@ fn required(request: &RequestPrimitive) -> Option<Feature> {
         return Some(Feature::OneM2m);
     }
     let Some(ReadingsRequest::Store { span, once, is_retained }) = request.readings else { return None };
-    // Without `once`, this is an ordinary create to which the edge has added what it extracted. Every release accepts
-    // that.
+    // Without `once` (skip duplicates), this is an ordinary create to which the edge has added metadata about the
+    // readings. Every release accepts such a create.
     let is_required = request.target.name() == Some(READINGS) || once && (span.is_some() || is_retained);
     is_required.then_some(Feature::Readings)
 }

@@ -1,7 +1,8 @@
 //! Listing of a root collection, whose members are spread over all shards.
 //!
-//! For each page, every shard is queried for its next members after the same name, and the page ends where the first of
-//! these batches ends. Only one page is in memory at a time, and leaders may change between pages.
+//! For each page, every shard is asked for a batch of its members that follow the previous page in name order, and the
+//! page ends where the first of these batches ends. Only one page is in memory at a time, and leaders may change
+//! between pages.
 
 use super::{RequestRouter, all_shards::unexpected_response};
 use banyan_client::RequestError;

@@ -161,7 +161,8 @@ impl RequestRouter {
         };
         match self.inner.shards.get(responsible.shard) {
             Some(shard) => match ask(&shard) {
-                // Checked after the read: a read that precedes the loss of slots includes all of them.
+                // Checked after the read: if the shard still owns all these slots, no split has removed any from the
+                // result.
                 Ok(_) if !shard.reaches(claimed.last) => responsible.not_leader(None),
                 Ok(what) => what,
                 Err(error) => responsible.encode(Err(error)),
@@ -263,7 +264,7 @@ impl RequestRouter {
                 let place = links::place(&link).subtree();
                 (place, RequestId::default(), Operation::EnterLink { link, scl })
             }
-            // Values that a managed device reported. An ordinary request would be sent back to the device.
+            // Stores values that a managed device reported. An ordinary UPDATE would send them back to the device.
             Some(Ok(Operation::Update { path, representation, conditions }))
                 if representation.resource_type == ResourceType::ExecInstance
                     || matches!(

@@ -131,8 +131,8 @@ impl RequestRouter {
         });
         match self.inner.client.operate_keys(remove, open.deadline.into()).await {
             Ok(_) => Ok(None),
-            // During a rolling upgrade, release 0.3.0 may lead the key group. That release also deletes without
-            // revoking.
+            // During a rolling upgrade, the key group's leader may run release 0.3.0, which does not know this
+            // operation. That release also deletes an scl without revoking its credentials.
             Err(RequestError::Refused(why)) if why == ConversionError::Missing("question").to_string() => {
                 Ok(None)
             }

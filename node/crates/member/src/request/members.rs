@@ -233,8 +233,8 @@ impl RequestRouter {
     }
 }
 
-/// Returns the resource that represents a path without a stored resource (at membersContent or below contentInstances),
-/// and the type that it must have.
+/// For a path at or below membersContent or contentInstances, which has no stored resource, returns the group or
+/// container above it and the type that this resource must have. Returns any other path unchanged.
 fn holder(path: &Path) -> (Path, Option<ResourceType>) {
     let collections =
         [(group::MEMBERS_CONTENT, ResourceType::Group), ("contentInstances", ResourceType::Container)];

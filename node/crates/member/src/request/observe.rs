@@ -51,7 +51,8 @@ impl RequestRouter {
         let first = since_ms.map(|since| FirstInstance::Since(Timestamp(since))).or(newest);
         let watched = (!scope.holds_subtrees()).then(|| scope.clone());
         match shard.observe(scope, Entity(requesting_entity), first, with_retained).await {
-            // A split between the check above and the registration has not released this watch.
+            // The shard was split after the check above but before the watch was registered, so the split could not
+            // close the watch. Redirect the edge instead.
             Ok(_) if watched.is_none() && !shard.reaches(Slot(last_slot)) => {
                 Ok(Either::Left(stream::iter([last(responsible.redirection(None))])))
             }

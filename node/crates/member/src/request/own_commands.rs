@@ -4,8 +4,8 @@ use super::RequestRouter;
 use banyan_model::{Operation, Path, ResponsePrimitive, query::DeviceState};
 
 impl RequestRouter {
-    /// Returns the commands in a collection of management objects; `None` if this node does not currently lead its
-    /// shard.
+    /// Returns the commands in a collection of management objects; `None` if this node does not currently lead the
+    /// collection's shard.
     pub fn own_commands(&self, mgmt_objs: &Path) -> Option<DeviceState> {
         let responsible = self.responsible_for(&mgmt_objs.subtree())?;
         self.inner.shards.get(responsible.shard)?.device(mgmt_objs).ok()

@@ -1,7 +1,8 @@
 //! Completes the response to an UPDATE.
 //!
-//! `apply` lists no members, so that its cost depends only on the change. If the schema allows it, the response omits
-//! the list, too; otherwise (a few parameters of a management object) the members are read here after the write.
+//! `apply` does not list the resource's children, so that its cost depends only on the change. If the schema allows it,
+//! the response omits the list, too; otherwise (a few parameters of a management object) the children are read here
+//! after the write.
 
 use super::{RequestRouter, RoutedRequest, response_of};
 use banyan_model::{Body, Entity, Method, RequestPrimitive, ResponsePrimitive, StatusCode, query::members};

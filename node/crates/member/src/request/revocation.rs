@@ -74,8 +74,8 @@ impl RequestRouter {
             let Err(error) = self.check(shard, &subscription).await else { return true };
             let error = &error as &dyn Error;
             tracing::debug!(shard = shard.id().0, %subscription, error, "failed to check the subscriber's permission; will retry");
-            // If another SCL's accessRight is unavailable, the shard may sleep: the next notification or periodic check
-            // retries.
+            // If the accessRight is on another SCL, report success so that the shard may sleep. The next notification
+            // or periodic check tries again.
             shard.rights_over(&watched(&[subscription])).is_ok_and(|rights| rights.is_empty())
         });
         let all = checks.buffer_unordered(CONCURRENCY).fold(is_told, |all, one| async move { all && one });

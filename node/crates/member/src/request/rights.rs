@@ -258,7 +258,7 @@ async fn resource(
     client.access_right(path, deadline.into()).await
 }
 
-/// Returns the representation of registered SCLs in a lease, if there are any.
+/// Returns registered SCLs in the form in which a lease stores them; `None` if the list is empty.
 fn some(scls: Vec<NamedReference>) -> Option<Representation> {
     (!scls.is_empty()).then(|| announce::registered(scls))
 }

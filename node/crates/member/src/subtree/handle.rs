@@ -179,7 +179,8 @@ pub(super) fn outcome_of(outcome: Result<Bytes, ProposeError>) -> Result<Bytes, 
 }
 
 impl Inner {
-    /// See [`Operation::naming_members`]. Older replicas get the operation unchanged.
+    /// Makes the operation report the children of root collections that it creates or deletes
+    /// ([`Operation::naming_members`]). Returns it unchanged until the shard uses the oneM2M feature.
     pub(crate) fn with_members_named(&self, operation: Operation) -> Operation {
         if operation.stores_instances() || !self.group.uses(Feature::OneM2m) {
             operation

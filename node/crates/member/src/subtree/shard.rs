@@ -36,7 +36,8 @@ impl State {
         }
         self.end();
         tracing::info!(shard = self.shard.shard.id.0, term, "became leader of the shard");
-        // Everything that was proposed before has been applied, or never will be.
+        // All earlier proposals, including the cutover entry of a split, have been applied or never will be, so slots
+        // that were closed for one can be served again.
         self.shard.owned_slots.open();
         self.shard.signals.lead();
         self.shard.subtrees.open(myself.get_cell());

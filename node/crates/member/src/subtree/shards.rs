@@ -165,8 +165,8 @@ impl Shards {
         vec![view::of_group(id)]
     }
 
-    /// Returns true if a replica of another shard on this node still holds slots of `shard`, and with them the records
-    /// there.
+    /// Returns true if a replica of another shard on this node still owns slots of `shard`, and therefore the records
+    /// in those slots.
     pub fn is_awaited(&self, shard: &Shard) -> bool {
         let shards = self.node.shards.read();
         shards.values().any(|other| other.id() != shard.id && other.inner.owned_slots.now().overlaps(shard))

@@ -30,7 +30,8 @@ const TRANSIENT: [StatusCode; 3] =
 /// Timeout for one member. A change for a device stays queued after the timeout, and a later attempt collects the
 /// outcome.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Concurrent requests of one attempt. The largest group must be covered before the queued changes expire.
+/// Maximum number of concurrent subrequests in one attempt. It must be high enough to reach all members of the largest
+/// group before the changes queued for their devices expire.
 const CONCURRENCY: usize = 500;
 /// Time after the tolerated delay in which the last attempt returns the statuses.
 const COLLECTION_MS: i64 = WINDOW_MS / 2;

@@ -108,7 +108,7 @@ async fn forwarded_readings_keep_their_times() {
     assert_eq!(node.ask(&create_instance("copy", "0")).await.status, StatusCode::Created);
     for (text, search_strings, expected) in [
         ("1", &["kept", LABEL][..], 5_000),
-        // Senders that do not support spans.
+        // Senders that do not report the time span of the readings.
         ("2", &[], 9_000),
         (r#"{"time":"1969-12-31T23:59:59Z","v":3}"#, &[], -1_000),
         // Spans that do not match the content.

@@ -94,7 +94,7 @@ async fn a_batch_is_a_duplicate_only_until_one_of_its_readings_is_replaced() {
     let node = leading().await;
     for (step, (text, expected)) in [
         (r#"{"a":1,"b":1}"#, StatusCode::Created),
-        // Other names and equal values replace nothing.
+        // A reading with another name, or with the same value, replaces no earlier reading.
         (r#"{"c":2}"#, StatusCode::Created),
         (r#"{"a":1}"#, StatusCode::Created),
         (r#"{"a":1,"b":1}"#, StatusCode::Ok),

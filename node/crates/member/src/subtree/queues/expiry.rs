@@ -27,7 +27,7 @@ pub(crate) async fn run(shard: Arc<Inner>) {
             continue;
         };
         let mut due = [stored, signal].into_iter().flatten().min();
-        // Earlier times are signaled, and later ones do not matter.
+        // A new, earlier expiry time arrives as a signal; later ones do not affect this wait.
         while due.is_none_or(|due| clock::now() < due) {
             tokio::select! {
                 () = shard.signals.due_sooner() => {

@@ -1,8 +1,8 @@
 //! Watches, which stream the new instances of containers (docs/decisions/0071).
 //!
-//! The leader tells each watch which containers have new instances, and the watch reads them when its edge is ready for
-//! more. This state is in the leader's memory. When the leadership ends, the edge resumes on the next leader from the
-//! time up to which it has all instances.
+//! The leader tells each watch which containers have new instances (called *announcing* here, unrelated to announced
+//! resources), and the watch reads them when its edge is ready for more. This state is in the leader's memory. When the
+//! leadership ends, the edge resumes on the next leader from the time up to which it has all instances.
 //!
 //! Invariants: a watch stores one position per container, however many instances are new; without watches, an instance
 //! costs nothing here; a watch that is reported complete up to a time was sent every earlier instance that it may read.
@@ -42,7 +42,7 @@ pub(crate) struct NewInstances {
 pub(crate) struct WatchRegistry {
     count: AtomicUsize,
     state: Mutex<State>,
-    /// Time of the newest entry whose instances were all announced.
+    /// Time of the newest log entry whose instances were all announced to the watches.
     announced: AtomicI64,
 }
 
@@ -91,13 +91,13 @@ pub struct Arrived {
     pub is_unreadable: bool,
 }
 
-/// The containers that were pending at one moment. Under continuous writes a watch's queue never drains, but once the
-/// watch has read these containers, it is complete up to that moment.
+/// One pass over the containers that had unread instances at one moment. Under continuous writes a watch's queue never
+/// drains, but once the watch has read these containers, it is complete up to that moment.
 #[derive(Default)]
 struct Round {
     /// All instances created before this time had been announced when the round started.
     began_at: Option<Timestamp>,
-    /// Number of containers up to the last one of the round.
+    /// Number of queued containers that must still be read to finish the round.
     left: usize,
 }
 
@@ -107,7 +107,7 @@ pub struct Observer {
     scope: Path,
     entity: Entity,
     news: Arc<UnreadInstances>,
-    /// Time of the newest entry when the watch was registered.
+    /// Time of the newest applied log entry when the watch was registered.
     registered_at: Timestamp,
     /// True while the watch still has to report that it has caught up.
     owes_time: bool,
@@ -268,7 +268,8 @@ impl ShardHandle {
             None => None,
         };
         observer.first = Some(Arrived {
-            // The next leader resumes from the same time, however many instances arrive until then.
+            // Give the edge a time to resume from right away, so that after a leader change the watch starts at the
+            // same point, however many instances have arrived since.
             complete_before: Some(
                 since.unwrap_or_else(|| self.inner.signals.time().pass(observer.registered_at)),
             ),
@@ -364,7 +365,7 @@ impl Observer {
             }
             match news.take() {
                 Some((container, sequence)) => {
-                    // A container may have been queued since the round started.
+                    // Saturating, because the round may have started empty, before this container was queued.
                     self.round.left = self.round.left.saturating_sub(1);
                     let Some(page) = self.read(&container, sequence).await? else {
                         if container == self.scope {
@@ -374,7 +375,8 @@ impl Observer {
                     };
                     let ArrivalsPage { instances, retained, next } = page;
                     if next.is_some() {
-                        // The rest of this container is queued behind all other containers.
+                        // The container's remaining instances are queued behind all other containers, so extend the
+                        // round to include them.
                         self.round.left = news.waiting();
                     }
                     if !instances.is_empty() {

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 const STEP_EVERY_MS: u64 = 2;
 
 pub(crate) struct ShardTime {
-    /// The latest time that was applied or handed out.
+    /// The latest time that was applied or assigned to a command.
     newest: AtomicI64,
-    /// The latest time that was applied or assigned.
+    /// Wall-clock time at which the shard's time was last advanced because the wall clock was behind.
     stepped_at: AtomicI64,
 }
 
@@ -48,7 +48,8 @@ impl ShardTime {
         next
     }
 
-    /// Advances past the time of the last applied command, which the previous leader may have promised to a watch.
+    /// Advances past the time of the last applied command, because the previous leader may have told a watch that all
+    /// further instances are later.
     pub(crate) fn lead(&self) {
         self.pass(Timestamp(self.newest.load(Ordering::Acquire)));
     }

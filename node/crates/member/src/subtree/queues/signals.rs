@@ -28,7 +28,8 @@ const QUEUES_MAX: usize = 16_384;
 /// subscriptions.
 const GOVERNED_MAX: usize = 64;
 
-/// Delay after which a pending lease should be confirmed, or the leadership should have ended.
+/// Delay before all queues are signaled again. By then the leader lease should be confirmed, or the leadership should
+/// have ended.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Signals {
@@ -61,7 +62,7 @@ struct Queues {
 pub struct Due {
     /// True if some entries are due once the subscription's minimum time between notifications has passed.
     pub soon: bool,
-    /// Latest time for some of the entries, regardless of that minimum.
+    /// Time by which some of the entries must be sent, regardless of the minimum time between notifications.
     pub by: Option<Timestamp>,
 }
 

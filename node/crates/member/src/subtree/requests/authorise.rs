@@ -57,7 +57,7 @@ impl From<ViewError> for Lookup {
 /// The basis of a verdict.
 pub(crate) struct Grounds<'a> {
     pub(crate) admission: &'a Admission,
-    /// The governing right of the admission, once the root collection is known.
+    /// The rule that governs the request's target, after any root collection that it depends on has been looked up.
     pub(crate) governing: &'a GoverningRight,
     /// The accessRight that `governing` names.
     pub(crate) resolved: Option<&'a Representation>,
@@ -177,7 +177,7 @@ pub(crate) fn registration(
     }))
 }
 
-/// Ensures that an SCL is added to the link index before it is registered.
+/// Ensures that an SCL is added to the link index, which finds SCLs by their `link`, before it is registered.
 pub(crate) fn link_entry(request: &RequestPrimitive, leases: &Leases) -> CheckOutcome {
     let (Method::Create, Body::Representation(child)) = (request.method, &request.body) else {
         return CheckOutcome::Done;
@@ -266,7 +266,7 @@ pub(crate) fn sight(
     sight_in(shard, view, governing, (entity, &circumstances), needed, leases)
 }
 
-/// Like [`sight`], in the circumstances of a request.
+/// Like [`sight`], but evaluates rule conditions against a request's properties, such as the client's address.
 pub(crate) fn sight_in(
     shard: &Inner,
     view: &View<'_>,
@@ -293,7 +293,8 @@ pub(crate) fn sight_in(
     }
 }
 
-/// Returns the governing right, once the root collection is known, and the accessRight that it names.
+/// Looks up the root collection that `governing` depends on, if any. Returns the resulting rule and the accessRight
+/// that it names.
 fn resolve(
     shard: &Inner,
     view: &View<'_>,
@@ -348,7 +349,7 @@ fn stored(
     Ok(Some(resource.map(|resource| Arc::new(resource.representation))))
 }
 
-/// Returns the content of a lease that `believed` accepts.
+/// Returns the leased copy of a resource. If there is no lease that `believed` accepts, fails with `Lookup::Missing`.
 fn leased(
     shard: &Inner,
     source: Source,

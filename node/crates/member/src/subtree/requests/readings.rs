@@ -1,5 +1,7 @@
 //! Leader-side decisions that depend on the readings in an instance's content. `apply` never parses content, so the log
 //! entry carries the result.
+//!
+//! A *batch* is the set of readings in one instance. Its *span* is the times of its first and last reading.
 
 use crate::subtree::{
     handle::Inner,
@@ -19,7 +21,7 @@ const COMPARED_PER_BYTE: u64 = 32;
 const COMPARED_BYTES_MIN: u64 = 64 << 10;
 const COMPARED_BYTES_MAX: u64 = 4 << 20;
 
-/// Milliseconds by which a forwarded reading may be ahead of the clock, like any other.
+/// Milliseconds by which a forwarded reading may be ahead of the clock; the same limit applies to other readings.
 const AHEAD_MAX_MS: i64 = 86_400_000;
 
 /// Returns the response to a duplicate batch whose readings are still current; it needs no log entry. If a later batch
@@ -72,9 +74,9 @@ fn by_time_and_name(instance: &Instance) -> BTreeMap<(Timestamp, Option<Arc<str>
 
 /// Gives the instances in a notification the times that their readings have at the source.
 ///
-/// Until the feature is enabled, the notification is stored as release 0.3.0 stores it, and the searchString with these
-/// times is kept. Rejecting the notification would stop all forwarding during an upgrade, and end subscriptions whose
-/// queues fill up.
+/// Until the feature `ForwardedTimes` is enabled, the notification is stored as release 0.3.0 stores it, and the
+/// searchString with these times is kept. Rejecting the notification would stop all forwarding during an upgrade, and
+/// end subscriptions whose queues fill up.
 pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
     let Operation::StoreNotify { instances, .. } = &mut command.operation else { return };
     if !LaterFeature::ForwardedTimes.is_in(&shard.group.features()) {
@@ -111,7 +113,8 @@ fn forwarded_span(
     claimed.filter(matches_content).or_else(|| {
         let batch =
             NewBatch::read(media_type, &content.bytes, Arrival { at, time: None, zone: None }).ok()?;
-        // The creationTime may be adjusted here, but readings without a time keep the original one.
+        // This SCL may adjust the instance's creationTime, but readings without a time of their own keep the original
+        // one.
         batch.span.or(created.filter(|_| batch.count > 0).map(MeasuredSpan::at))
     })
 }

@@ -136,7 +136,7 @@ impl WriteJob {
                     Operation::Execute(Execution::Command { path, .. } | Execution::Cancel { path }) => {
                         Some(path.clone())
                     }
-                    // An object that the device may have to add.
+                    // Creates an object that the managed device may have to add, too.
                     Operation::Create { path, representation, .. }
                         if representation.resource_type == ResourceType::Parameters =>
                     {
@@ -211,7 +211,8 @@ enum Decision {
     Missing(Source, Box<RequestPrimitive>),
 }
 
-/// Fabricates the response for a deliberately injected bug that acknowledges a write without having one.
+/// Fabricates a success response when the deliberately injected bug `AcknowledgesWhenStale` acknowledges a write that
+/// has no response. Returns any other reply unchanged.
 fn acknowledgement(reply: Bytes) -> Bytes {
     if reply.is_empty() && planted::has(Bug::AcknowledgesWhenStale) {
         return convert::response_to_bytes(&ResponsePrimitive::status(StatusCode::Ok));

@@ -1,5 +1,5 @@
-//! Shard merge: transfers all slots of a shard to the shard below it. The merge runs as bounded steps, which are
-//! entries in the logs of both shards.
+//! Shard merge: transfers all slots of a shard (the upper shard) to the shard with the adjacent lower slots. The merge
+//! runs as bounded steps, which are entries in the logs of both shards.
 //!
 //! Records under a slot stay where they are. The upper shard is closed first: from that entry on, it serves no requests
 //! and its state no longer changes. Once the entry is durable on all its replicas, each replica of the lower shard
@@ -10,7 +10,8 @@
 //! upper shard: open -> closed -> removed        lower shard: taking -> taken
 //! ```
 //!
-//! Until then the lower shard does not see the copied records, because they belong to slots that it does not own.
+//! Until the last record is copied, the lower shard ignores the copies, because they belong to slots that it does not
+//! own.
 //!
 //! Invariants: the effect of a step depends only on the states of the two shards, of which the upper one is the same on
 //! all nodes; a repeated step of an earlier merge has no effect.
@@ -65,7 +66,7 @@ impl ShardHandle {
             ..Default::default()
         };
         self.propose(convert::part_to_bytes(part)).await?;
-        // The reply arrives when the state is visible here.
+        // The proposal completes only once its result is visible in this replica's state.
         let progress = self.merge_progress();
         if progress.taken_since > before.taken_since {
             self.begin_new_term().await;
@@ -106,7 +107,7 @@ pub(crate) fn apply(
             let maxima = (part.records_max.max(1), u64::from(part.bytes_max.max(1)));
             let above = ShardId(upper);
             let closed = Territory::read(above, view)?.filter(|closed| closed.closed_since == Some(since));
-            // All replicas were closed before the first such step.
+            // All replicas of the upper shard were closed before the first step that copies its records.
             let closed = closed.ok_or_else(|| ViewError::Corrupt { key: view::territory_key(above) })?;
             let own = StepContext { shard, state: view, maxima };
             let above = StepContext { shard: above, state: view, maxima };
@@ -197,7 +198,8 @@ impl Takeover<'_> {
         Ok(())
     }
 
-    /// Adds one of the other shard's totals to this shard's, or takes over its pending message to sclBase's subtree.
+    /// Adds one of the upper shard's totals of stored asynchronous requests to this shard's, or takes over its pending
+    /// message to sclBase's subtree.
     fn take_total(&self, bytes: &[u8], value: Bytes, batch: &mut Batch) -> Result<(), ViewError> {
         let key = Key { space: Space::Shard, bytes: bytes.to_vec() };
         match convert::record_from_bytes(value) {
@@ -212,7 +214,7 @@ impl Takeover<'_> {
                 Ok(())
             }
             Ok(Record::Outbox(entry)) => self.take_message(entry, batch),
-            // The counter of that queue.
+            // The sequence counter of the message queue, which `take_message` updates.
             Ok(Record::Pointer(_)) => Ok(()),
             Ok(_) => Err(self.above.corrupt(&key)),
             Err(why) => {

@@ -95,7 +95,7 @@ impl ShardHandle {
             }
             proposed?;
         }
-        // The reply arrives when the state is visible here.
+        // The proposal completes only once its result is visible in this replica's state.
         Ok(owned_slots.now().progress())
     }
 }
@@ -328,7 +328,7 @@ impl StepContext<'_> {
         Ok((all, stored))
     }
 
-    /// Divides a total between the two shards.
+    /// Divides the totals of stored asynchronous requests between the two shards.
     fn share(&self, key: &Key, kept: RequestTotals, gone: RequestTotals, child: ShardId, batch: &mut Batch) {
         let entries = kept.entries.saturating_sub(gone.entries);
         let rest =

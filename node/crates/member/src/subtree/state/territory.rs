@@ -183,7 +183,8 @@ impl Territory {
         self.acceptors.iter().rev().find(accepted).map_or(own, |acceptor| acceptor.shard)
     }
 
-    /// Returns the additional change that a change of a record requires while a new shard receives its copies.
+    /// During a split, returns the extra write that mirrors a change to this record in the new shard's state, if one is
+    /// needed.
     pub(crate) fn also(&self, key: &[u8], value: Option<&Bytes>) -> Option<(Vec<u8>, Option<Bytes>)> {
         let SplitState { child, at, step } = self.parting.as_ref()?;
         let bytes = view::model_bytes(key);
@@ -196,7 +197,8 @@ impl Territory {
             let goes = is_copied && goes(RecordOwner::of(bytes)?, *at);
             return goes.then(|| (view::physical(*child, Space::Shard, bytes), value.cloned()));
         }
-        // The copy may already have passed this new request's key, so the request is recorded separately.
+        // The copy may already have passed the key of this new asynchronous request, so its path is recorded separately
+        // for the new shard.
         let place = key::place_by(bytes).filter(|place| place.slot() >= *at)?;
         Some((view::place_key(*child, &Key::deferred(&place)), Some(Bytes::new())))
     }

@@ -1,4 +1,4 @@
-//! The stored records of a shard, as the model reads them.
+//! The stored records of a shard, as the model (`banyan_model`) reads them.
 //!
 //! A physical key is one byte for the space, then the group or the slot (8 bytes, big endian), then the model's key.
 //! Raft's own keys start with a different byte.
@@ -280,7 +280,8 @@ impl<'a> View<'a> {
         Ok(read(self.get_at(key, physical)?.as_ref()))
     }
 
-    /// Returns an instance that a change needs: probably the oldest of its container.
+    /// Returns an instance that a write reads, through the read-ahead cache, because it is probably the oldest of its
+    /// container.
     fn oldest_at(&self, key: &Key, physical: Vec<u8>) -> Result<Option<Record>, ViewError> {
         if !self.is_of_shard(key.space) || self.base.is_in_memory(&physical) {
             return self.get_at(key, physical);
@@ -381,7 +382,7 @@ impl<'a> StagedView<'a> {
             Entry::Vacant(vacant) => {
                 vacant.insert(Change { record, new });
             }
-            // The state below has not changed since the key was staged first.
+            // Keep `new`: the underlying view has not changed since the key was first staged.
             Entry::Occupied(mut known) => known.get_mut().record = record,
         }
     }
