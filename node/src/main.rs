@@ -220,8 +220,8 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
             }
             Command::Manual { folder } => {
                 manual::write(Program::command(), &folder)?;
-                // The page for `banyan edge` has the same file name. This page overwrites it, because it is correct for
-                // both commands.
+                // The man page for `banyan-edge` overwrites that for `banyan edge`, which has the same file name. It is
+                // correct for both commands.
                 manual::write(banyan_edge::Arguments::command(), &folder)?;
             }
         }

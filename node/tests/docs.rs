@@ -283,7 +283,8 @@ fn wrong_references(comment: &str, page: &dyn Fn(&str) -> Option<String>) -> Vec
     wrong
 }
 
-/// Returns the identifier of an interpretation of the standard, without the surrounding punctuation.
+/// Returns the word without its surrounding punctuation if it identifies an interpretation of the standard (`D-` and a
+/// number).
 fn reading(word: &str) -> Option<&str> {
     let word = word.trim_matches(|c: char| !c.is_alphanumeric());
     let digits = word.strip_prefix("D-")?;

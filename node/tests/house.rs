@@ -77,7 +77,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
             "node",
             // Only its channels (oneshot, watch), no runtime.
             "node/crates/storage",
-            // Task-local storage for the current trace step.
+            // Task-local storage for the current span.
             "node/crates/trace",
             "node/crates/testkit",
             // Only its signal handling.
@@ -143,7 +143,7 @@ const RESTRICTED_PATHS: &[(&str, &[&str])] = &[
     ("banyan_edge::", &["main", "roles", "config"]),
     ("banyan_ctl::", &["main", "roles"]),
     ("banyan_backup::", &["directory"]),
-    // As the target of log lines.
+    // `telemetry` uses this path only as a log target.
     ("openraft::", &["telemetry"]),
     ("sled::", &[]),
 ];

@@ -166,7 +166,8 @@ fn a_node_has_the_documented_settings() {
     check::<Config>("Node", &["tls"], |name, line| {
         let is_in_section = SECTIONS.iter().any(|(section, _)| name.split('.').next() == Some(*section));
         if is_in_section {
-            // The default is defined in the module, so it appears only in the validated settings.
+            // A section's defaults are defined by the module that uses it, so they appear only in the validated
+            // settings.
             let checked = parse::<Config>(&format!("{SOUND}{line}")).check();
             format!("{:?}", checked.unwrap_or_else(|error| panic!("{line}: {error}")))
         } else {

@@ -167,8 +167,8 @@ pub fn request_into_bytes(request: RequestPrimitive) -> Bytes {
     encode::request(&request).unwrap_or_else(|| v1::RequestPrimitive::from(request).encode_to_vec().into())
 }
 
-/// Decodes a request and checks its limits. Everything that enters the log passes through here, and a stored message,
-/// which nests the request's elements more deeply, must still be decodable.
+/// Decodes a request and checks its nesting limits. Every request passes through here before it enters the log. The
+/// limits ensure that a stored message, which nests the request's elements more deeply, can still be decoded.
 ///
 /// # Errors
 /// [`ConversionError`]; the caller must reject the submission.

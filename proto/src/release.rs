@@ -26,8 +26,9 @@ pub enum Feature {
     /// Strictly increasing creationTimes for contentInstances: `lastModifiedTime` of the instances in `create_instance`
     /// and `store_notify`.
     InstanceTimes,
-    /// Timestamped readings: `readings` in `create_instance`, an instance's `span` and `behind`, and the index of late
-    /// instances.
+    /// Timestamped readings: `readings` in `create_instance`, an instance's `span` (the times of its first and last
+    /// reading) and `behind` (for a late instance, the time of the newest on-time reading when it arrived), and the
+    /// index of late instances.
     Readings,
     /// Placing and splitting many shards in one command: `place_many` and `plan_splits` in the metadata log.
     BulkPlacement,

@@ -182,7 +182,7 @@ impl ManagedGateway {
         representation.set("execStatus", Value::Text(status.to_owned()));
         representation.set("execResult", command_values::results(results));
         let path = command.path.clone();
-        // A command that was canceled after it started still finishes.
+        // Only the STARTED write is conditional, because a command that was canceled after it started still finishes.
         let if_match = if status == "STARTED" { vec![command.etag.clone()] } else { Vec::new() };
         let conditions = Conditions { if_match, ..Conditions::default() };
         let operation = Operation::Update { path: path.clone(), representation, conditions };

@@ -306,7 +306,7 @@ impl Nscl {
         })
     }
 
-    /// Sends a request with all options.
+    /// Sends a request to the NSCL with the timeout `limit`. `responses` is the request's correlationID, if it has one.
     pub(super) async fn send(
         &self,
         method: Method,

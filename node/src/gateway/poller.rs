@@ -34,7 +34,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 const QUERY_DELAY_MIN: Duration = Duration::from_millis(5);
 const QUERY_DELAY_MAX: Duration = Duration::from_millis(500);
 
-/// Polls the current channel, forever. Notifies `doubts` when a channel has disappeared.
+/// Polls the current communicationChannel, forever. If the channel has disappeared, notifies `doubts`, which makes the
+/// gateway refresh its registration immediately.
 pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
     let mut poll_at = nscl.poll_at();
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);

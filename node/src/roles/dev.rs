@@ -139,8 +139,9 @@ impl Arguments {
         if self.verbose { "info" } else { QUIET }
     }
 
-    /// Returns the authorities that address this SCL. A loopback address has no other names; persistent data may have
-    /// been initialized with different authorities.
+    /// Returns the authorities that address this SCL; an empty list means any authority. The listen address and
+    /// `localhost` are added only for a loopback address, which has no other names. They are not added for `--data`
+    /// without `--authority`, because persistent data may have been initialized with different authorities.
     fn authorities(&self, listens: SocketAddr) -> Vec<String> {
         if (self.authorities.is_empty() && self.data.is_some()) || !listens.ip().is_loopback() {
             return self.authorities.clone();
@@ -336,7 +337,8 @@ async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>
     let mut gateways: JoinSet<Result<(), DevError>> = JoinSet::new();
     let (end_gateway, gateway_ended) = watch::channel(false);
     let (tell_started, started) = oneshot::channel();
-    // If every authority addresses the NSCL, then so does the gateway's, and the two SCLs cannot be distinguished.
+    // With an empty list, every authority addresses the NSCL, including the gateway's. The two SCLs could not be
+    // distinguished, so no gateway is started.
     let has_gateway = !arguments.authorities(listens).is_empty();
     if has_gateway {
         let config = gateway_config(arguments, dir, listens, mid, &provisioning);
@@ -457,7 +459,8 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
         listen: Some(arguments.listen),
         admin: Some(arguments.console),
         console: banyan_edge::config::Console { people: Some(people), ..Default::default() },
-        // The devices are on this machine, and some clients return no cookie to a bare IP address.
+        // `direct` identifies a device without a cookie by its connection. That is safe because the devices are on this
+        // machine, and needed because some clients return no cookie to a bare IP address.
         devices: banyan_edge::config::Devices { listen: devices, direct: true, ..Default::default() },
         coap: banyan_edge::config::Coap {
             listen: arguments.coap.or(for_demo),

@@ -11,8 +11,8 @@ use banyan_model::{
     value::{Element, NamedReference, Struct},
 };
 
-/// Maximum depth of a foreign element in a request. The enclosing persisted message adds a few levels and must stay
-/// below the decoder's limit of 100.
+/// Maximum depth of an arbitrary element tree (`Value::Any`) in a request. The enclosing persisted message adds a few
+/// levels and must stay below the protobuf decoder's recursion limit of 100.
 pub const ELEMENT_DEPTH_MAX: usize = 64;
 /// Maximum message nesting in a request's value. An outbox entry adds seven levels and must also stay below the
 /// decoder's limit.
@@ -366,7 +366,8 @@ pub(super) fn reference_point(number: i32) -> Result<ReferencePoint, ConversionE
     }
 }
 
-/// True if a value nests at most `left` messages, and its element trees are within their limit.
+/// True if encoding a value nests at most `left` levels of protobuf messages, and its element trees are within
+/// `ELEMENT_DEPTH_MAX`.
 fn fits(value: &Value, left: usize) -> bool {
     fn within(element: &Element, left: usize) -> bool {
         left > 0 && element.children.iter().all(|child| within(child, left - 1))

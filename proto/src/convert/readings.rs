@@ -1,4 +1,4 @@
-//! Readings: spans, queries and pages.
+//! Readings: measurement time ranges, queries and result pages.
 
 use super::{ConversionError, required};
 use crate::v1;

@@ -2,8 +2,8 @@
 //! It has one extra feature, `tomorrow`, which adds a field to every log command. An older release would silently drop
 //! that field.
 //!
-//! `next` writes the field only once the group's log has enabled `tomorrow`. `hasty` writes it immediately, like a
-//! release that skips the check.
+//! With `BANYAN_RELEASE=next`, the field is written only once the group's log has enabled `tomorrow`. With `hasty`, it
+//! is written immediately, as by a release that skips the check.
 
 use super::{Release, known};
 use crate::v1;

@@ -1,5 +1,5 @@
-//! The released HTTP client, which also supports `coap://` addresses. The `banyan-http` client needs a transport for
-//! those.
+//! The HTTP client as exported by releases up to 0.3.0, which also supports `coap://` addresses. The `banyan-http`
+//! client supports them only if it is given a CoAP transport.
 
 use banyan_coap::protocol::CoapTransport;
 use banyan_http::{AnswerBody, Caller, ClientConfig, SendError};
@@ -52,12 +52,12 @@ impl Client {
     }
 }
 
-/// A [`banyan_http::Relay`] with the released client.
+/// A [`banyan_http::Relay`] that uses this crate's `Client`.
 #[derive(Clone, Debug)]
 pub struct Relay {
     /// Sends the requests.
     pub client: Client,
-    /// The names of this SCL in those requests.
+    /// Identity of this SCL in outgoing requests.
     pub caller: Caller,
     /// Timeout for a response.
     pub timeout: Duration,

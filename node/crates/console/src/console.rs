@@ -101,7 +101,7 @@ impl<D: SclHandler> Console<D> {
             let page = files::file(below, request.headers()).filter(|_| request.method() == Method::GET);
             return page.unwrap_or_else(|| refusal(StatusCode::NOT_FOUND, "no such page"));
         }
-        // Neither links nor pages of other origins can send this header.
+        // Protects against cross-site requests: neither links nor pages of other origins can send this header.
         if !request.headers().contains_key(CONSOLE) {
             return refusal(
                 StatusCode::FORBIDDEN,
@@ -297,7 +297,8 @@ fn cookie(headers: &HeaderMap) -> Option<String> {
 }
 
 fn set_cookie(response: &mut Response, headers: &HeaderMap, number: &str, lifetime: Duration, peer: &Peer) {
-    // A proxy that terminates TLS sets this header. If it is set without TLS, the browser never returns the cookie.
+    // A proxy that terminates TLS sets `X-Forwarded-Proto`. If the header falsely claims HTTPS, the browser never
+    // returns the `Secure` cookie.
     let secure = peer.secure || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
     let secure = if secure { "; Secure" } else { "" };
     let name = cookie_name(headers);

@@ -58,7 +58,8 @@ pub(crate) async fn forward<D: SclHandler>(
 ) -> Response {
     *request.uri_mut() = path.into();
     if request.method() == Method::GET {
-        // Other headers could make the SCL store the request and execute it later, which is no longer a pure read.
+        // Keep only `From` and `Accept`. Other headers could make the SCL store the GET and execute it later, so it
+        // would no longer be a pure read.
         let headers =
             [header::FROM, header::ACCEPT].map(|name| (name.clone(), request.headers().get(&name).cloned()));
         let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?)));

@@ -25,12 +25,12 @@ use tonic::transport::Channel;
 
 /// Maximum age of a cached response.
 const CACHE_TTL: Duration = Duration::from_millis(900);
-/// Maximum age of the cached cluster status, per group, if the total exceeds [`CACHE_TTL`]. The query's cost grows with the
-/// number of groups, because every member reports all its replicas.
+/// The cluster status is cached for this long per Raft group, but at least for [`CACHE_TTL`]. The query's cost grows
+/// with the number of groups, because every member reports all its replicas.
 const CACHE_TTL_PER_GROUP: Duration = Duration::from_micros(100);
 /// Timeout for a member's response, so that an unresponsive member does not delay the others.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for an explanation, which may need a shard leader and accessRights from other SCLs.
+/// Timeout for explaining an access decision, which may need a shard leader and accessRights from other SCLs.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The status of the cluster.
@@ -148,7 +148,7 @@ impl ClusterQueries {
         }
     }
 
-    /// Returns whether an entity may do something, and why.
+    /// Returns whether the entity `from` may use `method` on `target`, and why.
     pub(crate) async fn explain(&self, scl: &Scl, from: &str, method: &str, target: &str) -> Response {
         let Some(method) = Method::from_str_name(method).filter(|method| *method != Method::Unspecified)
         else {

@@ -131,7 +131,8 @@ impl Recorder {
                     tapes.sort_by_key(|tape| tape.last_read);
                     tapes.remove(0);
                 }
-                // A page that was open during a restart of the edge continues from its last number.
+                // Start above `after`, because a browser that stayed open during an edge restart resumes from the last
+                // sequence number that it saw.
                 let next = now_ms().max(after + 1);
                 tapes.push(Tape { filter: filter.clone(), last_read: now, next, requests: VecDeque::new() });
                 Vec::new()

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use serde::Serialize;
 
-/// The header that requests a sign-in. A standard challenge would make the browser open its own dialog.
+/// Header that every API request from the frontend must carry. In a 401 response it requests a sign-in; a standard
+/// challenge would make the browser open its own dialog.
 pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("x-console");
 
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Response {

@@ -164,7 +164,7 @@ impl Check {
 struct Edge {
     client: Client,
     origin: String,
-    /// One of this SCL's authorities, if the edge's address is not one.
+    /// Host header to send: one of this SCL's authorities, if the edge's address is not among them.
     host: Option<String>,
     application: String,
     /// Options that set the connect timeout.

@@ -219,7 +219,7 @@ async fn open_session(
 
 async fn strangers(node: &NodeArguments, output: Output) -> Result<(), CtlError> {
     let (edges, _) = connected(node).await?;
-    // Each edge reports to several members, and a device may try several edges.
+    // Deduplicate the entries: each edge reports to several members, and a device may try several edges.
     let mut latest: BTreeMap<(String, String, String), RefusedDevice> = BTreeMap::new();
     let listed = edges.into_iter().filter_map(|edge| edge.report).flat_map(|report| report.refused_devices);
     for device in listed.filter(|device| !wakes::is_failure(device)) {

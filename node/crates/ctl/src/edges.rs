@@ -1,7 +1,7 @@
 //! `banyan ctl edges`: lists the cluster's edges with their request statistics.
 //!
-//! An edge reports to every member from which it receives deliveries, so one response is enough. All members are
-//! queried, because an edge may not reach all of them.
+//! An edge reports its statistics to every member from which it receives deliveries, so one member's response is
+//! usually enough. All members are queried anyway, because an edge may not reach all of them.
 
 use crate::{
     CtlError, NodeArguments, TIMEOUT,

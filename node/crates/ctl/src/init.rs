@@ -124,7 +124,8 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
     } else {
         arguments.initial_members.clone()
     };
-    // The first host is the public name. A single machine may have no name that devices can resolve.
+    // The first host becomes the SCL's public URI. Without one, use the loopback address, because a single machine may
+    // have no name that devices can resolve.
     let public_uri = match arguments.hosts.first().or(arguments.initial_members.first()) {
         Some(host) => format!("https://{}", address(host, HTTPS_PORT)),
         None => format!("http://{LOCAL_EDGE}"),
@@ -222,7 +223,7 @@ impl Machine {
             advertise = self.advertise,
             initial_members = shared.nodes,
         );
-        // The service package provides this file.
+        // Where the systemd services are installed, their package provides `PUBLIC_ROOTS`.
         let has_roots = self.home == Path::new(SERVICE_SETTINGS) || Path::new(PUBLIC_ROOTS).exists();
         let trusted = format!("{}trusted = \"{PUBLIC_ROOTS}\"", if has_roots { "" } else { "#" });
         let edge = format!(

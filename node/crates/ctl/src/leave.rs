@@ -82,8 +82,8 @@ pub(crate) async fn leave(
     }
 }
 
-/// Marks the members starting at `from` as leaving. Returns them, and the number of replicas and votes that they still
-/// hold.
+/// Marks the members starting at `from` as leaving. Returns them, and the number of replicas and metadata group votes
+/// that they still hold.
 async fn poll(from: &OrdinalAddress, node: &NodeArguments) -> Result<(Vec<NodeInfo>, u32), CtlError> {
     let mut members = place::directory(node).await?.members;
     members.retain(|member| from.begins(&member.address));

@@ -45,7 +45,7 @@ pub(crate) fn write(files: &[NewFile], folder_mode: u32) -> Result<(), NewFilesE
     }
     for (count, file) in files.iter().enumerate() {
         if let Err(source) = write_one(file, folder_mode) {
-            // Otherwise the next run would fail because the files exist.
+            // Remove the files written so far, or the next run would fail because they exist.
             files[..count].iter().for_each(|written| remove(&written.path));
             return Err(NewFilesError::Write { file: file.path.clone(), source });
         }

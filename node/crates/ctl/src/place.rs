@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A member that does not respond within this time counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(2);
-/// Number of polls for a split whose request got no response.
+/// Maximum number of polls to find out whether a split started, after its request got no response.
 const SPLIT_POLLS_MAX: usize = 25;
-/// Maximum number of redirects and retries. The first member names the metadata group's leader, which may have changed
-/// by then.
+/// Maximum number of redirects and retries of a placement request. The member given by `--node` redirects to the
+/// metadata group's leader, which may have changed by then.
 const ATTEMPTS_MAX: usize = 50;
 
 /// Shards of the cluster.
@@ -224,7 +224,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             let is_merged =
                 |state: &DirectoryState| at.is_some() && state.shards.iter().all(|one| one.shard != shard);
             let epoch = match place(&node, Kind::Merge(shard)).await {
-                // The request may have arrived, and the shard may be gone by now.
+                // The merge request may have arrived despite the error, so fail only if the shard has not been merged.
                 Err(error) if !is_merged(&directory(&node).await?) => return Err(error),
                 answer => answer.unwrap_or_default(),
             };
@@ -463,7 +463,7 @@ pub(crate) async fn call_leader(node: &NodeArguments, kind: Kind) -> Result<Plac
         let question = PlaceQuestion { kind: Some(kind.clone()) };
         let response = match at.within(TIMEOUT, async |mut admin| admin.place(question).await).await {
             Ok(response) => response,
-            // The leader stopped. The first member will learn who the next leader is.
+            // The leader stopped. Retry at the member given by `--node`, which will learn who the next leader is.
             Err(error) if at.node != node.node && is_safe_to_retry(&kind, &error) => {
                 at = node.clone();
                 sleep(POLL_INTERVAL).await;
@@ -547,7 +547,7 @@ mod tests {
         let member =
             |node: u64, address: &str| NodeInfo { node, address: address.to_owned(), ..Default::default() };
         DirectoryState {
-            // The fourth replaced the first.
+            // Member 4 replaced member 1 at the same address.
             members: vec![member(1, "a:1"), member(2, "b:1"), member(3, "c:1"), member(4, "a:1")],
             shards: vec![
                 ShardInfo { shard: 7, replicas: vec![1, 2, 3], ..Default::default() },

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf};
 
-/// The data commands, which share their options, and the operator's command.
+/// Subcommands to which a profile applies: the data commands, which share their options, and `ctl`.
 const FOR_DATA: [&str; 5] = ["ls", "get", "put", "tail", "rm"];
 const FOR_OPERATORS: &str = "ctl";
 /// Environment variable that selects a profile.

@@ -76,7 +76,7 @@ struct Group {
     last_term: u64,
     /// Last entry in that log that is known to be committed.
     committed_index: u64,
-    /// Number of later entries that were committed and that no survivor has.
+    /// Number of entries after `last_index` that are known to be committed but that no survivor has.
     surely_lost: u64,
     /// Unresponsive members that have a replica and are not declared lost.
     silent: Vec<Member>,
@@ -345,8 +345,8 @@ async fn act(
         surveys.iter().find_map(|survey| survey.directory.as_ref()).map_or(0, |state| state.cluster);
     let members: Vec<NodeArguments> =
         surveys.iter().filter_map(|survey| Some(node.at(&survey.node.as_ref()?.address))).collect();
-    // First check that all members agree: a member that only some have marked as lost could form a quorum with the
-    // others when it returns.
+    // Do a dry run first, to check that every survivor agrees: a member that only some survivors have marked as lost
+    // could form a quorum with the rest when it returns.
     for only_ask in [true, false] {
         for member in &members {
             let request = GiveUpRequest { cluster, nodes: lost_nodes.iter().copied().collect(), only_ask };

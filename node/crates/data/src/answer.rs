@@ -62,7 +62,8 @@ impl Answer<'_> {
     /// Returns the next rows of a JSON Lines response; `None` at the end.
     pub(crate) async fn rows(&mut self) -> Result<Option<Vec<Row>>, DataError> {
         let mut is_whole = false;
-        // A line with an error cause is not a row; keep reading until the error that follows it.
+        // Before an edge aborts a response, it sends the cause as a last line. That line is not a row, so keep reading
+        // until the stream fails.
         while !is_whole && (self.rest.len() < PART || cause(&self.last).is_some()) {
             match self.next().await? {
                 Some(part) => self.rest.extend_from_slice(&part),

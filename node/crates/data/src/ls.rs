@@ -54,7 +54,8 @@ impl Ls {
             let name = &entries[rows.len()].name;
             let mut row = match outcome {
                 Ok(row) => row,
-                // Only an aborted response concerns a single container; otherwise the edge itself is unreachable.
+                // An aborted response affects only this container. Any other send error means that the edge is
+                // unreachable, which fails the command.
                 Err(DataError::Silent { edge, source }) if !matches!(source, SendError::Answer(_)) => {
                     return Err(DataError::Silent { edge, source });
                 }

@@ -20,7 +20,8 @@ use tokio::time::sleep;
 
 /// Polling interval while the container does not exist.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Number of existing readings to print after such a wait, because they may have arrived between two polls.
+/// Number of existing readings to print after waiting for the container, because readings may have arrived between its
+/// creation and the next poll.
 const WAITED_FOR: u64 = 1_000;
 /// Columns in CSV.
 const COLUMNS: [&str; 4] = ["time", "name", "value", "unit"];
@@ -92,7 +93,7 @@ impl Tail {
             rows.extend(page);
         }
         rows.reverse();
-        // Readings with the same timestamp were already in order.
+        // Readings with the same timestamp were already in the right order, so undo the reversal among them.
         let time = |row: &Row| row.get("time").map(|time| time.get().to_owned());
         rows.chunk_by_mut(|one, next| time(one) == time(next)).for_each(<[Row]>::reverse);
         Ok(rows)

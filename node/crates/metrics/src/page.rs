@@ -117,7 +117,8 @@ impl Page<'_> {
         })
     }
 
-    /// Writes the counters declared with [`counters!`](crate::counters), under the label that their values belong to.
+    /// Writes the counters declared with [`counters!`](crate::counters) as one metric, in which `label` distinguishes
+    /// them.
     ///
     /// # Errors
     /// As [`Page::gauge`].

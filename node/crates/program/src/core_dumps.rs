@@ -10,7 +10,8 @@ pub fn off() {
     if let Err(failure) = setrlimit(Resource::Core, none) {
         warn!(%failure, "failed to limit the size of core dumps");
     }
-    // The limit does not apply if the system pipes core dumps to a handler.
+    // The size limit does not apply if the system pipes core dumps to a handler, so also mark the process as not
+    // dumpable.
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{DumpableBehavior, set_dumpable_behavior};

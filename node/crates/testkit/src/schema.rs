@@ -41,7 +41,7 @@ fn validate(validator: &Path, edition: &str, files: &[PathBuf]) -> Vec<String> {
     let output = output.expect("the validator is executable");
     assert!(matches!(output.status.code(), Some(0 | 1)), "{}", String::from_utf8_lossy(&output.stderr));
 
-    // Each file has one line, and indented ones with details.
+    // The validator prints one line per file, followed by indented lines with details.
     let mut violations: Vec<String> = Vec::new();
     for line in String::from_utf8_lossy(&output.stdout).lines().filter(|line| !line.ends_with("> valid")) {
         match violations.last_mut() {

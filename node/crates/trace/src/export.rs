@@ -32,7 +32,8 @@ pub enum StartError {
     /// The sampling ratio for external requests is invalid.
     #[error("{SHARE} is {0:?}, not a ratio between 0 and 1")]
     Share(String),
-    /// Only plain gRPC is supported, because a collector runs next to its processes.
+    /// The collector address is invalid. Only plaintext gRPC is supported, because the collector is expected to run
+    /// next to the traced processes.
     #[error("{0} is not a valid collector address (expected http://HOST:PORT)")]
     Endpoint(String),
     /// The exporter could not be created.
@@ -60,7 +61,7 @@ pub fn start(program: &'static str) -> Result<Option<ExportGuard>, StartError> {
     // The exporter reads other variables itself.
     let exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint).build()?;
     let mut processor = BatchSpanProcessor::builder(exporter).build();
-    // OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES take precedence over this.
+    // OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES take precedence over the binary's name as the service name.
     let mut resource = Resource::builder();
     if variable("OTEL_SERVICE_NAME").is_none() {
         resource = resource.with_service_name(program);
@@ -105,7 +106,7 @@ fn read_settings(variable: &dyn Fn(&str) -> Option<String>) -> ExportSettings {
             .ignored
             .push(format!("{} is {protocol:?}, but only grpc is supported; using grpc", PROTOCOL[1]));
     }
-    // Collectors accept OTLP over HTTP on the first port, and over gRPC on the second.
+    // Collectors accept OTLP over HTTP on port 4318, and over gRPC on port 4317.
     let by_http = endpoint.trim_end_matches('/').strip_suffix(":4318");
     settings.endpoint = Some(match by_http.filter(|_| protocol != "grpc") {
         Some(host) => format!("{host}:4317"),

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 /// Width at which prose is wrapped.
 const COLUMNS: usize = 100;
-/// Headers that belong to the binding and are shown; the others are plain HTTP.
+/// Headers that are shown because they belong to the ETSI M2M HTTP binding; the others are plain HTTP.
 const SHOWN: [header::HeaderName; 5] =
     [header::LOCATION, header::CONTENT_TYPE, header::ETAG, header::ALLOW, header::RETRY_AFTER];
 

@@ -242,7 +242,8 @@ impl StepRunner {
             .header(header::USER_AGENT, "banyan-demo");
         builder = match request.content_type {
             Some(media_type) => builder.header(header::CONTENT_TYPE, media_type),
-            // Device content is returned in its original type: text if only the content is requested.
+            // Also accept other types: a request for only the content of an instance returns it in its original media
+            // type, which is text here.
             None => builder.header(header::ACCEPT, "application/xml, */*;q=0.5"),
         };
         let request = builder

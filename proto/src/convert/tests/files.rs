@@ -69,7 +69,8 @@ fn released() -> BTreeMap<String, String> {
     lines.filter_map(|line| line.split_once(' ')).map(|(a, b)| (a.to_owned(), b.to_owned())).collect()
 }
 
-/// Returns the changes in files of published releases.
+/// Returns a message for each published release whose golden files are changed or missing, and for each directory of an
+/// unpublished release other than `this`.
 fn changed(
     released: &BTreeMap<String, String>,
     dirs: &BTreeMap<String, BTreeMap<String, String>>,

@@ -231,7 +231,7 @@ fn request(body: Body) -> RequestPrimitive {
     RequestPrimitive { body, ..RequestPrimitive::new(Method::Create, target, entity) }
 }
 
-/// Returns the stored message that nests a representation deepest.
+/// Wraps a representation in an outbox record, the stored message that nests it most deeply.
 fn promise(representation: banyan_model::Representation) -> Record {
     Record::Outbox(OutboxEntry {
         queue: Path::default(),

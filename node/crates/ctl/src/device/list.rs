@@ -75,7 +75,8 @@ async fn row(tree: &Tree, scl: String) -> Result<Option<Row>, CtlError> {
     let mgmt_objs = mgmt_objs(&scl);
     let described = tree.retrieve(&mgmt_objs.child(DEVICE_INFO)).await?;
     if described.is_none() {
-        // A device that has not had a session is recognized by the attribute that `device add` wrote.
+        // A device that has never had a session has no description. Recognize it by the mgmtProtocolType that
+        // `device add` wrote.
         let stored = tree.retrieve(&mgmt_objs.parent().unwrap_or_default()).await?;
         if stored.is_none_or(|stored| stored.get("mgmtProtocolType").is_none()) {
             return Ok(None);

@@ -81,7 +81,7 @@ impl Api {
             let bytes = BASE64_STANDARD.decode(value.as_str()?).ok()?;
             Some((key.clone(), String::from_utf8(bytes).ok()?))
         };
-        // Entries that are not text were not created here.
+        // Skip entries that are not UTF-8; this command writes only text.
         Ok(Some(data.filter_map(entry).collect()))
     }
 

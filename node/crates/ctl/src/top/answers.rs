@@ -46,8 +46,8 @@ impl ClusterResponses {
         }
     }
 
-    /// Returns the addresses to poll next: those from the command line, and those of all members that they do not
-    /// reach.
+    /// Returns the addresses to poll next: those from the command line, and the address of every member that is not
+    /// reached through one of them.
     pub(super) fn addresses_to_poll(&self) -> BTreeSet<String> {
         self.addresses().cloned().collect()
     }
@@ -84,9 +84,10 @@ impl ClusterResponses {
         self.forget_reached(&address);
         self.reached.entry(node).or_default().insert(address.clone());
         self.lines.insert(address, AddressOutcome { node: Some(node), failed: None });
-        // `of` uses binary search.
+        // The function `of` finds a group by binary search.
         status.groups.sort_by_key(|group| group.group);
-        // Keep one copy of the cluster metadata: the newest, or that of another cluster at the same addresses.
+        // Keep one copy of the cluster metadata. Replace it unless the response has an older epoch of the same cluster;
+        // a different cluster may now run at these addresses.
         let previous = self.directory.as_ref().map(|known| (known.cluster, known.epoch));
         if let Some(directory) = status.directory.take()
             && previous

@@ -23,7 +23,7 @@ use std::{
 
 const KEYS: u64 = 1 << 32;
 
-/// Hundreds of entries per second.
+/// Returns a group's simulated load, in hundreds of log entries per second.
 fn load(group: u64) -> u64 {
     if group == KEYS { 0 } else { group }
 }

@@ -92,7 +92,7 @@ impl<'a> LiveReadings<'a> {
     async fn reconnect(&mut self) -> Result<(), DataError> {
         match self.connect().await {
             Ok(()) => self.has_trouble = false,
-            // During an upgrade the next edge may be a newer one.
+            // Also retry if this edge lacks live streams: during an upgrade, the next attempt may reach a newer edge.
             Err(error)
                 if error.exit_code() == 3
                     || matches!(error, DataError::Refused { status: NOT_ACCEPTABLE, .. }) =>

@@ -131,7 +131,8 @@ impl Connection {
         Ok(id)
     }
 
-    /// Waits for this response to the client's last packet. Deliveries may come before it.
+    /// Waits for the response to the client's last packet, and checks its first byte and body. Messages from the server
+    /// may arrive before it.
     async fn expect(&mut self, first: u8, body: &[u8]) -> io::Result<()> {
         loop {
             if let Some(received) = self.handle_packet().await? {

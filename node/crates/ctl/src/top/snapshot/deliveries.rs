@@ -4,7 +4,7 @@ use super::SnapshotSource;
 use crate::top::table::{Column, Row, Table, column, count, figure, text};
 use banyan_proto::v1::{NodeInfo, NodeStatus};
 
-/// The columns; results are named as in the metric.
+/// The table's columns. The outcome columns are named after the `result` label of `banyan_deliveries_total`.
 const COLUMNS: &[Column] = &[
     column("NODE", 0),
     column("EDGES", 2),
