@@ -83,7 +83,7 @@ struct Services {
 /// Executes the nodes' delivery jobs for peers that this edge can reach.
 struct DeliveryHandler {
     services: Arc<Services>,
-    /// For observers over plain UDP whose edge is gone.
+    /// The plain UDP server and socket, used to take over observers whose edge is gone.
     plain: Option<(Arc<Server>, Arc<UdpSocket>)>,
 }
 

@@ -146,7 +146,8 @@ fn is_name_char(c: char) -> bool {
         || matches!(c, '-' | '.' | '0'..='9' | '\u{B7}' | '\u{300}'..='\u{36F}' | '\u{203F}'..='\u{2040}')
 }
 
-/// Decodes the standard alphabet; white space is removed first, since ONG breaks lines at 76 characters.
+/// Decodes standard Base64. White space is removed first, because Actility's ONG implementation breaks lines at 76
+/// characters.
 pub(crate) fn base64(text: &str) -> Result<Vec<u8>, Reason> {
     let decoded = if text.contains(is_space) {
         BASE64.decode(text.split(is_space).collect::<String>())

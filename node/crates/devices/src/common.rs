@@ -26,7 +26,7 @@ use http::{StatusCode, header};
 
 /// Retry-After for a session that cannot start, in seconds.
 const RETRY_AFTER: u32 = 30;
-/// Number of the change that sets a device's connection request credentials.
+/// The `Change::number` reserved for setting a device's connection request credentials.
 pub(crate) const CREDENTIALS: u64 = 0;
 /// Prefix of the address of a device behind NAT, as stored in the tree.
 pub(crate) const DATAGRAM_SCHEME: &str = "udp://";

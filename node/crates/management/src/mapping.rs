@@ -70,7 +70,7 @@ pub struct Object {
     /// Path of the object in the device.
     pub path: String,
     /// The table instance that the object represents, relative to the root: `WiFi.Radio.1`. Empty if the device has
-    /// only one.
+    /// only one object of this type.
     pub instance: String,
     /// Names and values.
     pub attributes: Vec<(String, String)>,

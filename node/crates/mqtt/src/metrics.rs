@@ -28,7 +28,7 @@ counters! {
     /// Messages by result.
     pub(crate) struct MessageCounters {
         stored = "stored",
-        /// Retained, and equal to the newest value.
+        /// A duplicate, such as a retained message that equals the container's newest value.
         repeated = "repeated",
         /// Acknowledged and dropped on purpose.
         ignored = "ignored",

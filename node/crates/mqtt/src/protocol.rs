@@ -167,7 +167,8 @@ impl From<Refusal> for MessageRefusal {
                 RefusalCause::Right
             }
             StatusCode::PayloadTooLarge => RefusalCause::Quota,
-            // A message always has content, so only its size can be wrong: the limit of the SCL, or maxByteSize.
+            // A message always has content, so an error about the content means that it exceeds the SCL's size limit or
+            // maxByteSize.
             StatusCode::BadRequest if info.starts_with("content: ") => RefusalCause::Quota,
             _ => RefusalCause::Other,
         };

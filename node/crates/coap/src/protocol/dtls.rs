@@ -49,7 +49,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(2 * 24 * 3_600);
 /// been lost.
 const CANDIDATES_MAX: usize = 16;
 const LOST_MAX: u64 = 64;
-/// When the listener is full, an identity with more than one in this many sessions loses its own sessions first.
+/// When the listener is full, an identity that holds more than `1 / IDENTITY_SHARE` of the sessions loses its own
+/// sessions first.
 const IDENTITY_SHARE: usize = 4;
 /// Interval at which the sessions of expired keys are closed.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ pub struct DtlsListener {
     context: Context,
     keys: Arc<dyn PskLookup>,
     cookies: Challenges,
-    /// Per-network rate limits for handshakes and session searches.
+    /// Per-network rate limits for handshakes, and for searching the session of a record from an unknown port.
     rates: Option<Rates>,
     sessions_max: usize,
     gauge: Gauge,

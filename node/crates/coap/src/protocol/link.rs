@@ -21,8 +21,8 @@ use tokio::{sync::oneshot, time::timeout};
 
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 const TRANSMISSIONS: usize = 5;
-/// The part of the byte allowance for an unverified address that an outgoing message may use, including
-/// retransmissions. The rest is reserved for the response to the request that caused the message.
+/// Maximum number of bytes that an outgoing message to an unverified address may use, including retransmissions. The
+/// rest of `UNPROVED_BYTES_MAX` is reserved for the response to the request that caused the message.
 const UNPROVED_SHARE: usize = 84;
 /// A Reset echoes the 16-bit id of a ping, so two pings give a proof that is infeasible to guess.
 const PINGS: usize = 2;
@@ -187,7 +187,7 @@ impl Link {
             let acknowledgement = tokio::select! {
                 biased;
                 response = &mut response => {
-                    // Only the peer knew the token.
+                    // Only the peer knew the token, so the response verifies its address.
                     self.add_proof();
                     return response.map_err(|_| LinkError::Closed);
                 }

@@ -80,7 +80,7 @@ pub fn proxy_uri(request: &Message) -> Option<String> {
 pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
     let bad = |why: String| Message::diagnostic(Code::BAD_REQUEST, why);
     let mut request = Request::new(message.payload.clone());
-    // The request has no Host header, which only this version allows.
+    // The request has no Host header, which only HTTP/1.0 allows.
     *request.version_mut() = Version::HTTP_10;
     *request.method_mut() = match message.code {
         Code::GET => Method::GET,
@@ -112,7 +112,7 @@ pub fn to_http(message: &Message) -> Result<Request<Bytes>, Message> {
     let is_onem2m = fields.iter().any(|(name, _)| name == "x-m2m-ri");
     for parameter in &parameters {
         match parameter.split_once('=') {
-            // Non-blocking requests are all POST (TS-0008 6.2.1).
+            // oneM2M sends every non-blocking request as a POST, with the operation in `op` (TS-0008 6.2.1).
             Some(("op", operation)) if is_onem2m && message.code == Code::POST => {
                 *request.method_mut() = match operation {
                     "1" | "5" => Method::POST,

@@ -40,7 +40,8 @@ impl Identity for LinkIdentity {
     }
 
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
-        // An address does not expire, and an expired key closes its whole session.
+        // No credential has to be watched: a source address does not expire, and an expired key closes its whole DTLS
+        // session.
         if claims.headers.is_some_and(|headers| headers.contains_key(PROVED)) {
             return CredentialRef::default();
         }

@@ -8,7 +8,7 @@ use banyan_edge_core::{
 use banyan_model::Entity;
 use futures_util::future::BoxFuture;
 
-/// A device management protocol over CoAP, before the cluster is known.
+/// A device management protocol over CoAP, in its state before the edge has connected to the cluster.
 pub trait Management: Send + Sync {
     /// Returns true if the request is for this protocol and not for the resource tree.
     fn handles(&self, request: &Message) -> bool;

@@ -1,9 +1,9 @@
 //! Observe (RFC 7641), stored as a subscription in the tree so that it survives the loss of an edge.
 //!
-//! The subscription's contact specifies the observed resource. Notifications go to the edge that holds the observer,
-//! which reads the resource on the observer's behalf and sends a confirmable message. If no edge holds the observer,
-//! any edge can resume over plain UDP. After a DTLS session closes, notifications wait some minutes for the device to
-//! observe again.
+//! The subscription's contact specifies the observed resource. A node sends each notification as a *delivery job* to
+//! the edge that holds the observer, which reads the resource on the observer's behalf and sends a confirmable message.
+//! If no edge holds the observer, any edge can resume the observation over plain UDP. After a DTLS session closes,
+//! notifications wait some minutes for the device to observe again.
 
 mod absences;
 mod contact;
@@ -40,7 +40,8 @@ const OBSERVERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than
 const FRESH_SECONDS: u32 = 300;
 /// Maximum number of path segments between a resource and its attribute.
 const ATTRIBUTE_DEPTH: usize = 3;
-/// One in this many egress slots may wait for the acknowledgement of an observer.
+/// The divisor of `egress.slots` that gives the maximum number of delivery jobs that may wait for an observer's
+/// acknowledgement.
 const WAITING_SHARE: usize = 4;
 /// Interval at which the observers of closed sessions and connections are removed.
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
@@ -111,7 +112,8 @@ impl Observers {
                 }
                 Err(excess) => return too_many_requests(*excess).into(),
             };
-        // The owner of the resource can read the contact, and could guess a password from its reference.
+        // The owner of the resource can read the contact, and could guess a password from a credential reference stored
+        // there.
         let contact = contact.of(&entity, (!has_password).then_some(&credential));
         let instances = instances_of(&target);
         // Read before the response, so that no instance is missed between the response and the subscription.
@@ -232,7 +234,8 @@ impl Observers {
         is_current && observations.pop(&key).is_some()
     }
 
-    /// Stops an observation and deletes its subscription. If that fails, the entry stays, and the next job ends the subscription.
+    /// Stops an observation and deletes its subscription. If the deletion fails, the observation stays in the table,
+    /// and the next delivery job ends the subscription.
     async fn end(&self, observation: &Arc<Observation>) {
         observation.stop.cancel();
         let Some(subscription) = observation.subscription.lock().clone() else { return };

@@ -78,7 +78,8 @@ impl Tree {
         }
     }
 
-    /// Returns true if the settings identify the peer as a device that has been removed. The cluster revokes its own keys.
+    /// Returns true if the peer's key or address in the settings belongs to a device that has been removed. Keys stored
+    /// in the cluster are not checked, because the cluster revokes them.
     pub(super) async fn is_removed(&self, link: &Link) -> Result<bool, RequestError> {
         let is_listed = link.owner().is_none_or(|owner| owner.origin.is_none());
         let entity = is_listed.then(|| self.proved_entity(link)).flatten();
@@ -88,7 +89,8 @@ impl Tree {
         }
     }
 
-    /// Returns true if a plain peer may act as an entity without a credential: the edge is open, or knows the address.
+    /// Returns true if a plain peer may act as an entity without a credential: the edge is in open mode, or maps the
+    /// peer's address to the entity.
     pub(super) fn needs_no_credential(&self, link: &Link, entity: &Entity) -> bool {
         !self.identity.is_proved() || self.proved_entity(link).as_ref() == Some(entity)
     }

@@ -121,7 +121,7 @@ fn fields(owner: &str, members: Members<'_>, fields: Fields) -> Result<Collector
 fn repeated_nodes<'a>(name: &str, node: Node<'a>, field: &FieldDef) -> Result<Vec<Node<'a>>, Refusal> {
     match node {
         Node::Array(items) if field.max != Some(1) => Ok(items),
-        // A wrapper must be an object, so its own parser rejects the array.
+        // This shape must be an object, so its own parser rejects the array.
         Node::Array(_) if !is_object(field.shape) => {
             Err(reject(name, "expected a single value, found an array"))
         }

@@ -69,7 +69,7 @@ impl Dialect<'_> {
             // A published client library misspells `cnf` as `cnt`, and its server ignored the attribute.
             attributes.remove("cnt");
         }
-        // An unnamed instance is stored like an ETSI M2M instance, at no extra cost.
+        // An unnamed instance needs no oneM2M type attribute, so it takes no more space than an ETSI M2M instance.
         if number != number::INSTANCE || name.is_some() {
             resource.set(extra::TYPE, Value::Long(number.into()));
         }

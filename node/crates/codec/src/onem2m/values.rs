@@ -37,7 +37,7 @@ impl Dialect<'_> {
         self.items(name, value)?.iter().map(|item| self.number(name, item)).collect()
     }
 
-    /// Parses a duration into milliseconds: `PT60S`, or a number of seconds, which another server uses.
+    /// Parses a duration into milliseconds: `PT60S`, or a number of seconds, which another oneM2M implementation uses.
     pub(super) fn millis(&self, name: &str, value: &Json) -> Result<i64, Refusal> {
         let duration = value
             .as_str()

@@ -15,7 +15,7 @@ pub struct NewBatch {
     pub media_type: String,
     /// Number of readings. 0 for any other content.
     pub count: usize,
-    /// Set unless every reading has the arrival time.
+    /// Times of the oldest and the newest reading; `None` if every reading has the arrival time.
     pub span: Option<MeasuredSpan>,
 }
 

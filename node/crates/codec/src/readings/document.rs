@@ -43,7 +43,7 @@ impl JsonKind {
 fn is_document_name(name: &str) -> bool {
     const INSTANCE: &str = "contentinstance";
     let letters = name.chars().filter(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase());
-    // Longer names cannot be within the edit distance.
+    // A longer name cannot be a misspelling of `contentInstance`, so truncating it does not change the result.
     let letters: String = letters.take(2 * INSTANCE.len()).collect();
     matches!(schema::root(name), Some(Root::Resource(_) | Root::Message(_)))
         || strsim::damerau_levenshtein(&letters, INSTANCE) <= 2

@@ -213,7 +213,7 @@ impl Logins {
             if *is_new_password {
                 self.registry.confirm(key, source).await.map_err(cluster_unavailable)?;
             }
-            // A removed device has no keys.
+            // Removing a device deletes its keys, so no separate check for removal is needed.
             return Ok(true);
         }
         let is_removed = self.is_removed(device).await?;

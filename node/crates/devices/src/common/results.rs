@@ -109,7 +109,8 @@ impl ResultRecorder {
                 Outcome::Changed(number, result) => {
                     let fault = result.err().map(|fault| format!("{} {}", fault.code, fault.text));
                     if fault.is_some() {
-                        // The request for a rejected change writes nothing to the tree.
+                        // The application's request does not write a rejected change to the tree, so do not wait for
+                        // that write.
                         state.changes.retain(|change| change.number != number);
                     }
                     self.report_change(&mgmt_objs, number, fault, String::new()).await;

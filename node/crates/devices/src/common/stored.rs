@@ -61,7 +61,8 @@ impl TreeClient<'_> {
                     representation.set(name, value.clone());
                 }
             }
-            // Use an operation, because an UPDATE request would be forwarded to the device.
+            // Write to the tree directly with an `Operation`, because an UPDATE request would be forwarded to the
+            // device.
             let operation = Operation::Update {
                 path: object.path.clone(),
                 representation,

@@ -18,7 +18,8 @@ use tracing::warn;
 /// Commands that are created once for every device: name and `cmdType`.
 const COMMANDS: [(&str, &str); 4] =
     [("reboot", "REBOOT"), ("reset", "RESET"), ("download", "DOWNLOAD"), ("changeSoftware", "CHANGEDUSTATE")];
-/// Parameters types, each with the management object that contains it and its action type.
+/// The types of parameters resources, each with the type of the management object that contains it and the type of its
+/// action.
 const PARTS: [(&str, &str, Option<&str>); 4] = [
     ("capabilityInstance", "etsiDeviceCapability", Some("capabilityAction")),
     ("batteryInstance", "etsiBattery", None),
@@ -288,7 +289,7 @@ fn references(representation: &Representation) -> impl Iterator<Item = &str> {
 /// Returns the name of an object's resource: `etsiDeviceInfo` is `deviceInfo`.
 fn name(kind: &str) -> String {
     let name = match kind.strip_prefix("etsi").unwrap_or(kind) {
-        // `reboot` is the command.
+        // The name `reboot` is already taken by the command.
         "Reboot" => "Restart",
         name => name,
     };

@@ -57,8 +57,8 @@ pub(crate) struct SessionReport {
 pub(crate) struct ObjectUpdate {
     pub(crate) object: WantedObject,
     pub(crate) report: ObjectReport,
-    /// Parameters that an application's request is writing concurrently. That write must come first, because it would
-    /// remove the other parameters.
+    /// Parameters that an application's request is writing to the tree concurrently. That write must precede the
+    /// report, because it would otherwise remove the other reported parameters.
     pub(crate) changed_values: Vec<(String, String)>,
 }
 

@@ -105,7 +105,8 @@ impl<'a> Lwm2mSession<'a> {
         self.state = state.map_err(|error| SessionError::Tree(error.to_string()))?;
         self.trace = Trace::take(&mut self.state.changes);
         let has_registered = self.needs.description;
-        // A plain wake request waits for a sign of life. A device without an address has not been described yet.
+        // An empty change only wakes the device, and its requester waits for a response from the device. A device
+        // without a trigger address has not been described yet.
         let is_woken = !self.trace.change_numbers.is_empty() || self.state.changes.iter().any(is_empty);
         let lacks_address = self.state.trigger_address.is_none() && self.device.path.segments().len() == 2;
         if has_registered || is_woken || lacks_address {
@@ -237,7 +238,7 @@ impl<'a> Lwm2mSession<'a> {
                 .flat_map(|change| &change.parameters)
                 .any(|(name, _)| name.starts_with(original))
         };
-        // Skip changed objects, which the request that changed them writes.
+        // Skip objects that an application has changed, because its request writes them to the tree.
         let mut wanted = self.state.objects.clone();
         wanted.retain(|object| (self.needs.objects || !object.is_filled) && !is_changed(&object.original));
         for object in wanted {

@@ -59,7 +59,8 @@ fn a_device_is_observed_again_after_each_registration() {
         device.state().observations.clear();
         device.state().set(TEMPERATURE, 7.5);
         assert_eq!(device.register("").await, Code::CREATED);
-        // The server does not order a notification after an Observe response that it is still storing.
+        // Wait first, because the server may store a notification before an earlier Observe response that it is still
+        // storing.
         scl.wait_for_temperature("forgetful", 7.5).await;
         device.state().change(TEMPERATURE, 8.5);
         scl.wait_for_temperature("forgetful", 8.5).await;

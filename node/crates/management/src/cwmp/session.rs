@@ -293,7 +293,7 @@ impl Session {
         self.outcomes.push(Outcome::Added { key, object, fault });
     }
 
-    /// Puts an RPC at the front of the current queue.
+    /// Puts an RPC at the front of the queue that the outstanding RPC came from.
     fn enqueue_front(&mut self, question: PendingRpc) {
         let questions = if self.is_describing { &mut self.descriptions } else { &mut self.questions };
         questions.push_front(question);

@@ -327,7 +327,8 @@ impl Connection {
         self.window.sent()
     }
 
-    /// Returns how many of the delivered messages are settled, counted up to the oldest unsettled one.
+    /// Returns how many of the delivered messages are settled (acknowledged or dropped), counted up to the oldest
+    /// unsettled one.
     pub fn settled(&self) -> u64 {
         self.window.settled()
     }

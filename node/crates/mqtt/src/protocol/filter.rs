@@ -162,7 +162,7 @@ fn scopes(own: Option<&[String]>, levels: &[String]) -> Result<Vec<Path>, &'stat
             Ok(vec![container(&["applications", application], containers)])
         }
         ([first, ..], _) if first.starts_with('$') => Err("must not start with $, except for $apps/"),
-        // The SCL has its own containers, whose topics have one level.
+        // The client is the operator. For it, topics with one level map to the containers of sclBase.
         (_, Some([])) => {
             let of_scl = levels.len() == 1 || levels.len() == 2 && levels[1] == "#";
             let of_applications = levels.len() > 1 || levels[0] == "#";
@@ -343,7 +343,7 @@ mod tests {
             ("v1/devices/me/telemetry", "telemetry", Some("telemetry")),
             ("old/x/y", "old/#", Some("old/x/y")),
             ("old/x/y", "$apps/archive/#", Some("$apps/archive/x/y")),
-            // A level is lost, so only a subscription without wildcards can name the topic.
+            // The rule drops a topic level, so only a subscription without wildcards can receive the original topic.
             (
                 "application/7/device/a0/event/up",
                 "application/7/device/a0/event/up",

@@ -97,7 +97,7 @@ impl TopicRules {
             ([first, ..], _) if first.starts_with('$') => {
                 return invalid("must not start with $, except for $apps/");
             }
-            // The SCL has its own containers.
+            // For the operator, a topic with one level maps to a container of sclBase.
             (containers @ [_], Some([])) => (Vec::new(), containers),
             ([application, containers @ ..], Some([])) => (vec!["applications", *application], containers),
             (containers, Some([collection, name])) => (vec![collection.as_str(), name.as_str()], containers),

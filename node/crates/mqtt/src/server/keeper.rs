@@ -1,4 +1,5 @@
-//! Keeps the persistent session of one connection up to date in the tree.
+//! Keeps the persistent session of one connection up to date in the tree. The module `kept` defines the stored form: a
+//! *document* with the subscriptions, and an *amendment* with the changes since the document was written.
 
 use super::{
     kept::{AMENDED_FROM, Amendment, Document, ForeignWrite, KeptSubscription, SessionLocation, Watch},
@@ -31,7 +32,7 @@ pub(super) struct SessionStore {
     saving: Option<BoxFuture<'static, Saved>>,
     saved_at: Instant,
     kept_at: Option<Instant>,
-    /// The number of messages that were settled when the document was created.
+    /// The number of messages that the client had acknowledged when the latest document was built.
     settled: u64,
     /// Revision of the latest document.
     revision: u64,
@@ -115,7 +116,8 @@ impl SessionStore {
                 return Vec::new();
             }
         };
-        // Marked as not connected, so that if this attempt fails, the next one need not wait for it to close.
+        // The new document is marked as not connected, so that if this attempt fails, the next one need not wait for
+        // this connection to close.
         let own = Document {
             connection: self.place.connection,
             is_connected: false,
@@ -181,7 +183,8 @@ impl SessionStore {
         if result.is_err() {
             self.document_size = 0;
             if is_amendment {
-                // A quota may forbid another container. The document does not need one.
+                // A quota may forbid the amendment's container, so fall back to storing the whole document, which needs
+                // no extra container.
                 self.is_amendment_kept = false;
                 self.has_changed = true;
                 self.unconfirmed.extend(confirmed);

@@ -1,9 +1,9 @@
 //! Persistent sessions (docs/decisions/0072).
 //!
-//! Nothing is queued, because the containers store the messages. A session is a document with the subscriptions and
-//! their positions. It is stored in the subtree of the client's entity, below a container to which no topic maps, so
-//! any edge can resume it. Recent changes to a large session are stored next to the document, as an [`Amendment`]
-//! (docs/decisions/0084).
+//! Nothing is queued, because the containers store the messages. A session is a document with the subscriptions and the
+//! positions of their *sources* (a source is a watch on one subtree). It is stored in the subtree of the client's
+//! entity, below a container to which no topic maps, so any edge can resume it. Recent changes to a large session are
+//! stored next to the document, as an [`Amendment`] (docs/decisions/0084).
 
 use super::{
     progress::{Checkpoint, MessagePosition},
@@ -77,7 +77,7 @@ pub(super) struct KeptSubscription {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct KeptSource {
     scope: String,
-    /// Keyed by the last slot of each range.
+    /// For each slot range, identified by its last slot, the time up to which the client has received all messages.
     times_ms: Vec<(u64, i64)>,
     seen: Vec<SeenMessage>,
     sent_until_ms: Option<i64>,
@@ -399,7 +399,7 @@ mod tests {
         assert!(matches!(read.beginning(&scope), StartPoint::After(found) if found == checkpoint));
         assert!(matches!(read.beginning(&Path::scl_base()), StartPoint::Next));
 
-        // Week-old commands are of no use to a subscription that may miss messages.
+        // A QoS 0 subscription may miss messages, so it does not resume with old ones, such as week-old commands.
         let fleeting = Subscription { qos: QoS::AtMostOnce, ..subscription };
         let kept = KeptSubscription::new(&fleeting, [(&scope, &checkpoint)].into_iter());
         assert!(matches!(kept.beginning(&scope), StartPoint::Next));

@@ -1,4 +1,5 @@
-//! Tracks which messages of one source have reached the client, so that its next connection resumes from there.
+//! Tracks which messages of one source (a watch on one subtree) have reached the client, so that its next connection
+//! resumes from there.
 
 use banyan_client::observe::{Arrival, Position};
 use banyan_model::{Path, Timestamp};
@@ -33,9 +34,10 @@ pub(super) struct Progress {
     checkpoint: Checkpoint,
     /// Messages that the client has not acknowledged, by their number on the connection.
     under_way: VecDeque<(u64, Path, MessagePosition)>,
-    /// The next position, and the number of the message with which it is reached.
+    /// The position that the checkpoint advances to next, and the number of messages that the client must have
+    /// acknowledged for that.
     next: Option<(u64, Position)>,
-    /// The newest position.
+    /// The newest position after `next`, in the same form. Positions in between are skipped.
     last: Option<(u64, Position)>,
 }
 

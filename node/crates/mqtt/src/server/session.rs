@@ -48,7 +48,8 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// TCP keepalive interval for clients without an MQTT keep-alive. Mobile networks drop idle connections.
 const PROBE_EVERY: Duration = Duration::from_secs(120);
-/// Maximum number of containers per connection whose first retained message is compared with the newest value.
+/// Maximum number of containers per connection whose first retained message is compared with the newest stored value,
+/// to detect a resent duplicate.
 const COMPARISONS_MAX: usize = 10_000;
 
 /// Serves a connection.
@@ -283,7 +284,7 @@ impl Session {
             }
             last = reading;
             let step = tokio::select! {
-                // Checked first, so that nothing is delivered after it.
+                // The credential is checked first, so that nothing is delivered after it has become invalid.
                 biased;
                 () = &mut credential_ended => {
                     self.service.report(&self.sender, "", CREDENTIAL_ENDED);

@@ -64,7 +64,8 @@ struct SourceKey {
     end: CancellationToken,
     /// True for a source that ends after the retained messages, because the subscription has another one for new messages.
     is_extra: bool,
-    /// The entity's share of the watches, which is returned when the last source with this key ends.
+    /// The permits that count these watches against the entity's limit. They are released when the last source with
+    /// this key ends.
     _permits: Arc<[FairPermit]>,
 }
 
@@ -258,8 +259,8 @@ impl Subscriptions {
         let sender = Arc::clone(sender);
         let opening = async move {
             if id.is_some() {
-                // Each filter searches for retained messages, so each counts as a request. One that is rejected here does not,
-                // but the packet counts at least once.
+                // Each accepted filter searches for retained messages, so each counts as one request against the rate
+                // limits. The packet counts at least once.
                 let accepted = requests.iter().filter(|request| request.sources.is_ok()).count();
                 for _ in 0..accepted.max(1) {
                     writer.wait_for_rate_limits(&sender).await;

@@ -183,7 +183,7 @@ impl MessageWriter {
         container: &Path,
         was_registered: bool,
     ) -> Result<(), MessageRefusal> {
-        // From the container up to its application, the resources without their collections.
+        // Collect the paths from the container up to its application, skipping the collections between them.
         let segments = container.segments();
         let first = if segments[0] == "scls" { 4 } else { 2 };
         let resources = (first..=segments.len()).rev().step_by(2);

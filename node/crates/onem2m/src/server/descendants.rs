@@ -115,7 +115,7 @@ fn nested(mut own: Map<String, Json>, mut descendants: Vec<Descendant>) -> Map<S
     own
 }
 
-/// Returns the flat lists that scripts written for an older server expect.
+/// Returns the descendants as one flat list per type, newest first, as legacy clients expect.
 fn newest_first(descendants: Vec<Descendant>) -> Json {
     let mut lists = Map::new();
     for Descendant { name, attributes, .. } in descendants.into_iter().rev() {

@@ -78,7 +78,7 @@ impl Head {
             }
         };
         let request_id = owned("x-m2m-ri")?;
-        // CoAP has no Via.
+        // Detect a notification loop by the request identifier, because CoAP has no Via header.
         if operation == Operation::Notify
             && request_id.as_deref().is_some_and(|id| is_notification_id(id, names))
         {

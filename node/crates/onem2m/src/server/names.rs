@@ -15,7 +15,7 @@ use banyan_model::{
 use parking_lot::Mutex;
 use std::collections::HashMap;
 
-/// Number of names in each of the two generations, about 30 MiB.
+/// Maximum number of names in each of the two generations of the `RootNames` cache; about 30 MiB.
 const NAMES_MAX: usize = 100_000;
 
 /// Cache of recently used root names and their resources.

@@ -40,7 +40,7 @@ pub(super) struct Notification {
     from: String,
     content: Json,
     is_old: bool,
-    /// `nec`
+    /// The notification event category (`nec`).
     category: Option<i64>,
     trace: Option<Trace>,
     deadline: Instant,

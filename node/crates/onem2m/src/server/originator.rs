@@ -103,7 +103,7 @@ impl Cse {
         let origin = parameters.head.from.as_str();
         match self.scl.local_path(&entity.0).as_ref().map(Path::segments) {
             Some([]) => Ok(generate_id(origin)),
-            // Such a client creates many applications and never learns their ids.
+            // A client whose origin is `user:password` creates many applications and never learns their ids.
             _ if has_password(origin) && !self.demands_proof => Ok(generate_id(origin)),
             Some([collection, own]) if collection == "applications" => {
                 // Legacy clients keep using their origin, whichever AE-ID they are assigned.

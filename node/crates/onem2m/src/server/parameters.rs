@@ -22,7 +22,7 @@ pub(super) enum Operation {
     Notify,
 }
 
-/// `rcn`
+/// The result content parameter (`rcn`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Content {
     Nothing,
@@ -37,7 +37,7 @@ pub(super) enum Content {
     Addresses,
 }
 
-/// `rt`
+/// The response type parameter (`rt`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ResponseType {
     /// The client reads the result from a request resource.

@@ -46,7 +46,7 @@ impl Context {
         let key = Ssl::new_ex_index::<KeySlot>()?;
         let mut context = SslContext::builder(SslMethod::dtls())?;
         context.set_min_proto_version(Some(SslVersion::DTLS1_2))?;
-        // Level 1 excludes CCM_8.
+        // OpenSSL's security level 1 excludes the CCM_8 cipher suites.
         context.set_security_level(0);
         context.set_cipher_list(SUITES)?;
         context.set_options(

@@ -113,7 +113,8 @@ impl<'a> Record<'a> {
         self.header[3..5] != [0, 0]
     }
 
-    /// Returns the number and the first fragment of a handshake message of this type, if the record starts with that fragment.
+    /// Returns the `message_seq` and the first fragment of a handshake message of this type, if the record starts with
+    /// that fragment.
     fn first_fragment(self, message_type: u8) -> Option<(u16, &'a [u8])> {
         let (header, rest) = self.body.split_first_chunk::<HANDSHAKE_HEADER>()?;
         let is_first = header[6..9] == [0; 3];
@@ -168,8 +169,9 @@ impl ClientHello<'_> {
         }
     }
 
-    /// Returns the response to a ClientHello without the right cookie, which is always shorter than the request. It repeats both
-    /// numbers of the request, so that the client accepts it even if it has received another one before (RFC 6347 4.2.1).
+    /// Returns the HelloVerifyRequest for a ClientHello without the right cookie. It is always shorter than the
+    /// ClientHello, and echoes its record sequence number and `message_seq`, so that the client accepts it even after
+    /// an earlier HelloVerifyRequest (RFC 6347 4.2.1).
     pub(super) fn verify_request(&self, cookie: [u8; 12]) -> Vec<u8> {
         let body = [&DTLS_1_2[..], &[12], &cookie].concat();
         whole_message(DTLS_1_2, self.record.sequence(), HELLO_VERIFY_REQUEST, self.number, &body)

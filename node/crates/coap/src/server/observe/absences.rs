@@ -1,6 +1,7 @@
 //! Limits the time for which notifications wait for an observer that no edge can reach, such as one whose DTLS session has ended.
 //!
-//! The node offers each retry of such a job to all edges, so each edge can measure the absence without shared state.
+//! The node offers each retry of an undelivered notification to all edges, so each edge can measure the absence without
+//! shared state.
 
 use lru::LruCache;
 use parking_lot::Mutex;

@@ -21,7 +21,7 @@ pub(super) struct Contact {
     accept: Option<u32>,
     /// Distinguishes the observers of one target.
     owner: String,
-    /// The token of an observer over plain UDP, which the edge that resumes the observation has to check.
+    /// The access token of an observer over plain UDP, which the edge that resumes the observation has to check.
     pub(super) credential: CredentialRef,
 }
 

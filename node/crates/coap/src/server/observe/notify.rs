@@ -1,8 +1,9 @@
 //! Turns the nodes' delivery jobs into confirmable notifications
 //! (docs/decisions/0085-observers-do-not-hold-egress-slots.md).
 //!
-//! A job waits only briefly for the acknowledgements, and only a part of the egress slots may wait at all. After that the
-//! notifications continue in the background, and the node's next retry of the job collects the result.
+//! A job occupies one of the edge's `egress.slots`, so it waits only briefly for the acknowledgements, and only a
+//! fraction of the slots may wait at all. After that the notifications continue in the background, and the node's next
+//! retry of the job collects the result.
 
 use super::{
     Observers,
@@ -157,7 +158,8 @@ impl Observers {
         ));
         let patience = async {
             awaits_peer.notified().await;
-            // An observer that has just responded needs no permit. Otherwise dead ones could keep it in the node's backoff.
+            // An observer that has just acknowledged needs no permit. Otherwise dead observers could hold all permits,
+            // so that its jobs keep failing and the node keeps backing off.
             let permit = self.waiting_jobs.try_acquire();
             if permit.is_ok() || earlier == Phase::AcknowledgedLate {
                 sleep(ACKNOWLEDGED_WITHIN).await;
@@ -231,7 +233,8 @@ impl Observers {
                 self.remove(&observation);
                 return Err(stopped());
             }
-            // The subscription is gone, or it is a new one of the same name.
+            // After a final notification, the subscription is already deleted, and one with the same name would be a
+            // new one.
             Err(Failure::Ended | Failure::Silent) if is_last => drop(self.remove(&observation)),
             Err(Failure::Ended | Failure::Silent) => self.end(&observation).await,
         }

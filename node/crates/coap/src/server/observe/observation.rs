@@ -20,7 +20,8 @@ pub(super) struct Observation {
     pub(super) credential: CredentialWatch,
     /// Cancelled when nothing more may be sent: the observation has ended, or has been replaced or evicted.
     pub(super) stop: CancellationToken,
-    /// Cancelled once the response to the GET has been sent, which no notification may overtake. `None` if it was resumed.
+    /// Cancelled once the response to the GET has been sent, which no notification may overtake. `None` if this edge
+    /// resumed the observation.
     pub(super) responded: Option<CancellationToken>,
     pub(super) progress: Mutex<Progress>,
 }

@@ -17,7 +17,7 @@ const LABELS: [&str; 15] =
     ["n", "u", "v", "vs", "vb", "vd", "s", "t", "ut", "bn", "bt", "bu", "bv", "bs", "bver"];
 /// Latest supported SenML version (`bver`).
 const VERSION: f64 = 10.0;
-/// As seconds, values from here on would be after the year 5000, so they must be milliseconds.
+/// Times from this value on must be in milliseconds, because as seconds they would be after the year 5000.
 const MILLISECONDS_MIN: f64 = 1e11;
 
 /// Base fields, which apply to all following records.

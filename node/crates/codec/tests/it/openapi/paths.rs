@@ -44,7 +44,7 @@ const FAILURES: [(&str, &str, &str); 5] = [
     ),
 ];
 
-/// Number of criteria that apply to every resource.
+/// Number of leading entries of `CRITERIA` that apply to every resource.
 const CONDITIONAL: usize = 4;
 
 /// Query parameters for filterCriteria and discovery, as (name, schema type, description).

@@ -132,7 +132,7 @@ impl Findings {
         self.values.iter().rev().find(has_name).map(|parameter| parameter.value.as_str())
     }
 
-    /// Returns names below the root and values, the newest last.
+    /// Returns the names, relative to the root, and the values of the parameters, the newest last.
     pub(super) fn below_root<'a>(&'a self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let below = |parameter: &'a Parameter| {
             Some((parameter.name.strip_prefix(self.root)?, parameter.value.as_str()))
