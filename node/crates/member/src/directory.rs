@@ -272,8 +272,8 @@ pub trait Shards: Send + Sync + 'static {
         MergeProgress::default()
     }
 
-    /// Returns the key ranges of the records of `shard` that belong to no slot. The default implementation returns
-    /// none.
+    /// Returns the key ranges of the shard's own records, which are those that belong to no slot. The default
+    /// implementation returns none.
     fn own_records(&self, _shard: ShardId) -> Vec<KeyRange> {
         Vec::new()
     }
@@ -368,7 +368,7 @@ struct Inner {
     restore: Restore,
     /// Cluster number; 0 until the cluster is initialized or joined.
     cluster: watch::Sender<u64>,
-    /// Members known from initialization or joining; used until group 0 has a state.
+    /// Members known from initialization or joining; used until this node has the cluster metadata.
     book: watch::Sender<BTreeMap<NodeId, String>>,
     peers: watch::Sender<BTreeMap<NodeId, String>>,
     /// Members that an operator has declared permanently lost on this node.
@@ -381,12 +381,12 @@ struct Inner {
     unwell: AtomicBool,
     /// Statistics on the shards that this node leads, which the metadata leader needs to split them.
     splits: Mutex<split::SplitCandidates>,
-    /// Shards that are closed on this node's disk, each with the epoch that planned its merge.
+    /// Shards whose local replica is durably closed for a merge, each with the epoch that planned the merge.
     closed: Mutex<BTreeMap<ShardId, u64>>,
     /// See [`Directory::clock_offsets`].
     clocks: Mutex<ClockOffsets>,
     stops: Mutex<stops::Stops>,
-    /// Shards whose SCLs this node has added to the link index.
+    /// Shards whose SCLs this node has added to the link index, the index of SCLs by their `link` attribute.
     links_entered: Mutex<BTreeSet<ShardId>>,
     group: OnceLock<Group>,
 }
@@ -514,7 +514,8 @@ impl Directory {
         self.views().borrow().as_ref().is_some_and(|view| view.knows(feature))
     }
 
-    /// Records that all SCLs of a shard are in the link index. The metadata leader polls this state.
+    /// Records that all SCLs of a shard are in the link index, the index of SCLs by their `link` attribute. The
+    /// metadata leader polls this state.
     pub(crate) fn links_entered(&self, shard: ShardId) {
         self.inner.links_entered.lock().insert(shard);
     }

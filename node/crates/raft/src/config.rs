@@ -82,7 +82,7 @@ impl Config {
         if self.election_timeout_max <= self.election_timeout_min {
             return refuse("election_timeout_max", "must be greater than election_timeout_min".to_owned());
         }
-        // The members must have acknowledged a heartbeat within this time.
+        // A group can sleep only after its members have acknowledged a heartbeat, which must fit into the idle time.
         if !self.hibernate_after.is_zero() && self.hibernate_after < self.heartbeat * 2 {
             return refuse("hibernate_after", "must be 0, or at least two heartbeats".to_owned());
         }

@@ -170,7 +170,7 @@ impl Groups {
         let silent_for = if log.has_vote() { self.config.election_timeout_max } else { Duration::ZERO };
         let votes_from = self.votes_from.lock().get(&group).copied().unwrap_or_default();
         let permits = self.snapshot_permits.clone();
-        // Only needed to delay commit notifications.
+        // `log_end` is only needed to delay commit notifications.
         let log_end = (!replica.is_read_by_followers()).then(|| log.end());
         let may_sleep = replica.may_sleep() && !self.config.hibernate_after.is_zero();
         // A replica that may sleep starts ticking only when it is its turn to elect a leader.
@@ -197,7 +197,7 @@ impl Groups {
         let group = Group::new(raft, shared, self.links.clone(), self.config.clone(), handles);
         let first = self.first_leaders.lock().remove(&group.id());
         let beginning = task::spawn(group.clone().begin(first, silent_for, self.start_permits.clone()));
-        // Set only here.
+        // Cannot fail, because the value is set only here.
         let _ = group.inner.beginning.set(beginning.abort_handle());
         Ok(group)
     }
@@ -333,7 +333,8 @@ impl Groups {
             let state = self.store.state(group);
             match task::blocking(move || state.clear(&ranges)).await {
                 Ok(cleared) => cleared?,
-                // The log shows that there is data to remove, so it must not be removed before the state.
+                // If clearing the state did not finish, keep the log: its existence shows that there is still data to
+                // remove.
                 Err(ended) => match ended.try_into_panic() {
                     Ok(panic) => std::panic::resume_unwind(panic),
                     // The runtime is shutting down, and with it the node; the removal is repeated after the restart.

@@ -189,8 +189,8 @@ impl Hibernation {
         tracing::debug!(group = self.shared.group.0, ?why, "replica woke up");
         self.shared.record_leader_contact(Duration::ZERO);
         let is_orphan = leader.is_some_and(|leader| why == WakeReason::Lost(leader));
-        // This also applies to the leader, which could otherwise grant its vote before it receives a heartbeat
-        // response.
+        // The grace period also applies to the leader, which could otherwise grant its vote before it receives a
+        // heartbeat response.
         self.shared.start_grace_period(if is_orphan { Duration::ZERO } else { self.grace });
         if !leads {
             self.hold_elections();
@@ -203,7 +203,7 @@ impl Hibernation {
         self.raft.runtime_config().tick(true);
         if leads {
             let raft = self.raft.clone();
-            // A stopped group has no members to wake.
+            // The result is ignored: the trigger fails only if the replica has stopped.
             task::spawn(async move { raft.trigger().heartbeat().await });
         }
         true
@@ -399,7 +399,7 @@ impl Group {
             && status.applied_index == Some(last);
         let peers = status.voters.iter().chain(&status.learners).copied().filter(|peer| *peer != shared.node);
         let peers: Vec<NodeId> = peers.collect();
-        // Every peer will have to agree.
+        // Every peer has to agree to sleep, so each must be connected and have the whole log.
         let level = |peer: &NodeId| {
             status.matched.get(peer) == Some(&last) && self.inner.hibernation.links.is_up(*peer)
         };

@@ -200,8 +200,8 @@ impl StateMachine {
         if more_features {
             self.shared.features.lock().clone_from(&self.applied.features);
         }
-        // Called first, because a new leader is ready once its term is applied, and must not mistake this batch for its
-        // own.
+        // Notify the replica before publishing the applied log id. A new leader becomes ready once an entry of its term
+        // is applied, and must not then mistake this batch for one of its own.
         self.source.replica.applied();
         self.shared.set_applied(Some(last));
 

@@ -36,7 +36,7 @@ use crate::wire;
 
 /// Maximum number of append requests in flight on one stream.
 pub(crate) const APPENDS_IN_FLIGHT: usize = 32;
-/// A stream is abandoned if its oldest request gets no response for this long. openraft's own option carries the
+/// A stream is abandoned if its oldest request gets no response for this long. The timeout that openraft passes is the
 /// heartbeat interval, which would abort streams under load.
 const STREAM_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 

@@ -131,6 +131,7 @@ impl Drop for TransferGuard<'_> {
 }
 
 /// Returns the last entry that may be purged. `lacking` is the last entry that all members relying on the log have.
+/// Entries up to `beyond` exceed the size limit, and may be purged regardless.
 fn up_to(last: u64, keep: u64, lacking: Option<u64>, beyond: Option<u64>) -> Option<u64> {
     let unneeded = last.checked_sub(keep).map(|up_to| up_to.min(lacking.unwrap_or(u64::MAX)));
     unneeded.max(beyond)

@@ -50,7 +50,7 @@ impl Server {
             Body::Sleep(sleep) => {
                 let leader = connection.peer;
                 let hibernation = self.hibernation.clone();
-                // A WAKE that follows may overtake the task.
+                // Read the wake count now, because a later wake request may be handled before the spawned task runs.
                 let wakes = hibernation.wakes();
                 self.answer(connection, correlation, async move {
                     hibernation.applied(sleep.last).await;

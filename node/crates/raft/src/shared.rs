@@ -68,7 +68,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) log_bytes_max: usize,
     /// The points at which the log can be purged if it becomes too long.
     pub(crate) log_parts: Mutex<LogParts>,
-    /// The last entry to be purged even if a member lacks it.
+    /// The index up to which the log is to be purged even if a member lacks those entries.
     pub(crate) surplus: AtomicU64,
     pub(crate) sent: CopyTransfers,
     /// Snapshots installed since the replica started.

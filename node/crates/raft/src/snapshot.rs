@@ -193,8 +193,8 @@ pub(crate) async fn send(
     let permit = if snapshot.meta.last_membership.membership().learner_ids().count() > QUEUED_ABOVE {
         permits.acquire().await.ok()
     } else {
-        // Do not wait here: the file would then include more than the metadata of `snapshot` specifies, and the
-        // difference would count as missing afterwards.
+        // Do not wait for a permit: the state would advance meanwhile, so the file would include more entries than the
+        // metadata of `snapshot` specifies, and openraft would consider those entries missing on the receiver.
         permits.try_acquire().ok()
     };
     let _permit = permit.ok_or(TransferError::Later)?;
@@ -220,7 +220,7 @@ pub(crate) async fn send(
         let is_last = chunk.done;
         let reply = ask(shared, connection, chunk, limit).await?;
         if is_last {
-            // Other followers need a newer snapshot.
+            // Drop the cached snapshot, because the next follower will need a newer one.
             shared.outbound.lock().await.take_if(|kept| kept.id == copy.id);
             on_its_way.arrived();
             return Ok(wire::vote_from(reply.vote).map_err(text)?);

@@ -45,7 +45,7 @@ impl Group {
             return;
         }
         let elected = timeout(self.inner.config.leaderless_after(), self.elect(is_first, first.is_some()));
-        // A new group must get its features first; `enable` then puts it to sleep.
+        // A new group stays awake until its features are enabled; `enable` then puts it to sleep.
         if elected.await.is_ok() && !self.features().is_empty() {
             self.rest().await;
         }

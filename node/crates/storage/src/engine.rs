@@ -60,7 +60,7 @@ pub(crate) struct Change<'a> {
     pub(crate) key: &'a [u8],
     /// `None` deletes the key.
     pub(crate) value: Option<&'a Bytes>,
-    /// True if the key does not exist.
+    /// True if the key does not exist in the engine yet.
     pub(crate) new: bool,
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct GroupIndex {
 }
 
 impl GroupIndex {
-    /// Loads the group's log; also returns the writes that are needed before the log is used.
+    /// Loads the group's log; also returns the engine writes that must be applied before the log is used.
     pub(crate) fn load(id: GroupId, engine: &dyn LogEngine) -> Result<(GroupIndex, Vec<LogWrite>), String> {
         let (index, writes) = Index::load(id, engine)?;
         Ok((GroupIndex { id, index: Mutex::new(index) }, writes))
@@ -66,7 +66,7 @@ impl GroupIndex {
         self.index.lock().value(&name(key))
     }
 
-    /// Sets a value and returns the writes for it.
+    /// Sets a metadata value and returns the engine writes that persist it.
     pub(crate) fn put(&self, key: &str, value: Bytes) -> Vec<LogWrite> {
         self.index.lock().put(&name(key), value)
     }

@@ -4,10 +4,10 @@
 //! continue from before it. Acknowledged data would then be lost without an error. Each engine therefore records the
 //! progress of the other, and a data directory whose log or state is behind that record is rejected.
 //!
-//! The log counts its batches, the state its rounds. A round that wrote something records the number of the last batch
-//! on disk; a batch records the number of the last round on disk. Neither waits for the other, so the very last batch
-//! and round are not recorded yet: a batch is recorded within [`crate::Config::write_behind`], a round with the next
-//! batch, and both when the store is closed.
+//! The log writer counts its batches, and the state writer its rounds (one write and sync of all pending changes). A
+//! round that wrote something records the number of the last batch on disk; a batch records the number of the last
+//! round on disk. Neither waits for the other, so the very last batch and round are not recorded yet: a batch is
+//! recorded within [`crate::Config::write_behind`], a round with the next batch, and both when the store is closed.
 //!
 //! Invariant: recorded progress of the other engine is already on its disk.
 

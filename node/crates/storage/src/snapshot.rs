@@ -205,7 +205,7 @@ fn write(out: &mut SnapshotFileWriter, key: &[u8], value: Option<Bytes>) -> Resu
     }
 }
 
-/// A capture that is removed when the copy ends.
+/// Tracks the keys that change during a copy, and stops tracking when dropped.
 struct CaptureGuard<'a> {
     overlay: &'a Overlay,
     capture: Arc<Capture>,
@@ -293,8 +293,8 @@ pub(crate) fn import(
     let marker = Marker { group: overlay.group(), ranges };
     let copy = file_path(dir, marker.group);
     keep(file, &copy).map_err(|source| failed("keep a copy of", file, source))?;
-    // Until the import is finished, the state is neither the old nor the new one, and it is unknown if the next open
-    // would install the file.
+    // Any failure from here on is fatal: until the import is finished, the state is neither the old nor the new one,
+    // and it is unknown whether the next open would install the file.
     let result = marker.write(dir).map_err(Into::into);
     let result = result.and_then(|()| finish(&*shared.state_engine, dir, &marker));
     result.map_err(|error| shared.failure.record("install a snapshot", error))?;

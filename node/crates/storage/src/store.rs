@@ -413,9 +413,9 @@ impl StoreContext {
         self.budget.make_durable()
     }
 
-    /// Returns when the log has recorded every round of the state that is on disk.
+    /// Waits until the log has recorded the state writer's last synced round (see `progress.rs`).
     pub(crate) fn record_rounds(&self) -> Result<(), Fatal> {
-        // No other thread writes the log here: the next batch records it.
+        // A simulated store has no log writer thread to wait for; its next batch records the round.
         #[cfg(debug_assertions)]
         if self._lock.is_none() {
             return Ok(());

@@ -40,7 +40,7 @@ pub(crate) const SEARCH_STRING: &str = "banyan:campaign";
 const PROGRESS: &str = "progress";
 /// Delay between two steps of a campaign.
 const STEP: Duration = Duration::from_secs(1);
-/// Stored campaigns of one shard that each step examines in addition to the active ones.
+/// Number of a shard's stored campaigns that each step scans, in addition to those already known to be active.
 const SCAN_PAGE: usize = 100;
 /// Maximum number of concurrent requests per campaign.
 const CONCURRENCY_MAX: usize = 32;
@@ -92,7 +92,7 @@ async fn step(router: RequestRouter, shard: &ShardHandle, path: &Path) -> bool {
     let advanced = driver.advance(&mut after).await;
     let is_active = advanced.is_ok();
     after.why = advanced.err().unwrap_or_else(|| after.remark());
-    // A device receives its command only in the step after the one that stored its turn.
+    // A device is recorded in the progress first, and receives its command only in a later step.
     if before.as_ref() != Some(&after)
         && let Err(why) = driver.store(PROGRESS, after.to_representation()).await
     {

@@ -40,7 +40,8 @@ fn due_scls(shard: &ShardHandle, due: &mut HashMap<Path, Instant>, every: Durati
     let mut scls = BTreeSet::new();
     let mut after = None;
     let now = Instant::now();
-    // A due entry is equivalent to a missing one, so the map holds only the containers of the last interval.
+    // An entry that is due is equivalent to a missing one, so the map holds only the containers queried in the last
+    // interval.
     due.retain(|_, due| *due > now);
     loop {
         let page = shard.resources_of(ResourceType::LocationContainer, after.as_deref(), PAGE);

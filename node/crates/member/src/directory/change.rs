@@ -286,14 +286,14 @@ fn split(view: &View, shard: u64, at: Option<u64>) -> Result<Kind, ChangeRefused
     }
 }
 
-/// Merges a shard into the one below it.
+/// Returns the command that merges a shard into the adjacent shard with lower slots.
 fn merge(view: &View, shard: u64) -> Result<Option<Kind>, ChangeRefused> {
     if !view.knows(Feature::Merge) {
         return Err(refused(
             "the feature `merge` is not enabled: run `banyan ctl feature enable merge` once every member supports it",
         ));
     }
-    // Otherwise the upper shard's SCLs would be missing from the index.
+    // Otherwise the merged shard's SCLs would be missing from the index of SCLs by `link`.
     if !view.knows(Feature::LinkIndexComplete) {
         return Err(refused("the SCL index is still being built: try again in a minute"));
     }

@@ -55,7 +55,7 @@ impl Directory {
     }
 
     /// Enables the features that every member has supported for long enough. `has_all_links` is true if every SCL is in
-    /// the link index.
+    /// the index of SCLs by `link`.
     pub(super) async fn enable_features(
         &self,
         group: &Group,

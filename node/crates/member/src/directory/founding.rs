@@ -160,7 +160,7 @@ fn digest(config: &Config, restored: Option<&v1::Restored>) -> u64 {
     let settings = v1::DirectoryState {
         members: founders.into_iter().map(|address| v1::NodeInfo { address, ..Default::default() }).collect(),
         settings: Some(settings(config, 0)),
-        // Only the digest leaves this function, so the number of shards can use any numeric field.
+        // The message is only hashed, so an unrelated numeric field can carry the number of shards.
         epoch: founding.shards,
         restored: restored.cloned(),
         ..Default::default()
@@ -319,7 +319,8 @@ impl Directory {
             if let Some((cluster, founders)) = founding
                 && clusters.is_empty()
             {
-                // An initial member that has already stored the cluster number has done this wait.
+                // An initial member that has already stored the cluster number has already waited for the `join`
+                // addresses.
                 let is_begun = founders.values().any(|founder| founder.cluster == cluster);
                 if is_begun || !is_anybody_silent || start.elapsed() >= JOIN_WAIT_MAX {
                     return Ok(ClusterChoice::Found(cluster, founders));

@@ -29,8 +29,8 @@ use futures_util::future::join_all;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Time without a response after which a marked member counts as gone. A process that restarts within this time is
-/// still marked.
+/// Time without a response after which a member that is marked as leaving counts as gone. A process that restarts
+/// within this time is still marked.
 pub(super) const GONE_AFTER: Duration = Duration::from_secs(10);
 /// Time that a starting node waits for all responding members to agree that it has left.
 const AGREE_WITHIN: Duration = Duration::from_secs(5);
@@ -105,8 +105,8 @@ impl Directory {
             return Err(ChangeRefused::NotLeader { leader: None });
         };
         let status = group.status();
-        // Count replicas that still have to be deleted: they are gone with the machine anyway, but less has to be
-        // deleted if the node returns.
+        // Include former replicas that are not deleted yet. They would disappear with the machine anyway, but waiting
+        // for their deletion leaves less to delete if the node returns.
         let has = |node: &u64| {
             let node = NodeId(*node);
             let replicas = view.placed().filter(|shard| shard.is_on(node) || shard.former.contains(&node));

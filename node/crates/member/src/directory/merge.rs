@@ -1,5 +1,5 @@
-//! Shard merges: the upper of two adjacent shards is merged into the lower one, with all its slots. The data in those
-//! slots does not move.
+//! Shard merges: of two shards with adjacent slot ranges, the upper one is merged into the lower one. The data in the
+//! slots does not move; only the upper shard's *own records*, which belong to no slot, are copied.
 //!
 //! | step | actor | action |
 //! | --- | --- | --- |
@@ -124,7 +124,8 @@ pub(super) fn merge(mut state: v1::DirectoryState, merge: &v1::Merge) -> v1::Dir
         if shard.shard == lower.id.0 {
             shard.last_slot = upper.last.0;
         }
-        // Earlier owners of the upper shard's slots may still have a lagging replica.
+        // Shards that were split from the upper shard inherit its parent, whose lagging replicas may still hold their
+        // slots.
         if let (true, Some(parent)) = (shard.parent == upper.id.0, upper.parent) {
             shard.parent = parent.0;
         }

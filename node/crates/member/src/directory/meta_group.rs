@@ -249,7 +249,8 @@ fn place_many(mut state: v1::DirectoryState, changes: Vec<v1::PlaceShard>) -> v1
     let mut is_changed = false;
     for change in changes {
         let v1::PlaceShard { from: Some(from), to: Some(to) } = change else { continue };
-        // The change was proposed before these members were marked. A leaving member may disappear once it is empty.
+        // Skip a change that assigns a replica to a member that has since been marked as leaving, because that member
+        // may disappear as soon as it has no replicas.
         if state.leaving.iter().any(|node| to.replicas.contains(node) && !from.replicas.contains(node)) {
             continue;
         }
@@ -264,7 +265,7 @@ fn place_many(mut state: v1::DirectoryState, changes: Vec<v1::PlaceShard>) -> v1
     state
 }
 
-/// Removes members from the list and from every shard, even if no replica remains.
+/// Removes lost members from the member list and from every shard, even if a shard is left without replicas.
 fn give_up(mut state: v1::DirectoryState, nodes: &[u64]) -> v1::DirectoryState {
     let lost_nodes = nodes.iter().filter(|node| !state.removed.contains(node));
     let lost_nodes: BTreeSet<NodeId> = lost_nodes.copied().map(NodeId).collect();

@@ -169,7 +169,7 @@ impl Directory {
     ) -> Result<(), banyan_raft::ProposeError> {
         let views = self.views();
         let Some(view) = views.borrow().clone() else { return Ok(()) };
-        // An older release would stop at the command.
+        // A member with an older release would stop at a placement command that it does not know.
         if !view.knows(Feature::Placement) {
             return Ok(());
         }
@@ -365,7 +365,7 @@ impl Directory {
 }
 
 impl MemberReports {
-    /// Returns true if all shard leaders have added their SCLs to the link index.
+    /// Returns true if all shard leaders have added their SCLs to the index of SCLs by `link`.
     fn have_all_links(&self, view: &View) -> bool {
         let entered: BTreeSet<u64> = self
             .answers
@@ -377,8 +377,8 @@ impl MemberReports {
         view.map.shards.shards.iter().all(|shard| entered.contains(&shard.id.0))
     }
 
-    /// Returns true if a merge prevents a shard from moving, which it does until it has finished on all responding
-    /// members.
+    /// Returns true if a shard must not move because it takes part in a merge that has not yet finished on all
+    /// responding members.
     fn holds_merge(&self, merges: &[v1::Merge], shard: ShardId) -> bool {
         let has_leftovers = |merge: &v1::Merge, node: &u64| {
             self.answers.get(&NodeId(*node)).is_some_and(|replicas| replicas.contains_key(&merge.shard))
@@ -422,7 +422,8 @@ impl MemberReports {
         !self.answers.contains_key(&node) && self.last.get(&node).is_some_and(is_late)
     }
 
-    /// Returns the shard's actual state if it is ahead of the metadata. `leader` is the shard leader's report.
+    /// Returns the shard's updated entry if its move has completed or former replicas have been deleted, and `None`
+    /// otherwise. `leader` is the shard leader's report.
     fn arrived(&self, shard: &Shard, leader: Option<&v1::ReplicaReport>) -> Option<Shard> {
         if shard.moving {
             let leader = leader?;

@@ -200,7 +200,7 @@ impl Directory {
             );
             return group.change_voters(voters.clone()).await.map(|()| false);
         }
-        // The next leader removes this node.
+        // This node is not among the new voters, so it transfers leadership, and the next leader removes it.
         match voters.iter().find(|node| self.can_lead(status, **node)) {
             Some(heir) => {
                 let is_transferred = self.inner.groups.hand_over(group.id(), *heir, HAND_OVER_MAX).await;

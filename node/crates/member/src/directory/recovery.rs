@@ -228,7 +228,8 @@ impl Directory {
         let is_on: Box<dyn Fn(NodeId) -> bool> = if group == GROUP {
             Box::new(|_| true)
         } else {
-            // Once the lost members are removed, this node knows every move that was ever completed.
+            // Once the removal of the lost members is applied here, the local metadata includes every completed shard
+            // move.
             if let Some(node) =
                 self.inner.given_up.borrow().iter().find(|node| !self.is_removed_in_metadata(**node))
             {
@@ -279,7 +280,8 @@ impl Directory {
 }
 
 impl View {
-    /// Returns true if all remaining members support the command: an older release would stop at it.
+    /// Returns true if all remaining members support the command that removes lost members; an older release would stop
+    /// at it.
     fn can_give_up(&self, nodes: &[u64]) -> bool {
         let mut members_left = self.state.members.iter().filter(|member| !nodes.contains(&member.node));
         members_left.all(|member| Feature::Placement.is_in(&member.features))

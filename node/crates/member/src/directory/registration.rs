@@ -39,7 +39,8 @@ impl Directory {
         if node.cluster != cluster {
             return refuse("the node belongs to another cluster", String::new());
         }
-        // Checked before anything runs here: a returning node must not find a quorum of other removed nodes first.
+        // Checked first, even if group 0 is not running here yet: a removed node must learn of its removal before it
+        // can form a quorum with other removed nodes.
         if self.is_removed(NodeId(node.node)) {
             let why = "the node was removed from the cluster; empty its data directory to join as a new node";
             return v1::JoinReply { r#final: true, ..refuse(why, String::new()) };

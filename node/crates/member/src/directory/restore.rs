@@ -205,7 +205,7 @@ impl Directory {
             cluster,
             shards: shards.iter().map(Into::into).collect(),
             keys: Some(super::shards::keys_group(nodes.iter().take(factor))),
-            // The backup's SCLs may not be in the link index.
+            // The backup's SCLs may be missing from the index of SCLs by `link`.
             features: features::common(&members)
                 .into_iter()
                 .filter(|feature| feature.name != Feature::LinkIndexComplete.name())

@@ -58,7 +58,8 @@ impl Directory {
                     if waiting.is_empty() { Predecessors::default() } else { Predecessors::of(&view) };
                 for shard in waiting {
                     if self.overlaps_leftovers(shard, &view)? {
-                        // The map changes when the leftovers have been removed, which wakes this loop.
+                        // The replica has to wait. The map changes when the merged shard's leftovers have been removed,
+                        // which wakes this loop.
                     } else if self.awaits_predecessor_start(shard, &predecessors, &started) {
                         looks_again = true;
                     } else if shard.parent.is_none()
@@ -68,8 +69,8 @@ impl Directory {
                         new.push(shard);
                     }
                 }
-                // Without a new replica, another pass would change nothing; a signal wakes the loop for the waiting
-                // replicas.
+                // If no replica starts now, another pass would change nothing; the waiting replicas are checked again
+                // when a signal wakes the loop.
                 looks_again &= !new.is_empty();
                 let starting: Vec<_> =
                     new.iter().map(|shard| self.start(shards, shard, &view, &predecessors)).collect();
@@ -207,8 +208,8 @@ impl Directory {
         })
     }
 
-    /// Returns a shard with the slots that this node's replica may hold: splits and merges that its log has not reached are
-    /// not applied.
+    /// Returns `shard` with the slot range that this node's stored replica may hold. The range ignores splits and
+    /// merges, which the replica's log may not have reached.
     fn as_stored(&self, shard: &Shard, view: &View, history: &SplitHistory) -> Result<Shard, DirectoryError> {
         if !self.inner.groups.has_state(GroupId(shard.id.0))? {
             return Ok(shard.clone());

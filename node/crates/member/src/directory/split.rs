@@ -40,11 +40,12 @@ const STEP_DELAY_MAX: Duration = Duration::from_millis(50);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A replica that lags by fewer entries will receive the copied records shortly.
 const BEHIND_MAX: u64 = 500;
-/// Interval of checks for the new shard's leader; interval and number of its first elections.
+/// Polling interval while a split waits for the new shard's leader, followed by the interval and number of election
+/// attempts in the new shard.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CAMPAIGN: Duration = Duration::from_millis(100);
 const CAMPAIGNS: u32 = 20;
-/// Age at which the size of a shard is measured again, and the interval of checks for that.
+/// Age at which a shard's size is measured again, followed by the interval between checks of that age.
 const MEASURED_EVERY: Duration = Duration::from_secs(600);
 const MEASURE_PERIOD: Duration = Duration::from_secs(60);
 
@@ -142,7 +143,8 @@ pub(super) fn part(mut state: v1::DirectoryState, plan: v1::PlannedSplit) -> v1:
         last_slot: shard.last_slot,
         replicas: shard.replicas.clone(),
         moving: true,
-        // The first leader writes this entry; a replica that has not reached it has no vote yet.
+        // The new shard's first leader writes the entry at index 1; a replica without initial data does not vote until
+        // it has that entry.
         members_at: 1,
         parent: shard.shard,
         ..Default::default()
@@ -215,7 +217,7 @@ impl Directory {
         group: &Group,
         is_listed: bool,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        // The log must record the feature before it may contain such entries.
+        // The shard's log must enable the split feature before it may contain split entries.
         if !group.uses(Feature::Split) {
             return Ok(());
         }
@@ -260,7 +262,7 @@ impl Directory {
             (SplitProgress::Removing(child), ..) => Some(SplitStep::CleanUp(child)),
             (SplitProgress::Parted(child), ..) => match self.inner.groups.get(GroupId(child.0)) {
                 Some(group) if group.leader().is_some() => Some(SplitStep::CleanUp(child)),
-                // Repeat the entry: the next entry tells the other replicas that the last one is committed.
+                // Propose the step again: a new entry tells the other replicas that the previous one is committed.
                 _ => Some(SplitStep::Part(PlannedSplit { child, at: None }, members())),
             },
             (SplitProgress::Done | SplitProgress::Copying, Some(split), _) => {

@@ -21,7 +21,8 @@ const ASKED_WITHIN: Duration = Duration::from_secs(5);
 pub(super) struct Stops {
     /// The term in which this node leads, and when its leadership started.
     term: Option<(u64, Instant)>,
-    /// Nodes that may stop, with their link number. A node is back once it has a different link number.
+    /// Nodes that may stop, each with the id of its connection (see `Groups::link`). A node has returned once that id
+    /// has changed.
     allowed: BTreeMap<NodeId, Option<u64>>,
     /// Time of each node's last request.
     asked: BTreeMap<NodeId, Instant>,
@@ -35,8 +36,8 @@ impl Stops {
         }
     }
 
-    /// Returns true if a node may stop now. `voters` are the metadata group's voters. `link` returns the number of the
-    /// link to a node, or `None` if the node is unreachable.
+    /// Returns true if a node may stop now. `voters` are the metadata group's voters. `link` returns the id of the
+    /// connection to a node, or `None` if the node is unreachable.
     fn allow(
         &mut self,
         view: &View,

@@ -662,7 +662,7 @@ async fn a_node_that_is_gone_for_long_is_replaced() {
         shards.any(|shard| shard.is_on(NodeId(node)))
     };
     until_some("the replicas to be elsewhere", || (!on(2)).then_some(())).await;
-    // It is still a member.
+    // The node has no replicas left, but is still a member.
     assert!(
         cluster.nodes[&1].directory.views().borrow().as_ref().unwrap().map.members.contains_key(&NodeId(2))
     );
@@ -760,7 +760,7 @@ async fn features_wait_for_all_members_and_then_exclude_older_releases() {
     let nodes = &cluster.nodes;
     until_some("the features to be used", || {
         let view = nodes[&3].directory.views().borrow().clone()?;
-        // The last feature waits until the shards have indexed their SCLs.
+        // `LinkIndexComplete` is enabled only after the shards have indexed their SCLs.
         let mut all = Feature::ALL.iter().filter(|feature| **feature != Feature::LinkIndexComplete);
         all.all(|feature| view.knows(*feature)).then_some(())
     })
@@ -1139,7 +1139,7 @@ async fn a_split_completes_despite_full_cluster_restarts() {
         "{again:?}"
     );
 
-    // Interrupt a different step each time: planned, ready, in the map, parted, with a leader.
+    // Interrupt the split at a different step each time: planned, copied, in the map, slots released, or with a leader.
     let founders = ["a:1", "b:1", "c:1"];
     for after in [5, 600, 1_500] {
         tokio::time::sleep(Duration::from_millis(after)).await;

@@ -29,7 +29,7 @@ use std::{
 };
 use tokio::{sync::watch, task::spawn_blocking};
 
-/// Maximum number of lines in a response about stored requests.
+/// Maximum number of lines in a response that lists store-and-forward requests.
 const STORED_MAX: usize = 1_000;
 /// Maximum number of lines in a response about subscriptions.
 const SUBSCRIPTIONS_MAX: usize = 1_000;
@@ -124,7 +124,7 @@ impl Probe for NodeMonitor {
         if let Some(why) = group_not_ready("the metadata group", self.directory.group()) {
             return Some(why);
         }
-        // A new shard that never had a leader is briefly missing on every node.
+        // Ignore a shard that a split has just created: until its first election, it would make every node not ready.
         let mine = |shard: &&Shard| shard.replicas.contains(&self.directory.node()) && !shard.is_unborn();
         view.map.shards.shards.iter().filter(mine).find_map(|shard| {
             let handle = self.shards.get(shard.id);
@@ -234,7 +234,7 @@ impl Operator for NodeMonitor {
                 let mut all = BTreeMap::new();
                 for shard in shards {
                     if let Err(error) = shard.waiting(&mut all) {
-                        // The shard leader reports these requests.
+                        // Only the shard leader reports the shard's stored requests.
                         tracing::debug!(shard = shard.id().0, %error, "skipped a shard while counting stored requests");
                     }
                 }

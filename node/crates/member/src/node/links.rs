@@ -1,5 +1,5 @@
-//! Backfills the link index (`banyan_model::links`) with already registered SCLs after an upgrade or a restore. New
-//! SCLs are indexed when they register.
+//! Backfills the link index (`banyan_model::links`), which finds an SCL by its `link` attribute, after an upgrade or a
+//! restore. New SCLs are indexed when they register.
 
 use crate::{
     directory::Directory,

@@ -90,7 +90,8 @@ pub(super) async fn greeted(
              supports {first} to {last}; upgrade through an intermediate release"
         )));
     }
-    // Checked before the connection is registered, because it would replace a working connection to the same peer.
+    // Checked before the connection is registered, because a misdirected connection would replace a working one to the
+    // same peer.
     if hello.to != 0 && hello.to != directory.node().0 {
         let why =
             format!("node ID mismatch: dialed {}, but this is node {}", NodeId(hello.to), directory.node());

@@ -111,7 +111,7 @@ impl Inner {
             Some(key) => self.usable(&key)?,
             None => None,
         };
-        // Logging may take a while; the response reflects the state at the time of the request.
+        // Writing the audit log may take a while; the response reflects the state at the time of the request.
         let identity_text = String::from_utf8_lossy(&identity).into_owned();
         match &resolved {
             Some(found) => self.record_export(found, source).await?,

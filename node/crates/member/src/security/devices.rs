@@ -1,7 +1,8 @@
 //! Accounts of managed devices: password rotation and removal (decisions 55 and 86).
 //!
 //! Both are composed of commands that every release can apply. A new password is an additional root key, and its first
-//! use revokes the earlier ones. A removed device is a barred node that owns the device's sclId, with or without keys.
+//! use revokes the earlier ones. A removed device is represented by an M2M node that is blocked (`barred`) and owns the
+//! device's sclId, with or without keys.
 
 use super::{
     Inner, KeysError,
@@ -20,8 +21,8 @@ use banyan_proto::{
     v1::{self, KmrState, keys_command},
 };
 
-/// `created_by` of a key that leaves the previous one valid until its own first use. Any other key supersedes the previous one
-/// immediately, so passwords that were replaced before release 0.4.0 stay invalid.
+/// The `created_by` value of a key that leaves the previous key valid until the new one is first used. Any other key
+/// supersedes the previous one immediately, so passwords that were replaced before release 0.4.0 stay invalid.
 const DEVICE_ADD: &str = "device add";
 
 impl Inner {

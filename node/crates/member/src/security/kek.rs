@@ -1,7 +1,7 @@
 //! The key-encryption key: it wraps the data key, which seals all other keys.
 //!
 //! This implementation reads it from files, which may come from a Kubernetes Secret. Another implementation of
-//! [`KeyEncryption`] could use a key that never leaves its store, such as the one of a transit engine.
+//! [`KeyEncryption`] could use a key that never leaves an external key management service.
 
 use super::seal;
 use aws_lc_rs::digest::{SHA256, digest};

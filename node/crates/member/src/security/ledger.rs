@@ -107,7 +107,7 @@ impl<R: Records> Ledger<'_, R> {
     fn rewrap(&mut self, rewrap: v1::RewrapDataKey) -> Result<OutcomeKind, ConversionError> {
         let stored: Option<v1::DataKey> = find(self.records, &storage_keys::data_key())?;
         match (stored, rewrap.to) {
-            // The previous leader may have done it already.
+            // The previous leader may have rewrapped the data key already.
             (Some(stored), Some(to)) if stored.kek == rewrap.from_kek => {
                 self.put(storage_keys::data_key(), &to)
             }
@@ -116,7 +116,7 @@ impl<R: Records> Ledger<'_, R> {
         Ok(OutcomeKind::Done(0))
     }
 
-    /// Sets the names of a node.
+    /// Sets the names of a node: its sclId and aliases.
     fn bind(&mut self, bind: &v1::BindNode) -> Result<OutcomeKind, ConversionError> {
         let node = node_id(&bind.node)?;
         let record: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
@@ -179,7 +179,7 @@ impl<R: Records> Ledger<'_, R> {
         }
         if !record.scl_id.is_empty() && record.scl_id != scl {
             self.records.delete(storage_keys::scl(&record.scl_id));
-            // Existing sessions still use the old name.
+            // Existing sessions still use the old sclId, so they must be closed.
             self.close_node(node);
         }
         let owner = Bytes::copy_from_slice(&node.0);

@@ -44,7 +44,7 @@ impl<T> Clone for Sender<T> {
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        // First, because the receivers must see that the last sender is gone.
+        // Drop the sender before waking the receivers, because they must see that the last sender is gone.
         drop(self.inner.take());
         self.ring();
     }

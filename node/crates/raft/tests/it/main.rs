@@ -555,7 +555,7 @@ async fn a_group_initialized_from_a_snapshot_continues_from_it_on_every_node() {
         let status = node.group.status();
         assert_eq!((status.purged_index, status.voters), (Some(0), NODES.into()), "its own members");
     }
-    // The state also contains the last numbers of its writers.
+    // The restored state also contains each writer's last command number, so this command is deduplicated.
     new.write(command(1, 7)).await;
     written.extend(write_all(&new, 1, 60..80).await);
     new.agree_on(&written).await;

@@ -42,7 +42,7 @@ pub(super) struct Index {
 struct Recent {
     index: u64,
     entry: Bytes,
-    /// The number of the append that added it; never decreases along `recent`.
+    /// The sequence number of the append that added this entry; never decreases along `recent`.
     append: u64,
 }
 

@@ -32,8 +32,8 @@ const BATCH_BYTES: usize = 16 << 20;
 const LINGER: Duration = Duration::from_millis(3);
 const LINGER_ABOVE: usize = 2;
 
-/// Cache bytes per record of evictable entries. This bounds the records of entries that have left the cache in other
-/// ways.
+/// The writer's `evictable` list may have one element per this many bytes of cache. The limit is needed because
+/// elements stay in the list when their entries leave the cache through a purge or truncation.
 const CACHE_BYTES_PER_RECORD: usize = 256;
 
 /// Bytes that a queued operation costs in addition to its entries.
@@ -143,7 +143,7 @@ impl LogQueue {
         Ok(())
     }
 
-    /// Returns when the log has recorded every round of the state that is on disk. Blocks for one sync.
+    /// Waits until the log has recorded the state writer's last synced round (see `progress.rs`). Blocks for one sync.
     pub(crate) fn record_rounds(&self) -> Result<(), Fatal> {
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let callback: WriteCallback = Box::new(move |written| {

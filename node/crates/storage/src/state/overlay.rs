@@ -106,7 +106,8 @@ impl Changes {
                     done.saved += 1;
                     known.remove();
                 } else {
-                    // The older generation and the file have not changed since the key was put.
+                    // The `new` flag stays valid, because the older generation and the file have not changed since the
+                    // key was put.
                     known.get_mut().value = value;
                     done.added += added;
                     self.bytes += added;

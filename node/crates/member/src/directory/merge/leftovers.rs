@@ -1,5 +1,5 @@
-//! Leftovers of a merged shard on this node: its own records, its log, and the records in its slots if the target shard
-//! has moved elsewhere.
+//! Leftovers of a merged shard on this node: its own records (those that belong to no slot), its log, and the records
+//! in its slots if the target shard has moved elsewhere.
 
 use crate::directory::{Directory, DirectoryError, GROUP, Shards, View};
 use banyan_model::{
@@ -68,7 +68,7 @@ impl Directory {
     ) -> Result<(), DirectoryError> {
         let Some(merge) = self.merges_here(view).find(|merge| merge.shard == shard.0) else { return Ok(()) };
         let Some(leftovers) = self.leftovers(shards, view, merge) else { return Ok(()) };
-        // After a crash, neither the metadata on disk nor the target shard may be older than the removal.
+        // After a crash, the metadata and the target shard on disk must not be older than this removal.
         self.make_durable(GROUP).await?;
         let mut ranges = shards.stop(&shard_of(merge)).await;
         if matches!(leftovers, Leftovers::OwnRecords) {

@@ -60,14 +60,14 @@ impl Directory {
         let id = ShardId(merge.shard);
         let is_closed = || shards.merge_progress(id).closed_since == Some(merge.since);
         let lower = self.inner.groups.get(GroupId(merge.into));
-        // The logs must record the feature before they may contain such entries.
+        // Both shards' logs must enable the merge feature before they may contain merge entries.
         if let Some(group) = self.led(merge.shard)
             && group.uses(Feature::Merge)
             && lower.is_some_and(|lower| lower.uses(Feature::Merge))
         {
             group.wake().await;
-            // Requests block from now on, so the followers should already have caught up. The repeated entry tells them
-            // that the first one is committed.
+            // Closing blocks requests, so wait until the followers have caught up. If the shard is already closed,
+            // repeating the entry tells the followers that the first one is committed.
             if is_closed() || self.all_caught_up(&group.status()) {
                 shards.merge(id, MergeStep { since: merge.since, kind: MergeStepKind::Close }).await?;
             }
@@ -113,7 +113,8 @@ impl Directory {
         shard: ShardId,
     ) -> Result<(), Failure> {
         let Some(since) = shards.merge_progress(shard).closed_since else { return Ok(()) };
-        // Older metadata does not contain the merge yet.
+        // Metadata from before the epoch `since` does not contain the merge yet, so it does not indicate a
+        // cancellation.
         let is_over = view.state.epoch >= since
             && !view.state.merges.iter().any(|merge| (merge.shard, merge.since) == (shard.0, since));
         if is_over {

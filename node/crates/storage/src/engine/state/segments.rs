@@ -9,8 +9,8 @@
 //!
 //! Their contents are then lost without an error. This module therefore checks the headers of all segments, and the
 //! messages of the segments that sled applies; sled itself checks the messages that it reads later. The newest segments
-//! may end in the middle of a message, because the power may have failed while they were written. The progress record
-//! in the log proves that nothing is missing there.
+//! may end in the middle of a message, because the power may have failed while they were written. Data loss there is
+//! detected through the progress record in the Raft log (`progress.rs`).
 //!
 //! The layout is that of sled 0.34.7, whose version is pinned.
 
@@ -112,7 +112,7 @@ fn damaged_message(segment: &[u8], number: u64) -> Option<usize> {
         match parse_message(&segment[at..]) {
             Some(message) if message.segment == number && message.kind == CAP => return None,
             Some(message) if message.segment == number => at += message.bytes,
-            // The segment is unused and is being overwritten, not always starting with its header.
+            // The segment was freed and is being reused; the new data does not always reach the disk header first.
             _ if holds_newer(&segment[at..], number) => return None,
             _ => return Some(at),
         }
