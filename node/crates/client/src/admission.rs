@@ -24,7 +24,7 @@ const DECREASE_FACTOR: f64 = 0.8;
 const BELOW_SHARE: f64 = 1.5;
 /// Minimum interval between two reductions. Requests that fail within it were admitted before the first reduction.
 const DECREASE_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of permits that the limit gains for each full window of completed requests.
+/// Growth of a reduced limit, in permits, each time that as many requests as the limit allows have completed.
 const INCREASE_PER_WINDOW: f64 = 4.0;
 
 /// Capacity of an admission limit.

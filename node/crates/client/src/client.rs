@@ -66,7 +66,8 @@ banyan_metrics::counters! {
     pub struct AdmissionRefusals {
         /// There were too many requests in total, or for one subtree.
         in_flight = "limits.in_flight_max",
-        /// The shard was overloaded at the last request.
+        /// The shard's admission limit was reached. That limit is lowered while the shard leader reports that it is
+        /// busy.
         overloaded = "subtree.write_within_ms",
     }
 }
@@ -177,7 +178,7 @@ impl Client {
         self.ask(target, what, 0, RequestIdSource::None, deadline).await
     }
 
-    /// Like `internal`, for a long poll that the node holds for at most `hold`. The poll does not count toward
+    /// Sends an internal query as a long poll, which the node holds for at most `hold`. The poll does not count toward
     /// `in_flight_max`.
     pub(crate) async fn internal_held(
         &self,

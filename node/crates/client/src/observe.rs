@@ -1,11 +1,11 @@
 //! Watches: streams of new instances in containers.
 //!
-//! An [`Observer`] has a stream to the leader of each shard that may hold a watched container. When a stream breaks,
-//! the watch resumes at the next leader from the time up to which it was complete, and skips the instances that it has
-//! already returned.
+//! An [`Observer`] has one *part* for each shard that may hold a watched container, and each part has a stream to its
+//! shard's leader. When a stream breaks, the part resumes at the next leader from the time up to which it has received
+//! all instances, and skips the instances that it has already returned.
 //!
-//! When shards are split or merged, the streams of the affected slots close, and one stream per new shard resumes every
-//! slot from the time that the slot had reached.
+//! When shards are split or merged, the parts for the affected slots *detach*: they close their streams and report
+//! their progress. One new part per new shard then resumes every slot from the time that the slot had reached.
 //!
 //! No instance is lost as long as the containers keep their instances. After a leader change, an instance may be
 //! returned twice.
@@ -46,7 +46,7 @@ pub struct Observation {
 pub struct Position {
     /// Keyed by the last slot of the range.
     times: BTreeMap<Slot, Timestamp>,
-    /// If there is no time, the number of a container's existing instances to return first.
+    /// Number of a container's existing instances to return first. Applies only if `times` is empty.
     newest: u64,
 }
 
@@ -316,8 +316,8 @@ impl Observer {
         match event {
             PartEvent::Open(begins_at) => {
                 self.opening -= 1;
-                // Not queued behind the instances of other parts, because the position of an open watch must cover
-                // every slot.
+                // The start time is applied immediately, not queued behind the instances of other parts, because the
+                // position of an open watch must cover every slot.
                 if let Some(time) = begins_at {
                     self.position.set(range, time);
                 }
@@ -331,7 +331,7 @@ impl Observer {
             }
             PartEvent::Unreadable => self.returned.push_back(Item::Unreadable),
             PartEvent::RetainedComplete => self.returned.push_back(Item::RetainedComplete),
-            // The caller has received nothing yet.
+            // The watch is still opening and has returned nothing, so all parts can start over.
             PartEvent::Detached(_) if self.opening > 0 => self.start(),
             PartEvent::Detached(progress) => {
                 self.running.retain(|(slots, _)| *slots != range);
@@ -377,7 +377,7 @@ impl Observer {
             let former = detached.iter().map(|(_, progress)| progress);
             self.add_part(range, target, Progress::within(range, former), true);
         }
-        // The new parts are now responsible for these retained instances.
+        // The new parts take over the retained instances that the detached parts have not returned yet.
         let owing = detached.iter().filter(|(_, progress)| progress.owes_retained());
         self.returned.extend(owing.map(|_| Item::RetainedComplete));
     }

@@ -1,7 +1,7 @@
 //! Deduplicates the retransmissions of a message, even if they arrive at different edges.
 //!
-//! The request ids and generated names of the writes that such a message causes are derived from the message's number,
-//! not from this process.
+//! The request ids and generated names of the writes that such a message causes are derived from a number that the
+//! protocol handler computes for the message, so that every edge derives the same ones.
 
 use banyan_model::{RequestId, RequestPrimitive};
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -193,7 +193,7 @@ impl RequestAttempts<'_> {
                 return ControlFlow::Break(Ok(answer));
             }
             Some(answer::What::Refused(why)) => {
-                // An earlier attempt may have been accepted; that outcome takes precedence.
+                // If an earlier attempt may have been executed, report an unknown outcome instead of this rejection.
                 let end = match self.final_error("refused") {
                     unknown @ RequestError::OutcomeUnknown { .. } => unknown,
                     _ => RequestError::Refused(why),

@@ -50,7 +50,8 @@ pub struct Guard {
     reload_check: ReloadCheck,
     /// Set once the cluster is known, except in open mode.
     identity: OnceLock<Arc<CurrentCredentials>>,
-    /// The sclIds whose listed credentials are withheld. The lock is held while the list is rebuilt.
+    /// The sclIds of removed devices, whose credentials in the settings are ignored. The lock is held while the
+    /// credential list is rebuilt.
     removed_devices: Mutex<HashSet<String>>,
     /// `None` if the edge does not accept the cluster's tokens.
     tokens: Option<Arc<TokenWatches>>,

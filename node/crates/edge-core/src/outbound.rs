@@ -1,4 +1,5 @@
-//! Egress: one stream to each node, over which the node dispatches jobs and receives their results.
+//! Egress: one stream to each node, over which the node dispatches jobs and receives their results. A job is a
+//! notification or request that the edge sends on the node's behalf.
 //!
 //! `sender` sends notifications (`notify`) and requests (`scl_request`), which every edge can do. An inbound protocol
 //! may add handlers that reach its own peers ([`Outbound`]).

@@ -119,7 +119,8 @@ impl WebService {
         let guard = &binding.handler().guard;
         let authority =
             request.uri().authority().map(Authority::as_str).or_else(|| host_header(request.headers()));
-        // In ETSI M2M a foreign host addresses another SCL, unless `targetID` leads back to this one.
+        // An ETSI M2M request with a foreign Host is for another SCL, so the Host check does not apply. The exception
+        // is a request with `targetID`, which may lead back to this SCL.
         let is_for_other_scl = || {
             let has_target_id = request.uri().query().is_some_and(|query| query.contains("targetID="));
             !binding.scl().authorities.is_empty() && !has_target_id && self.api_for(request).is_none()

@@ -287,7 +287,7 @@ async fn join(tasks: &mut JoinSet<()>) {
     }
 }
 
-/// Parts that wait for the cluster.
+/// Everything that the edge needs to start accepting requests once the cluster is known.
 struct Startup {
     config: Arc<Config>,
     edge: EdgeContext,

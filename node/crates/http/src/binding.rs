@@ -297,7 +297,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             } else {
                 (Hop { uri, host: None, channel: None }, Vec::new())
             };
-            // Recomputed instead of stored, because very few requests are forwarded.
+            // The entity and the Via list are recomputed here instead of stored with every request, because very few
+            // requests are forwarded.
             let claims = Claims::from(&head.headers);
             let entity = self.requesting_entity(peer, &claims).await?;
             Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))

@@ -36,7 +36,7 @@ pub struct ResponseBody {
     /// Delay before the last bytes for a client that may be gone.
     pause: Option<Pin<Box<Sleep>>>,
     rest: Option<Rest>,
-    /// If set, the parts above are compressed.
+    /// If set, `first`, `last` and `rest` are compressed.
     compressor: Option<Box<Compressor>>,
     /// The request to which this body responds.
     request: Option<OpenRequest>,
@@ -63,7 +63,7 @@ impl ListingRest {
         let Some(document) = &mut self.document else { return Poll::Ready(None) };
         let part = match std::task::ready!(Pin::new(&mut self.pages).poll_next(cx)) {
             Some(Ok(page)) => {
-                // Empty if none of the entries belongs to this document.
+                // The result is empty if the document has no such list, for example because the edition lacks it.
                 let entries = document.entries(&page.list, &page.entries);
                 entries.ok_or_else(|| {
                     ListingError(format!("received more entries for list {} after it had ended", page.list))

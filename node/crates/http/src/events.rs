@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep_until};
 
 const MEDIA_TYPE: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Other media types that are available at the same addresses.
+/// The media types that compete with event streams in content negotiation, because the same addresses offer them.
 const OTHER_TYPES: [&str; 6] = [
     "application/xml",
     "text/xml",

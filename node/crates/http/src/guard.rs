@@ -76,7 +76,8 @@ pub(super) struct Guard<S, P> {
 /// The rejection that closes a connection.
 #[derive(Debug)]
 struct ConnectionRejection {
-    /// Bytes that hyper gets instead of the remaining input.
+    /// Invalid bytes that hyper gets instead of the remaining input, which make it respond with 400 and close the
+    /// connection.
     poison: &'static [u8],
     status: StatusCode,
     why: String,
@@ -205,7 +206,7 @@ fn too_slow(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, what)
 }
 
-/// Copies as much of the poison into hyper's buffer as fits.
+/// Copies as many of the invalid bytes in `poison` into hyper's buffer as fit.
 fn copy_poison(poison: &mut &'static [u8], buffer: &mut ReadBuf<'_>) {
     let (now, later) = poison.split_at(poison.len().min(buffer.remaining()));
     buffer.put_slice(now);

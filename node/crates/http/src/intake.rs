@@ -134,7 +134,7 @@ pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
 /// Default media type of `curl -d` and similar clients.
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Hint for a client that sends a document other than a contentInstance as a value.
+/// Hint that is appended to the error if a body for a new contentInstance is a malformed document of another kind.
 const AS_VALUE: &str = "to store this document as it is, send it as contentInstance.content.textContent";
 
 /// Returns the format of a document that was sent as a form.
@@ -152,7 +152,7 @@ fn document_format(bytes: &Bytes) -> Option<Format> {
     }
 }
 
-/// True if a document names its root, a contentInstance; other documents are values.
+/// Returns true if the name `contentInstance` appears near the start of a document, where its root element is.
 fn is_instance(bytes: &Bytes) -> bool {
     const NAME: &[u8] = b"contentInstance";
     // Only an XML declaration and namespaces may precede it.

@@ -20,7 +20,8 @@ use serde_json::json;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Time for the connection to send the cause of an error. Aborting the response discards what is still buffered.
+/// Time for the connection to send the final error line before the response is aborted, which discards any buffered
+/// data.
 const CAUSE_SENT_WITHIN: Duration = Duration::from_millis(200);
 
 /// Names of the formats in the query, and their media types in Accept.

@@ -192,7 +192,7 @@ fn document(response: &ResponsePrimitive, style: Style) -> Option<(HeaderValue, 
     let ours = || HeaderValue::from_static(style.format.media_type());
     if let Body::Raw { content_type, bytes } = &response.body {
         let stored = HeaderValue::from_str(content_type);
-        // A stored type that was sent in XML may not be a valid header value.
+        // A media type that was stored from an XML document may not be a valid header value.
         let content_type = stored.unwrap_or(HeaderValue::from_static("application/octet-stream"));
         return Some((content_type, bytes.clone()));
     }

@@ -121,7 +121,7 @@ impl Session {
 pub struct CreationGuard<'a>(Option<&'a Session>);
 
 impl CreationGuard<'_> {
-    /// Completes the creation and prevents any further one.
+    /// Records that the root key or service connection was created, so that the channel cannot create another.
     pub fn made(mut self) {
         self.0 = None;
     }

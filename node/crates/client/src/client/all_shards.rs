@@ -23,7 +23,8 @@ use tokio::time::Instant;
 const FAN_OUT_CONCURRENCY_MAX: usize = 256;
 
 impl Client {
-    /// Queries all shards. Retries if a shard was split in the meantime, because the result would be incomplete.
+    /// Calls `ask` with all current shards. Calls it again if the shards changed in the meantime, for example by a
+    /// split, because the result would be incomplete.
     ///
     /// # Errors
     /// The errors of `ask`.

@@ -68,7 +68,8 @@ impl Client {
         let bytes = through.encoded_len();
         let kind = v1::internal::Kind::Through(through);
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
-        // The request waits for a poll, so only a broken stream triggers a retry at the next leader.
+        // The leader holds the request until the channel's owner polls and responds, so a slow response is no sign of
+        // failure. The attempt therefore gets all the remaining time, unless the stream breaks.
         let timeout = deadline.saturating_duration_since(Instant::now());
         let target = RequestTarget::Slot(channel.slot());
         response(self.ask_with_timeout(target, what, bytes, RequestIdSource::Own, deadline, timeout).await?)

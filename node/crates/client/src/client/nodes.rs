@@ -134,7 +134,8 @@ impl Client {
                 }
                 (place, None)
             }
-            // An individual retry gives the shard time to recover, and turns a rejection into an error.
+            // `None` makes the caller query this shard individually, which gives a busy shard time to recover and
+            // reports a rejection as an error.
             Some(What::Busy(_) | What::Refused(_) | What::Response(_)) => (place, None),
             what => (place, what),
         };

@@ -1,4 +1,4 @@
-//! The state that requests, links and the task that follows the shard map share.
+//! The state shared by requests, the streams to nodes (`NodeLink`) and the task that follows the shard map.
 
 use super::AdmissionRefusals;
 use crate::{
@@ -32,7 +32,7 @@ const OBSERVER_WINDOW_BYTES: u32 = 64 << 10;
 /// The maximum HTTP/2 window size.
 const CONNECTION_WINDOW_MAX: u32 = (1 << 31) - 1;
 
-/// State shared by requests, links and the task that follows the shard map.
+/// State shared by requests, the streams to nodes and the task that follows the shard map.
 pub(crate) struct ClientState {
     pub(super) config: Config,
     pub(super) map: watch::Sender<Option<Arc<Map>>>,

@@ -83,7 +83,7 @@ impl WatchPart {
     pub(super) fn events(self, detach: oneshot::Receiver<()>) -> impl Stream<Item = PartEvent> + Send {
         stream::unfold(Some((self, detach)), |state| async move {
             let (mut part, mut detach) = state?;
-            // The progress already includes the queued events, so they come first.
+            // `part.progress` already counts the queued events as returned, so emit them before detaching.
             let event = match part.events.pop_front() {
                 Some(event) => event,
                 None => tokio::select! {

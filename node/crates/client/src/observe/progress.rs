@@ -1,4 +1,5 @@
-//! Tracks a watch's progress per slot range, independently of the shards that own the slots.
+//! Tracks a watch's progress per slot range, independently of the shards that own the slots. A *part* is the portion of
+//! a watch that follows one shard.
 
 use super::{Arrival, Position, SlotRange};
 use banyan_model::{Path, Timestamp, path::Slot, readings::MeasuredInstance};
@@ -7,8 +8,9 @@ use std::collections::HashMap;
 /// The instances that a part has already returned.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
-    /// Usually one. A merged shard has one for each former shard until its stream has caught up: the stream starts at
-    /// the earliest of their times, and the instances that the others have already returned are dropped.
+    /// The progress by slot range, usually a single span. A merged shard has one span for each former shard until its
+    /// stream has caught up: the stream starts at the earliest of their times, and instances that were already returned
+    /// for the other spans are dropped.
     spans: Vec<Span>,
     /// The creationTime and sequence number of the newest instance, for each container that has received an instance
     /// since its span's time.

@@ -45,7 +45,8 @@ pub struct Forwarder {
     pub own_links: bool,
     /// Rejects contacts that can never be called.
     pub contacts: Contacts,
-    /// Subscribers that could not be reached. Every request is reported here.
+    /// Subscribers that this edge failed to notify. The entity of every request is reported here, because a request
+    /// shows that the subscriber is reachable again.
     pub unreached: Arc<UnreachedSubscribers>,
     /// The setting `text_content`.
     pub text_content: bool,
@@ -217,7 +218,7 @@ impl Forwarder {
         let is_read = request.method == Method::Retrieve;
         match channel::polled_at(&request.target).filter(|_| is_read) {
             Some(channel) => Box::pin(self.polls.poll(&self.client, channel, request)).await,
-            // A response that is stored for later must be complete.
+            // An asynchronous request is not paged, because its stored response must contain the whole listing.
             None if is_read && request.correlation.is_none() => self.retrieve(request).await,
             None => self.handle(request).await.into(),
         }

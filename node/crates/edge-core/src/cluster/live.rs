@@ -54,7 +54,8 @@ struct Watch {
     beginning: Position,
     /// The last instance that the client has received. With `None`, no instance is skipped.
     last: Option<EventId>,
-    /// Sent first, so that a client whose connection breaks before the first instance misses nothing.
+    /// An event that contains only the start position. It is sent first, so that a client whose connection breaks
+    /// before the first instance can resume without missing any.
     first: Option<LiveEvent>,
     _permit: FairPermit,
     _open: GaugeGuard<Gauge>,
@@ -124,7 +125,8 @@ async fn newest(
         latest.filter = Ok(FilterCriteria { meta_data_only: true, ..filter.clone() });
         let response = forwarder.handle(latest).await;
         if let Some(id) = response.etag.and_then(|etag| etag.parse::<EventId>().ok()) {
-            // A watch orders a forwarded instance by its arrival, not by the creationTime in its eTag.
+            // A forwarded instance arrives later than the creationTime in its eTag. Watches order instances by arrival,
+            // so use the arrival time.
             let arrival = response.last_modified.unwrap_or(id.creation_time).max(id.creation_time);
             return Ok(Some(EventId { creation_time: arrival, ..id }));
         }
@@ -199,7 +201,8 @@ impl Watch {
                 }
                 // An instance of a nested container.
                 Ok(News::Arrival(_) | News::Position) => {}
-                // If the container turns out to be readable, the stream resumes from its last position.
+                // Check with a RETRIEVE, and close the stream if it fails. If the container is readable after all,
+                // reopen the watch from the last position.
                 Ok(News::Unreadable) => {
                     newest(&self.forwarder, &self.request).await.map_err(refused)?;
                     self.observer = None;
@@ -223,7 +226,7 @@ impl Watch {
             self.last = Some(last);
             return None;
         }
-        // A recreated container restarts at sequence number 1.
+        // The gap is unknown if the container was recreated, because its sequence numbers restart at 1.
         let is_known = last.sequence > 0 && id.sequence > last.sequence;
         let missed = if is_known { id.sequence - last.sequence - 1 } else { 0 };
         Some(LiveEvent { id, missed, content: self.content(instance) })

@@ -11,10 +11,12 @@ use banyan_net::Peer;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The listed credentials, which change with their file, and the cluster's tokens.
+/// The listed credentials (those in the settings and in the `--credentials` file, which can change), and the cluster's
+/// tokens.
 pub(super) struct CurrentCredentials {
     pub(super) listed: watch::Sender<Arc<Credentials>>,
-    /// An empty list that resolves the cluster's tokens, so that a lookup does not borrow from `listed`.
+    /// An authenticator with an empty list, used to resolve the cluster's tokens, so that a lookup does not borrow from
+    /// `listed`.
     resolver: Credentials,
     tokens: Option<Arc<TokenWatches>>,
 }

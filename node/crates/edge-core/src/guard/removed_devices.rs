@@ -1,4 +1,5 @@
-//! Withholds the listed credentials of removed devices from the data protocols (docs/decisions/0086).
+//! Disables the credentials of removed devices that are listed in the settings or the `--credentials` file, for the
+//! data protocols (docs/decisions/0086).
 //!
 //! Requests with a listed credential do not query the cluster. Instead, a task follows the status of the devices that the list
 //! names and rebuilds the list when one changes, which also closes the connections of a removed device. While the cluster is
@@ -22,7 +23,8 @@ const HOLD: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between rounds.
 const ROUND_MIN: Duration = Duration::from_millis(100);
-/// Interval of the queries for removed devices, because no event reports that one is accepted again.
+/// Interval at which the status of removed devices is queried again, because no event reports that a device was added
+/// back.
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
 /// Maximum number of status queries in one round, so that a long list does not delay revocations.
 const QUERIES_MAX: usize = 1_024;

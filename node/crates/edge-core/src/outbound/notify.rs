@@ -84,8 +84,8 @@ fn post(contact: String, format: Format, from: &str) -> http::request::Builder {
     Request::post(contact).header(header::FROM, from).header(header::CONTENT_TYPE, format.media_type())
 }
 
-/// Returns true if a contact looks like a resource of an SCL. A notification to such a contact is a request that needs
-/// permission. It uses the subscriber's, since this SCL may have more permissions.
+/// Returns true if a contact looks like a resource of an SCL. A notification to such a contact is subject to access
+/// control, so it is sent with the subscriber's identity: this SCL's identity may have more permissions.
 fn is_resource(contact: &str) -> bool {
     let path = Uri::parse(contact).map_or("", |uri| uri.path);
     let path = path.split(['?', '#']).next().unwrap_or_default();

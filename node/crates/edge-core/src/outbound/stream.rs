@@ -194,7 +194,8 @@ impl Stream {
                 metrics.count_delivery(label);
             }
             match result.http_status {
-                // The node's own request, or a job for another edge.
+                // Neither a job without a subscriber nor one that another edge has to run shows whether a subscriber is
+                // reachable.
                 _ if subscriber.is_empty() || result.is_elsewhere => {}
                 200..=299 => unreached.report_delivery(&subscriber, &contact),
                 _ => unreached.add(&subscriber, &contact, &results),

@@ -109,7 +109,7 @@ impl<R: KeySource> Keys<R> {
             let end = match self.turn(identity) {
                 CacheOutcome::Kept(key) => return key,
                 CacheOutcome::Wait(mut end) => {
-                    // The only event is the completion of the lookup.
+                    // Nothing is sent on this channel; it closes when the other handshake's lookup finishes.
                     let _ = end.changed().await;
                     continue;
                 }

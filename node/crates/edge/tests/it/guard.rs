@@ -171,7 +171,7 @@ async fn all_listeners_count_a_source_in_one_bucket() {
     })
     .await;
     let mid = edge.addresses.mid_plain.expect("bound");
-    // A bucket of its own would admit two requests at the second listener.
+    // If the mId listener had its own rate limit bucket, it would admit both requests below.
     until_async("the limit is reached", async || create(&edge, "From: a").await == 429).await;
     let statuses = [status_of(&ask(mid, CREATE, "1").await), status_of(&ask(mid, CREATE, "1").await)];
     assert!(statuses.contains(&429), "{statuses:?}");

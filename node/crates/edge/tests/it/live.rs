@@ -13,7 +13,7 @@ async fn a_stream_resumes_after_the_last_event_until_the_edge_stops() {
     let edge = start_with(&node, |config| config.limits.streams_max = 1).await;
     until_ready(&edge).await;
     let address = edge.http;
-    // The third of the five.
+    // Resume after the third of the five instances.
     let request = format!("{STREAM}\nLast-Event-ID: 1a2a2c88520-3");
     let stream = tokio::spawn(async move { ask(address, &request, "").await });
     let observing = async {

@@ -181,7 +181,7 @@ async fn two_devices_with_the_same_client_id_both_make_progress() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
-    // A script that reconnects for each value does not count as a conflict.
+    // A script that reconnects for each value is not treated as two devices that compete for one client ID.
     let begin = Instant::now();
     for _ in 0..5 {
         let mut device = Device::connect(address(&edge), 0, &["script"]).await;

@@ -606,7 +606,7 @@ impl directory_server::Directory for Node {
             states.mark_unchanged();
             Some((Ok(state), states))
         });
-        // There is only this one state.
+        // The fake node publishes its cluster metadata only once.
         Ok(Response::new(Box::pin(states.take(1).chain(stream::pending()))))
     }
 

@@ -94,8 +94,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             ..RequestPrimitive::new(method, target, requesting_entity)
         };
         if group::leads_to_members(&primitive.target) && context.format == Format::Json {
-            // The members' responses are documents embedded in the response. If the request has a body, the body's
-            // format overrides this later.
+            // In a group fan-out, the members' responses are embedded documents, which also have to be JSON. If the
+            // request has a body, the body's format overrides this later.
             primitive.notify_media = NotifyMedia::Json;
         }
         if method == Method::Retrieve

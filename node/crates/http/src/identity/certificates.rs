@@ -65,7 +65,8 @@ impl Certificates {
         if let Some(name) = name.filter(|name| self.by_name.contains_key(name)) {
             return Some(fingerprint(KIND, name.as_bytes(), "", entity));
         }
-        // If the certificate no longer names the entity, its entry was deleted after the request was identified.
+        // If the certificate itself does not name the entity, its list entry was deleted after the request was
+        // identified. Return a fingerprint that is not in the list, so that the credential counts as invalid.
         let names_entity = self.entity(scl, leaf).is_ok_and(|named| named.as_ref() == Some(entity));
         (is_sole_proof && !names_entity).then_some(by_digest)
     }

@@ -126,7 +126,8 @@ pub(crate) fn retain_own(scl: &Scl, request: &mut RequestPrimitive) {
     match &mut request.readings {
         Some(ReadingsRequest::Store { is_retained, .. }) => *is_retained = true,
         Some(ReadingsRequest::Read(_)) => {}
-        // Mark the request without changing its target: only edges that support readings use their address.
+        // Set only the retained flag. The target is not changed to the container's readings, an address that only edges
+        // with support for readings use.
         readings @ None => {
             *readings = Some(ReadingsRequest::Store { span: None, once: false, is_retained: true });
         }
@@ -176,7 +177,7 @@ pub(crate) fn watched_container(path: &Path) -> Option<Path> {
 /// Returns true if the path of an existing resource is that of a container.
 pub(crate) fn is_container(path: &Path) -> bool {
     match path.segments() {
-        // The application itself serves everything below its other child names.
+        // Below an application, paths outside `containers` may be resources that the application itself serves.
         [first, _, below, ..] if first == "applications" && below != "containers" => false,
         [.., collection, _] => collection == "containers" || collection == "subcontainers",
         _ => false,

@@ -301,7 +301,8 @@ async fn content_travels_raw() {
             "406\n| image/png",
         )
         .await;
-    // Passes the early Accept check because the path could lead to content, which it does not.
+    // The path looks like raw content, so it passes the early Accept check. The response is a document, and is rejected
+    // then.
     bench
         .check(
             &format!("GET /m2m/containers/content/latest {head}\nAccept: text/plain"),

@@ -10,7 +10,7 @@ const POST: &str = "POST /m2m/containers/c/readings";
 const GET: &str = "GET /m2m/containers/c/readings";
 const HEAD: &str = "HTTP/1.1\nHost: h\nFrom: a";
 
-/// Returns the span that the last request had.
+/// Returns the times of the first and last reading, as passed to the tree with the last request.
 fn span(bench: &Bench) -> Option<MeasuredSpan> {
     match bench.fake.seen.lock().unwrap().last().unwrap().readings {
         Some(ReadingsRequest::Store { span, .. }) => span,

@@ -42,7 +42,7 @@ struct Server {
 }
 
 impl OldSuites {
-    /// Reads the files.
+    /// Creates the channel from the server's certificate and key files, and the files for verifying clients, if any.
     ///
     /// # Errors
     /// [`TlsError`].

@@ -30,7 +30,7 @@ pub(super) struct Merge {
     end: Option<SortKey>,
 }
 
-/// Sort key: the rank of the time, which ascends in either order, and the name.
+/// Sort key of a reading: its time, inverted for newest-first order so that keys always ascend, and its name.
 type SortKey = (i64, Option<Arc<str>>);
 
 /// Readings of one instance with the same name and time.

@@ -1,5 +1,5 @@
-//! Produces the lines that a client requested: readings or summaries, from the first one that it lacks to the last one
-//! that it wants.
+//! Produces the lines of a readings response, where a line is a reading or a summary of readings. Skips the lines that
+//! earlier responses contained, and stops at the client's limit.
 
 use super::merge::Merge;
 use banyan_codec::readings::{Reading, Summarizer, Summary};
@@ -13,7 +13,7 @@ use banyan_model::{
 #[derive(Clone, Copy)]
 struct PageSize {
     instances: u32,
-    /// The page ends with the instance that reaches this number.
+    /// Size in bytes. The instance that reaches this size is the last one on the page.
     octets: u32,
 }
 
@@ -161,7 +161,8 @@ impl Selected {
         let is_split = time == Some(next_time);
         let (since, until) = match self.order {
             ReadingsOrder::OldestFirst => (since.max(Some(next_time)), until),
-            // Use the previous line's time, because a summary covers readings after its own time.
+            // The exclusive `until` comes from a line that was already returned, not from `next_time`, because a
+            // summary covers readings after its own time.
             ReadingsOrder::NewestFirst => (since, if is_split { earlier_time } else { time }.or(until)),
         };
         Some(NextLines {

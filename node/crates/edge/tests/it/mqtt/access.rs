@@ -109,7 +109,7 @@ async fn the_watches_of_an_entity_are_limited_across_its_connections() {
     first.send(&[0xe0, 0]).await;
     while first.packet().await.is_some() {}
     assert_eq!(subscribe_with_version_5(&mut second, "c").await, 1);
-    // A session that does not fit is kept until it does.
+    // A session whose subscriptions exceed the watch limit is rejected but not deleted, and resumes once there is room.
     assert_eq!(log_in_with_version_5(&edge, "first", &token('A')).await.1, [0, 0x97]);
     second.send(&[0xe0, 0]).await;
     assert_eq!(second.packet().await, None);
@@ -176,7 +176,8 @@ async fn a_deleted_application_is_not_recreated_by_its_open_connection() {
     let fields = ["plug", "state", "offline", "any", &token('A')];
     let mut device = Device::connect(address(&edge), 0xc4, &fields).await;
     assert_eq!(device.answer().await, Some(ACCEPTED));
-    // The instance and the container of the first message find no application.
+    // The application does not exist yet, so creating the first message's instance fails, and so does creating its
+    // container.
     node.answer_writes(&[StatusCode::NotFound; 2]);
     device.publish(1, "power", "1").await;
     assert_eq!(device.answer().await, Some([0x40, 2, 0, 1]));

@@ -46,7 +46,7 @@ async fn subscribing_one_topic_at_a_time_does_not_rewrite_the_whole_session() {
     }
     let writes = session_writes(&node).await;
     let written: usize = writes.iter().map(|(_, content)| content.matches("\"filter\"").count()).sum();
-    // Rewriting the session each time writes 20,100.
+    // Rewriting the whole session after each SUBSCRIBE would write 20,100 subscriptions.
     assert!((200..5_000).contains(&written), "{written} subscriptions were written");
 }
 
@@ -61,7 +61,8 @@ async fn every_confirmed_change_of_a_large_session_survives_its_edge() {
     for number in 0..40 {
         assert_eq!(device.subscribe(&format!("home/t{number}"), 1).await, 1);
     }
-    // Replaces one subscription with another until both changes are stored only in the amendment.
+    // Replaces one subscription with another until both changes are stored only in the amendment, the record of recent
+    // changes next to the session document.
     let mut number = 0;
     loop {
         device.send(&packet(0xa2, &[&[0, 10], &text(&format!("home/t{number}"))])).await;
