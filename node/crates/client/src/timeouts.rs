@@ -19,7 +19,8 @@ pub(crate) fn give_up(deadline: Instant) -> Instant {
     deadline - (time_left / 20).min(Duration::from_millis(200))
 }
 
-/// Waits for a prerequisite of a request, but not longer than for a leader.
+/// Waits for something that a request needs before it can be sent, such as the first map. Returns `None` after
+/// `LEADERLESS_MAX`, or shortly before the deadline.
 pub(crate) async fn prerequisite<T>(deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
     let until = give_up(deadline).min(Instant::now() + LEADERLESS_MAX);
     tokio::time::timeout_at(until, future).await.ok()

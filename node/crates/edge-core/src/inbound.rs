@@ -215,7 +215,7 @@ impl EdgeContext {
     }
 }
 
-/// A binding that accepts the result of its identity provider.
+/// The HTTP binding of an edge, which passes requests to the `Forwarder` and works with any identity provider.
 pub type EdgeBinding = Binding<Forwarder, Arc<dyn Identity>>;
 
 /// Parts that exist once the cluster is known.

@@ -37,7 +37,7 @@ use tracing::warn;
 
 /// A handler for jobs that not every edge can run.
 pub trait Outbound: Send + Sync {
-    /// Returns the ability that such a job needs.
+    /// Returns the `EdgeAbility` that a job must require for this handler to run it.
     fn ability(&self) -> EdgeAbility;
 
     /// Runs a job.
