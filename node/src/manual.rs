@@ -46,16 +46,16 @@ mod tests {
 
     #[test]
     fn each_command_has_a_page_and_each_shell_a_script() {
-        let share = tempfile::tempdir().expect("a temporary folder");
+        let share = tempfile::tempdir().expect("a temporary directory");
         let more = Command::new("more").about("Does more.").subcommand(Command::new("yet"));
         let command = Command::new("tool").about("Does it.").subcommand(more);
-        write(command, share.path()).expect("the folder can be written");
+        write(command, share.path()).expect("the directory can be written");
         let read = |path: &str| {
             fs::read_to_string(share.path().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
         };
         assert!(read("man/man1/tool.1").contains("Does it."));
         assert!(read("man/man1/tool-more.1").contains("Does more."));
-        let pages = fs::read_dir(share.path().join("man/man1")).expect("a folder of pages").count();
+        let pages = fs::read_dir(share.path().join("man/man1")).expect("a directory of pages").count();
         assert_eq!(pages, 3, "tool, tool-more and tool-more-yet");
         assert!(read("bash-completion/completions/tool").contains("complete "));
         assert!(read("fish/vendor_completions.d/tool.fish").contains("complete -c tool"));

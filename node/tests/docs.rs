@@ -1,5 +1,5 @@
-//! Tests of the documentation: links resolve, the manual uses the usual terms, the pages and sections that comments
-//! cite exist, and every ERROR log message has an entry in docs/errors.
+//! Tests of the documentation: links resolve, the manual and comments use the usual terms, the pages and sections that
+//! comments cite exist, and every ERROR log message has an entry in docs/errors.
 
 use std::{
     fs,
@@ -103,7 +103,7 @@ fn referenced_files_exist() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Words that are never right in the manual, with their replacements (docs/style.md).
+/// Words that are never right in the manual or a comment, with their replacements (docs/style.md).
 const UNUSUAL_WORDS: [(&str, &str); 4] = [
     ("octet", "byte"),
     ("folder", "directory"),
@@ -122,10 +122,26 @@ fn unusual_words(page: &str) -> Vec<(&'static str, &'static str)> {
 #[test]
 fn the_manual_uses_the_usual_words() {
     let mut wrong = Vec::new();
-    // The chart's page is generated from the comments in values.yaml.
-    for page in pages().iter().filter(|page| !page.ends_with("helm/banyan/README.md")) {
-        for (word, replacement) in unusual_words(&read(page)) {
+    for page in pages() {
+        for (word, replacement) in unusual_words(&read(&page)) {
             wrong.push(format!("{}: write {replacement:?} instead of {word:?}", page.display()));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn comments_use_the_usual_words() {
+    let mut sources = Vec::new();
+    for directory in ["node/src", "node/tests", "node/crates", "proto", "cluster-tests"] {
+        files(&root().join(directory), "rs", &mut sources);
+    }
+    let mut wrong = Vec::new();
+    for source in sources {
+        for (line, comment) in comments("rs", &read(&source)) {
+            for (word, replacement) in unusual_words(&comment) {
+                wrong.push(format!("{}:{line}: write {replacement:?} instead of {word:?}", source.display()));
+            }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

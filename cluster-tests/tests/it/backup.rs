@@ -40,7 +40,7 @@ fn output_of(arguments: &[&str]) -> String {
 }
 
 fn path(dir: &Path) -> &str {
-    dir.to_str().expect("temporary folders have names in UTF-8")
+    dir.to_str().expect("temporary directories have names in UTF-8")
 }
 
 /// Creates resources of several types in several shards; returns their paths.
@@ -360,7 +360,7 @@ fn an_object_store_backup_is_atomic_and_restores_a_cluster() {
         let new = cluster(config).await;
         let mut device = new.device("/m2m/applications/kept");
         expect("what was kept", 200, device.retrieve("/m2m/applications/kept").await);
-        let count = fs::read_dir(new.data(0).join("snapshots")).expect("a node has such a folder").count();
+        let count = fs::read_dir(new.data(0).join("snapshots")).expect("a node has such a directory").count();
         assert_eq!(count, 0, "downloaded snapshots are deleted after loading");
 
         // Until the link index is complete, SCLs are looked up in all shards.

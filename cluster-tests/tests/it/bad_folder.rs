@@ -58,7 +58,7 @@ fn an_unusable_data_directory_stops_the_node_with_a_reason() {
         let newer: String = text.chars().map(|c| if c.is_ascii_digit() { '9' } else { c }).collect();
         assert_ne!(text, newer, "the format file holds a number");
         fs::write(&header, newer).expect("the format file can be written");
-        assert_start_fails(&mut cluster, "a newer folder", &["newer", "format"]);
+        assert_start_fails(&mut cluster, "a newer directory", &["newer", "format"]);
 
         for (what, victim) in [("a corrupt state", "db"), ("a corrupt log", ".raftlog")] {
             restore(&keep, &data);
@@ -66,7 +66,7 @@ fn an_unusable_data_directory_stops_the_node_with_a_reason() {
                 .into_iter()
                 .filter(|path| path.to_string_lossy().ends_with(victim))
                 .max_by_key(|path| fs::metadata(path).map_or(0, |data| data.len()))
-                .unwrap_or_else(|| panic!("the data folder has a file that ends in {victim}"));
+                .unwrap_or_else(|| panic!("the data directory has a file that ends in {victim}"));
             let mut bytes = fs::read(&damaged).expect("the file can be read");
             // Corrupt only the start of the file, as a disk with a bad track would.
             let end = bytes.len().min(4096);
@@ -84,7 +84,7 @@ fn an_unusable_data_directory_stops_the_node_with_a_reason() {
         let second = second_process(&cluster);
         assert!(
             ["in use", "locked", "another process"].iter().any(|word| second.to_lowercase().contains(word)),
-            "a folder in use: {second}"
+            "a directory in use: {second}"
         );
         // The first process continues.
         let reply = expect("still served", 200, device.retrieve(&format!("{instances}/latest")).await);

@@ -102,7 +102,7 @@ fn one_machine_keeps_its_data() {
         let guide = user.prints(&["init", "home"]);
         assert!(guide.contains("banyan node --config home/node.toml\n"), "{guide}");
         assert!(guide.contains("    banyan ctl status\n"), "{guide}");
-        for file in fs::read_dir(user.at("home")).expect("there is a folder") {
+        for file in fs::read_dir(user.at("home")).expect("there is a directory") {
             let file = file.expect("it can be read").path();
             let mode = fs::metadata(&file).expect("it is there").permissions().mode() & 0o777;
             let is_certificate = file.extension().is_some_and(|extension| extension == "pem");

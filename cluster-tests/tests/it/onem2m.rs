@@ -20,7 +20,7 @@ fn every_onem2m_transcript_passes() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");
-        let files = std::fs::read_dir(dir).expect("the folder is there");
+        let files = std::fs::read_dir(dir).expect("the directory is there");
         let files: Vec<_> = files.map(|file| file.expect("readable").path()).collect();
         assert!(!files.is_empty());
         let edges = cluster.edges();

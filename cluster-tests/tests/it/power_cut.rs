@@ -133,7 +133,7 @@ fn run(cuts: u64) {
         }
         let store = match Store::open(&node, config()) {
             Ok(store) => store,
-            Err(error) => panic!("cut {cut}: the folder does not open: {error:#}; seed printed below"),
+            Err(error) => panic!("cut {cut}: the directory does not open: {error:#}; seed printed below"),
         };
         for group in &mut groups {
             entries += group.acknowledged_entries();

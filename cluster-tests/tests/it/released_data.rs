@@ -193,7 +193,7 @@ fn data_from_every_release_is_read_unchanged() {
         {
             keep(Path::new(&programs)).await;
         }
-        let files = std::fs::read_dir(kept()).expect("the folder is there");
+        let files = std::fs::read_dir(kept()).expect("the directory is there");
         let files = files.map(|file| file.expect("readable").path());
         let releases: Vec<PathBuf> = files.filter(|file| file.with_extension("tar.gz").exists()).collect();
         let releases: BTreeSet<PathBuf> =

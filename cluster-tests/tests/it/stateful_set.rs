@@ -74,7 +74,7 @@ fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
         // An initial member loses its data and restarts with unchanged settings.
         let old_node = number(&cluster, 1).await;
         cluster.kill_node(1);
-        std::fs::remove_dir_all(cluster.data(1)).expect("a folder of ours");
+        std::fs::remove_dir_all(cluster.data(1)).expect("a directory of ours");
         cluster.start_node(1);
         cluster.wait_node(1).await;
         let new = number(&cluster, 1).await;

@@ -38,7 +38,7 @@ fn start_with_clock(name: &str, mut command: Command, ahead_s: i64, dir: &Path) 
 fn compile(dir: &Path) -> String {
     let source = dir.join("clock.c");
     let shim = dir.join("clock.so");
-    std::fs::write(&source, SHIM).expect("the cluster's folder can be written");
+    std::fs::write(&source, SHIM).expect("the cluster's directory can be written");
     let mut compiler = Command::new("cc");
     let compiled = compiler.args(["-shared", "-fPIC", "-o"]).arg(&shim).arg(&source).status();
     assert!(compiled.expect("the machine has a C compiler").success());

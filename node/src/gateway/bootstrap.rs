@@ -162,7 +162,7 @@ mod tests {
         body: Option<Struct>,
         known: bool,
     ) -> (Result<RootKey, BootstrapError>, Option<Key>) {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let [server, device, other] = ["server", "device", "other"].map(|name| files(dir.path(), name));
         let roots = if known { &device } else { &other };
         let trusted = ClientFiles { roots: roots.certificate.clone(), revoked: None };
@@ -217,9 +217,9 @@ mod tests {
     fn a_delivered_key_is_unwrapped_and_an_incomplete_response_is_rejected() {
         let exported = Key::new([1; KEY_OCTETS]);
         let wrapping = Key::new([2; KEY_OCTETS]);
-        let kek = AesKek::new(&AES_256, wrapping.expose()).expect("32 octets");
+        let kek = AesKek::new(&AES_256, wrapping.expose()).expect("32 bytes");
         let mut out = [0; KEY_OCTETS + 8];
-        let wrapped = Bytes::copy_from_slice(kek.wrap(&[5; KEY_OCTETS], &mut out).expect("32 octets"));
+        let wrapped = Bytes::copy_from_slice(kek.wrap(&[5; KEY_OCTETS], &mut out).expect("32 bytes"));
         let delivered = root_key_from(&params(Some(wrapped)), exported.clone(), &wrapping, "msbf");
         assert_eq!(delivered.expect("a key").key, Key::new([5; KEY_OCTETS]));
         let broken = params(Some(Bytes::from_static(&[0; KEY_OCTETS + 8])));

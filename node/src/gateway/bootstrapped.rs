@@ -173,7 +173,7 @@ impl<H: Handshake + Clone> MidConnector for BootstrapConnector<H> {
 
 impl<H> fmt::Debug for BootstrapConnector<H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bootstrapped").field("msbf", &self.msbf.address).finish_non_exhaustive()
+        f.debug_struct("BootstrapConnector").field("msbf", &self.msbf.address).finish_non_exhaustive()
     }
 }
 
@@ -199,7 +199,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_repeatedly_rejected_key_is_discarded_and_bootstraps_back_off() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         let trusted = dir.path().join("trusted.pem");
         std::fs::write(&trusted, made.cert.pem()).expect("a file");

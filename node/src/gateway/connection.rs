@@ -214,7 +214,7 @@ impl<H: Handshake> MidConnector for ServiceConnector<H> {
 
 impl<H: fmt::Debug> fmt::Debug for ServiceConnector<H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connected")
+        f.debug_struct("ServiceConnector")
             .field("root", &self.root)
             .field("nscl", &self.nscl)
             .finish_non_exhaustive()

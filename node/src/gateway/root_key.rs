@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_root_key_file_is_owner_only_and_replaced_atomically() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("kmr.toml");
         assert!(read(&file).expect("no file is no error").is_none());
         for (index, expires) in [(1, None), (2, Some(Timestamp(1_800_000_000_000)))] {
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_provisioned_key_is_64_digits() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("kmr.hex");
         fs::write(&file, format!("{}\n", "0F".repeat(32))).expect("a file");
         assert_eq!(read_key(&file).expect("a key"), Key::new([15; KEY_OCTETS]));

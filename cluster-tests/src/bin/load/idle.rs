@@ -32,7 +32,7 @@ const ASLEEP_WITHIN: Duration = Duration::from_secs(120);
 pub(crate) async fn run(dir: &Path, duration: Duration, shards: u64) -> Result<(), String> {
     println!("{shards} idle shards on {NODES} nodes, {} s each", duration.as_secs_f64());
     println!(
-        "| shards | asleep | CPU of a node, share of a core | octets/s a node sends | memory of a node |"
+        "| shards | asleep | CPU of a node, share of a core | bytes/s sent per node | memory of a node |"
     );
     println!("| --- | --- | --- | --- | --- |");
     for hibernate_after_ms in [0, HIBERNATE_AFTER.as_millis() as u64] {

@@ -75,7 +75,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
         options.bytes,
         live >> 10
     );
-    println!("| creates | per s | state MiB | log MiB | folder MiB | state, times what is live |");
+    println!("| creates | per s | state MiB | log MiB | directory MiB | state, times what is live |");
     println!("| --- | --- | --- | --- | --- | --- |");
     let start = Instant::now();
     let mut creates = 0;

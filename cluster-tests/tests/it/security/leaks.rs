@@ -54,7 +54,7 @@ impl Secret {
 
 /// Appends every file below a directory to `into`.
 fn files(dir: &Path, into: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(dir).expect("a folder that can be read") {
+    for entry in fs::read_dir(dir).expect("a directory that can be read") {
         let path = entry.expect("an entry that can be read").path();
         if path.is_dir() { files(&path, into) } else { into.push(path) }
     }

@@ -268,6 +268,6 @@ impl SentCallback {
 
 impl std::fmt::Debug for SentCallback {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Handed")
+        f.write_str("SentCallback")
     }
 }

@@ -151,7 +151,7 @@ mod tests {
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, DocumentedFields)]
     #[serde(deny_unknown_fields, default)]
     struct Limits {
-        /// Most octets. Default 64 MiB.
+        /// Size limit. Default 64 MiB.
         octets: Option<u64>,
         /// Pause. Default 20,000 (20 s).
         pause_ms: Option<u64>,
@@ -169,7 +169,7 @@ mod tests {
         let text = write(&settings, &Settings::default(), &tables).unwrap();
         let expected = "# Name of the place.\n# May be empty.\nplace = 'a \"b\"'\n# Password.\n#password =\n\n\
             #[files]\n# The key.\n#key =\n\n\
-            [limits]\n# Most octets. Default 64 MiB.\n#octets = 67108864\n# Pause. Default 20,000 (20 s).\npause_ms = 5\n";
+            [limits]\n# Size limit. Default 64 MiB.\n#octets = 67108864\n# Pause. Default 20,000 (20 s).\npause_ms = 5\n";
         assert_eq!(text, expected);
         assert_eq!(toml::from_str::<Settings>(&text).unwrap(), settings);
     }

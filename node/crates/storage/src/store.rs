@@ -172,7 +172,7 @@ impl Store {
             state_engine
                 .write(&mut std::iter::once(change))
                 .and_then(|()| state_engine.sync())
-                .map_err(damaged("the first write to the state failed"))?;
+                .map_err(damaged("failed to initialize the state store"))?;
         }
         let progress = EngineProgress::read(NODE, &*log_engine, &*state_engine);
         let progress = progress.map_err(damaged("cannot read the progress records"))?;

@@ -57,7 +57,7 @@ fn a_point_of_contact_requires_open_mode() {
 
 #[test]
 fn exactly_one_method_secures_mid() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
         fs::write(&file, text).expect("a file");

@@ -29,9 +29,9 @@ fn root() -> RootKey {
 }
 
 fn wrapped(kmc: u8) -> Bytes {
-    let kek = AesKek::new(&AES_256, root().key.expose()).expect("32 octets");
+    let kek = AesKek::new(&AES_256, root().key.expose()).expect("32 bytes");
     let mut out = [0; WRAPPED_KEY_BYTES];
-    Bytes::copy_from_slice(kek.wrap(&[kmc; KEY_OCTETS], &mut out).expect("32 octets"))
+    Bytes::copy_from_slice(kek.wrap(&[kmc; KEY_OCTETS], &mut out).expect("32 bytes"))
 }
 
 fn params(connection: i64, kmc: u8, scl: &str, expires: Timestamp) -> Struct {

@@ -97,6 +97,7 @@ fn an_error_names_the_invalid_setting() {
         ),
         (&format!("{sound}[raft]\nsnapshot_after_entries = 0"), "raft.snapshot_after_entries: must not be 0"),
         (&format!("{sound}[storage]\nlog_bytes_max = 1"), "storage.log_bytes_max: is 1"),
+        (&format!("{sound}[delivery]\nretry_min_ms = 0"), "delivery.retry_min_ms: must be greater than 0"),
         (&format!("{sound}[delivery]\nretry_max_ms = 1"), "delivery.retry_max_ms: must not be less"),
         (
             &format!("{sound}[delivery]\ndeliveries_max = 0"),

@@ -160,8 +160,11 @@ fn check_delivery(delivery: &delivery::Config) -> Result<(), ConfigError> {
     if delivery.deliveries_max == 0 {
         return refuse("deliveries_max", "must be greater than 0");
     }
-    if delivery.timeout.is_zero() || delivery.retry_min.is_zero() {
-        return refuse("timeout_ms", "both timeout_ms and retry_min_ms must be greater than 0");
+    if delivery.timeout.is_zero() {
+        return refuse("timeout_ms", "must be greater than 0");
+    }
+    if delivery.retry_min.is_zero() {
+        return refuse("retry_min_ms", "must be greater than 0");
     }
     if delivery.retry_max < delivery.retry_min {
         return refuse("retry_max_ms", "must not be less than retry_min_ms");

@@ -42,8 +42,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 const IDLE_PERIOD: Duration = Duration::from_secs(5);
 /// Maximum number of members queried concurrently.
 const CONCURRENT_QUERIES_MAX: usize = 16;
-/// Time after which a pending query stops counting toward that limit. If each query kept its permit until the timeout,
-/// a round would take a minute while a zone of 300 nodes is unresponsive.
+/// Time after which a pending query stops counting toward `CONCURRENT_QUERIES_MAX`. If each query kept its permit until
+/// the timeout, querying all members would take a minute while a zone of 300 nodes is unresponsive.
 const SLOW_AFTER: Duration = Duration::from_millis(50);
 /// Maximum number of shards placed by one entry, which keeps it below a MiB.
 const PLACED_MAX: usize = 2_048;

@@ -65,6 +65,6 @@ impl<O: Owners> Channel for CertificateChannel<O> {
 
 impl<O> fmt::Debug for CertificateChannel<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Certified").field("label", &self.label).finish_non_exhaustive()
+        f.debug_struct("CertificateChannel").field("label", &self.label).finish_non_exhaustive()
     }
 }
