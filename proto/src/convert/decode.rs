@@ -167,7 +167,7 @@ impl<'a> Decoder<'a> {
             if *byte < 0x80 {
                 self.rest = &self.rest[index + 1..];
                 let fits = index < 9 || *byte == 1;
-                return (*octet != 0 && fits).then_some(number);
+                return (*byte != 0 && fits).then_some(number);
             }
         }
         None

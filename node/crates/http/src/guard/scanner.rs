@@ -311,7 +311,7 @@ impl Scanner {
             (ScanState::LineStart, b' ' | b'\t') => return Err(Fault::Fold),
             (ScanState::LineStart, b'\n')
             | (ScanState::LineEnd | ScanState::SectionEnd | ScanState::SizeEnd, _)
-                if octet != b'\n' || self.at == ScanState::LineStart =>
+                if byte != b'\n' || self.at == ScanState::LineStart =>
             {
                 return Err(Fault::LineEnd);
             }
@@ -462,9 +462,9 @@ fn is_token(byte: u8) -> bool {
 /// Accepts non-ASCII bytes, which hyper validates and which do not affect the framing. A fragment is not allowed (RFC
 /// 9112 3.2); hyper drops it, but a proxy may not.
 fn is_target(byte: u8) -> bool {
-    byte > b' ' && octet != 0x7f && octet != b'#'
+    byte > b' ' && byte != 0x7f && byte != b'#'
 }
 
 fn is_text(byte: u8) -> bool {
-    byte == b'\t' || byte >= b' ' && octet != 0x7f
+    byte == b'\t' || byte >= b' ' && byte != 0x7f
 }

@@ -197,7 +197,7 @@ impl LookupResults {
 
     /// Returns the owner of the key that was used, and drops the keys.
     fn take_owner(&mut self) -> Option<KeyOwner> {
-        let LookupResults { mut responses, used_index } = std::mem::take(self);
+        let LookupResults { answers: mut responses, used_index } = std::mem::take(self);
         responses.get_mut(used_index?)?.owner.take()
     }
 }
