@@ -240,6 +240,8 @@ fn check_printed<T: DeserializeOwned + Debug>(file: &str) {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             table = format!("{name}.");
         } else if let Some((name, _)) = line.split_once(" =").filter(|(name, _)| !name.contains(' ')) {
+            // The printed file keeps the name that all releases accept.
+            let name = if name == "founders" { "initial_members" } else { name };
             printed.push(format!("{table}{name}"));
         }
     }

@@ -58,9 +58,8 @@ pub struct Config {
     /// Failure zone of this node; free text. Default: empty.
     pub zone: String,
     /// `advertise` addresses of all initial members; use the same list on each. Ignored once the node belongs to a
-    /// cluster. `founders` is an alias.
-    #[serde(rename = "initial_members", alias = "founders")]
-    #[documented_fields(rename = "initial_members")]
+    /// cluster. The setting has two names: `initial_members`, and `founders`, which releases before 0.4.0 also accept.
+    #[serde(rename(deserialize = "initial_members"), alias = "founders")]
     pub founders: Vec<String>,
     /// `host:port` of members of the cluster to join; a host may resolve to several addresses. Initial members also
     /// join if the cluster is already running. Ignored unless the node has no cluster or has left it.
