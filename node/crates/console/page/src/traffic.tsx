@@ -50,8 +50,8 @@ export function failing(all: Sum[]): number {
 
 export function Traffic({ all }: { all: Sum[] }) {
   const plots: [string, Points][] = [
-    ["Requests per second", all.map(({ at, perSecond }) => [at, perSecond])],
-    ["p99 latency (ms)", all.flatMap(({ at, p99 }): Points => (p99 === undefined ? [] : [[at, p99]]))],
+    ["Requests per second", all.map(({ at, perSecond }) => [at, Number(perSecond.toFixed(2))])],
+    ["p99 latency (ms)", all.flatMap(({ at, p99 }): Points => (p99 === undefined ? [] : [[at, Number(p99.toFixed(1))]]))],
     ["Failed requests per minute", all.map(({ at, failed }) => [at, failed])],
   ];
   return (
