@@ -30,8 +30,13 @@ fn a_request_is_traced_to_the_subscriber() {
         let traceparent = format!("00-{TRACE}-{CALLER}-01");
         let headers = [("content-type", "text/plain"), ("traceparent", traceparent.as_str())];
         expect("create", 201, device.request("POST", &collection, &headers, b"21.5").await);
-        // Each process exports its spans independently, in any order.
-        let is_whole = |steps: &[Span]| steps.len() == 6;
+        // Each process exports its spans independently, in any order. A retry adds spans.
+        let is_whole = |steps: &[Span]| {
+            let count = |name: &str| steps.iter().filter(|step| step.name == name).count();
+            let has_parent =
+                |step: &Span| step.parent == CALLER || steps.iter().any(|other| other.id == step.parent);
+            count("POST") >= 2 && count("decide") >= 1 && steps.iter().all(has_parent)
+        };
         let steps = collector.wait(TRACE, Duration::from_secs(20), is_whole).await;
         let steps = steps.unwrap_or_else(|steps| panic!("only these came: {steps:#?}"));
 
