@@ -1,4 +1,4 @@
-//! A trace collector that receives OTLP exports, like the one of OpenTelemetry.
+//! A trace collector that receives OTLP exports, like the OpenTelemetry Collector.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,27 +17,27 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
-/// Maximum number of stored steps; further ones are only counted.
+/// Maximum number of stored spans; further spans are only counted.
 const STEPS_MAX: usize = 100_000;
 
-/// An exported step of a trace.
+/// An exported span.
 #[derive(Clone, Debug)]
-pub struct Step {
-    /// `service.name` of its process.
+pub struct Span {
+    /// `service.name` of the exporting process.
     pub program: String,
-    /// Name of the step.
+    /// Name of the span.
     pub name: String,
-    /// Id of the trace, in hexadecimal digits.
+    /// Trace id, in hexadecimal.
     pub trace: String,
-    /// Id of the step, in the same form.
+    /// Span id, in hexadecimal.
     pub id: String,
-    /// Id of the parent step; empty for the first one.
+    /// Id of the parent span; empty for a root span.
     pub parent: String,
 }
 
 #[derive(Default)]
 struct ReceivedSteps {
-    steps: Vec<Step>,
+    steps: Vec<Span>,
     count: u64,
 }
 
@@ -67,30 +67,30 @@ impl Collector {
         let service = TraceServiceServer::new(Service(Arc::clone(&received_steps)));
         let serving = tokio::spawn(async move {
             let server = tonic::transport::Server::builder().add_service(service);
-            // The server only ends by being aborted.
+            // The server runs until it is aborted.
             let _ = server.serve_with_incoming(TcpListenerStream::new(listener)).await;
         });
         Collector { endpoint: format!("http://{address}"), received_steps, serving }
     }
 
-    /// Returns the number of received steps.
+    /// Returns the number of received spans.
     pub fn count(&self) -> u64 {
         self.received_steps.lock().count
     }
 
-    /// Waits until the steps of a trace satisfy `enough`.
+    /// Waits until the spans of a trace satisfy `enough`.
     ///
     /// # Errors
-    /// The steps received before the time limit.
+    /// The wait times out. The error contains the spans received so far.
     pub async fn wait(
         &self,
         trace: &str,
         within: Duration,
-        enough: impl Fn(&[Step]) -> bool,
-    ) -> Result<Vec<Step>, Vec<Step>> {
+        enough: impl Fn(&[Span]) -> bool,
+    ) -> Result<Vec<Span>, Vec<Span>> {
         let until = tokio::time::Instant::now() + within;
         loop {
-            let all: Vec<Step> =
+            let all: Vec<Span> =
                 self.received_steps.lock().steps.iter().filter(|step| step.trace == trace).cloned().collect();
             match (enough(&all), tokio::time::Instant::now() > until) {
                 (true, _) => return Ok(all),
@@ -121,7 +121,7 @@ impl TraceService for Service {
             for span in exported.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 received_steps.count += 1;
                 if received_steps.steps.len() < STEPS_MAX {
-                    received_steps.steps.push(Step {
+                    received_steps.steps.push(Span {
                         program: program.clone(),
                         name: span.name,
                         trace: HEXLOWER.encode(&span.trace_id),

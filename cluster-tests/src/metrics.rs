@@ -13,18 +13,18 @@ impl Metrics {
     /// Reads the metrics from `admin` (address and port).
     ///
     /// # Errors
-    /// No response, or another status than 200.
+    /// No response, or a status other than 200.
     pub async fn read(admin: &str) -> Result<Metrics, Error> {
         let within = Duration::from_secs(2);
         let mut connection = Connection::open(admin, within).await?;
         let request = format!("GET /metrics HTTP/1.1\r\nhost: {admin}\r\n\r\n");
-        let answer = tokio::time::timeout(within, connection.send(request.as_bytes(), false))
+        let response = tokio::time::timeout(within, connection.send(request.as_bytes(), false))
             .await
             .map_err(|_| Error::TimedOut(within))??;
-        if answer.status != 200 {
-            return Err(Error::Malformed("/metrics did not answer 200"));
+        if response.status != 200 {
+            return Err(Error::Malformed("/metrics did not return 200"));
         }
-        Ok(Metrics::parse(&String::from_utf8_lossy(answer.body)))
+        Ok(Metrics::parse(&String::from_utf8_lossy(response.body)))
     }
 
     fn parse(text: &str) -> Metrics {

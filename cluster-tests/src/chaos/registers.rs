@@ -11,7 +11,7 @@ use rand::seq::IndexedRandom;
 use tokio::task::JoinHandle;
 
 use super::report::{Report, Tally};
-use super::round_context::{ANSWER_WITHIN, RoundContext, SERVES_WITHIN, is_running};
+use super::round_context::{RESPONSE_TIMEOUT, RoundContext, SERVES_WITHIN, is_running};
 use crate::body;
 use crate::cluster::Cluster;
 use crate::device::{Device, Reply};
@@ -47,8 +47,8 @@ impl Registers {
         Registers { paths, clients }
     }
 
-    /// Waits for the clients, which were told to stop. Returns the history, extended by a read and a write of every
-    /// register through every edge.
+    /// Waits for the stopping clients. Returns their history, extended by a read and a write of every register through
+    /// every edge.
     pub(super) async fn end(self, cluster: &Cluster, start: Instant, report: &mut Report) -> Vec<Operation> {
         let mut history = Vec::new();
         let mut add = |client: Client| {
@@ -61,12 +61,13 @@ impl Registers {
         }
         let repaired_at = Instant::now();
         for (edge, number) in cluster.edges().into_iter().zip(CLIENTS..) {
-            let mut client = Client::new(number, Device::new([edge], "").with_timeout(ANSWER_WITHIN), start);
+            let mut client =
+                Client::new(number, Device::new([edge], "").with_timeout(RESPONSE_TIMEOUT), start);
             for register in &self.paths {
                 for write in [false, true, false] {
                     while !client.operate(register, write).await {
                         let waited = repaired_at.elapsed();
-                        assert!(waited < SERVES_WITHIN, "{register} is not served after {waited:?}");
+                        assert!(waited < SERVES_WITHIN, "{register} is still unavailable after {waited:?}");
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
                 }
@@ -146,11 +147,11 @@ impl Client {
         value: Option<String>,
     ) -> bool {
         let answered_at = self.start.elapsed();
-        let answer = judge(reply);
-        if value.is_some() { &mut self.writes } else { &mut self.reads }.add(&answer);
-        let acknowledged = answer == Answer::Acknowledged;
-        // A request that was refused or never sent had no effect.
-        if matches!(answer, Answer::Refused(_)) || matches!(reply, Err(Error::Connect { .. })) {
+        let response = judge(reply);
+        if value.is_some() { &mut self.writes } else { &mut self.reads }.add(&response);
+        let acknowledged = response == Answer::Acknowledged;
+        // A request that was rejected or never sent had no effect.
+        if matches!(response, Answer::Refused(_)) || matches!(reply, Err(Error::Connect { .. })) {
             return false;
         }
         let read = || {

@@ -1,5 +1,5 @@
-//! The port at which a device takes connection requests, as small as in real devices: it reads the head of one request, answers,
-//! and hangs up.
+//! A device's listener for connection requests, as minimal as in real devices: it reads the head of one request,
+//! responds, and closes the connection.
 
 use std::time::Duration;
 
@@ -9,34 +9,34 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::habits::Habits;
+use super::quirks::Quirks;
 use crate::cluster::free_ports;
 
-/// Connection requests that wait for an answer.
+/// Maximum number of pending connection requests.
 const REQUESTS_MAX: usize = 16;
 const HEAD_BYTES_MAX: usize = 8 << 10;
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// A connection request that waits for its answer.
+/// A pending connection request.
 pub(super) struct ConnectionRequest {
     pub(super) method: String,
     pub(super) path: String,
-    /// Value of its Authorization header; empty if there is none.
+    /// Value of the Authorization header; empty if there is none.
     pub(super) authorization: String,
     pub(super) answer: oneshot::Sender<Answer>,
 }
 
-/// The answer to a connection request.
+/// The response to a connection request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
     Accepted,
-    /// The caller has to log in, with this challenge.
+    /// The caller must authenticate with this challenge.
     Challenge(String),
     NotFound,
     Busy,
 }
 
-/// A port of the loopback interface; closed when dropped.
+/// A listener on the loopback interface; closed when dropped.
 pub(super) struct Port {
     pub(super) authority: String,
     pub(super) requests: mpsc::Receiver<ConnectionRequest>,
@@ -46,18 +46,18 @@ pub(super) struct Port {
 impl Port {
     /// # Panics
     /// The loopback has no free port.
-    pub(super) async fn open(habits: Habits) -> Port {
+    pub(super) async fn open(habits: Quirks) -> Port {
         let listener = TcpListener::bind(("127.0.0.1", free_ports(1)[0])).await.expect("a free port");
         let authority = listener.local_addr().expect("a bound listener has an address").to_string();
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let mut accepting = JoinSet::new();
         accepting.spawn(async move {
-            // The connections end with this task.
+            // The connections close when this task is dropped.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let sender = sender.clone();
                 connections.spawn(async move {
-                    // A caller that hangs up does not matter here.
+                    // Caller disconnects are harmless here.
                     let _ = timeout(WITHIN, serve(stream, sender, habits)).await;
                 });
                 while connections.try_join_next().is_some() {}
@@ -70,7 +70,7 @@ impl Port {
 async fn serve(
     mut stream: TcpStream,
     device: mpsc::Sender<ConnectionRequest>,
-    habits: Habits,
+    habits: Quirks,
 ) -> std::io::Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -78,17 +78,17 @@ async fn serve(
             return Ok(());
         }
     }
-    let (answer, answered) = oneshot::channel();
-    let request = read(&String::from_utf8_lossy(&head), habits, answer);
-    let answer = match device.try_send(request) {
+    let (response, answered) = oneshot::channel();
+    let request = read(&String::from_utf8_lossy(&head), habits, response);
+    let response = match device.try_send(request) {
         Ok(()) => answered.await.unwrap_or(Answer::Busy),
         Err(_) => Answer::Busy,
     };
-    stream.write_all(answer.written(habits).as_bytes()).await?;
+    stream.write_all(response.written(habits).as_bytes()).await?;
     stream.shutdown().await
 }
 
-fn read(head: &str, habits: Habits, answer: oneshot::Sender<Answer>) -> ConnectionRequest {
+fn read(head: &str, habits: Quirks, answer: oneshot::Sender<Answer>) -> ConnectionRequest {
     let mut lines = head.lines();
     let mut words = lines.next().unwrap_or_default().split(' ').map(str::to_owned);
     let method = words.next().unwrap_or_default();
@@ -107,7 +107,7 @@ fn read(head: &str, habits: Habits, answer: oneshot::Sender<Answer>) -> Connecti
 }
 
 impl Answer {
-    fn written(&self, habits: Habits) -> String {
+    fn written(&self, habits: Quirks) -> String {
         let status = match self {
             Answer::Accepted => "200 OK",
             Answer::Challenge(challenge) if habits.folded_challenge => {
@@ -131,11 +131,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_devices_see_a_login_only_in_capitals() {
-        let exact = Habits { exact_authorization: true, ..Habits::default() };
+    fn some_devices_require_a_capitalized_authorization_header() {
+        let exact = Quirks { exact_authorization: true, ..Quirks::default() };
         for (header, habits, expected) in [
-            ("Authorization: Digest a=1", Habits::default(), "Digest a=1"),
-            ("authorization: Digest a=1", Habits::default(), "Digest a=1"),
+            ("Authorization: Digest a=1", Quirks::default(), "Digest a=1"),
+            ("authorization: Digest a=1", Quirks::default(), "Digest a=1"),
             ("Authorization: Digest a=1", exact, "Digest a=1"),
             ("authorization: Digest a=1", exact, ""),
         ] {
@@ -145,8 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn a_folded_challenge_has_no_end() {
-        let folded = Habits { folded_challenge: true, ..Habits::default() };
+    fn a_folded_challenge_has_no_terminating_blank_line() {
+        let folded = Quirks { folded_challenge: true, ..Quirks::default() };
         let challenge = Answer::Challenge("Digest realm=\"r\", nonce=\"n\"".to_owned());
         let expected =
             "HTTP/1.1 401 Unauthorized\nWWW-Authenticate: Digest\n   realm=\"r\",\n   nonce=\"n\"\n";

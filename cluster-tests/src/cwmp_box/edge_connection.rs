@@ -1,17 +1,17 @@
-//! The way of a session to the edge: it connects, logs in, and returns the cookie.
+//! A session's HTTP connection to the edge, which handles authentication and cookies.
 
 use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::SessionError;
-use super::habits::Habits;
 use super::login::{Account, Challenge};
+use super::quirks::Quirks;
 use crate::http::{Connection, Error};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// Octets in a chunk, for devices that send chunks.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Chunk size in bytes, for devices that use chunked encoding.
 const CHUNK: usize = 500;
 
 /// Splits an `http` URL into `host:port` and the path.
@@ -23,29 +23,29 @@ pub(super) fn split_url(url: &str) -> Option<(String, String)> {
     Some((authority, if path.is_empty() { "/".to_owned() } else { path.to_owned() }))
 }
 
-/// Everything that a session remembers of HTTP.
+/// The HTTP state of a session.
 pub(super) struct EdgeConnection {
     authority: String,
     path: String,
     account: Account,
-    habits: Habits,
+    habits: Quirks,
     connection: Option<Connection>,
     cookie: Option<String>,
-    /// The last challenge; its nonce is good for many requests.
+    /// The last challenge; its nonce is valid for many requests.
     pub(super) challenge: Option<Challenge>,
     /// Number of requests with this nonce.
     count: u32,
     is_logged_in: bool,
-    /// True once the edge has refused a compressed message.
+    /// True once the edge has rejected a compressed message.
     is_plain: bool,
 }
 
 impl EdgeConnection {
-    /// Prepares a session; nothing is sent yet. `challenge`: one of an earlier session.
+    /// Prepares a session without sending anything. `challenge` is from an earlier session.
     pub(super) fn new(
         url: &str,
         account: Account,
-        habits: Habits,
+        habits: Quirks,
         challenge: Option<Challenge>,
     ) -> Result<EdgeConnection, SessionError> {
         let (authority, path) = split_url(url).ok_or(SessionError::Address)?;
@@ -65,10 +65,10 @@ impl EdgeConnection {
         })
     }
 
-    /// Posts a message, logs in if the edge asks for it, and returns the edge's message; empty if it has none.
+    /// Posts a message, authenticates if the edge requires it, and returns the edge's message; empty if there is none.
     ///
     /// # Errors
-    /// No connection, no answer, or a refusal.
+    /// The connection fails, the response times out, or the edge rejects the request.
     pub(super) async fn post(&mut self, message: &str) -> Result<String, SessionError> {
         let mut challenges = 0;
         loop {
@@ -77,18 +77,18 @@ impl EdgeConnection {
                 Some(connection) if connection.is_open() => connection,
                 _ => Connection::open(&self.authority, CONNECT_WITHIN).await?,
             };
-            let answer = timeout(ANSWER_WITHIN, connection.send(&request, false)).await;
-            let answer = answer.map_err(|_| Error::TimedOut(ANSWER_WITHIN))??;
-            if let Some(cookie) = answer.header("set-cookie") {
+            let response = timeout(RESPONSE_TIMEOUT, connection.send(&request, false)).await;
+            let response = response.map_err(|_| Error::TimedOut(RESPONSE_TIMEOUT))??;
+            if let Some(cookie) = response.header("set-cookie") {
                 self.cookie = Some(cookie.to_owned());
             }
-            match answer.status {
-                200 if self.habits.hangs_up_at_chunks && answer.header("content-length").is_none() => {
+            match response.status {
+                200 if self.habits.hangs_up_at_chunks && response.header("content-length").is_none() => {
                     return Err(SessionError::HungUp);
                 }
                 200 | 204 => {
                     self.is_logged_in |= !message.is_empty();
-                    let text = String::from_utf8(answer.body.to_vec());
+                    let text = String::from_utf8(response.body.to_vec());
                     self.connection = Some(connection);
                     return text.map_err(|_| SessionError::Malformed("a message is not UTF-8".to_owned()));
                 }
@@ -98,7 +98,7 @@ impl EdgeConnection {
                 }
                 401 if self.habits.stops_at_challenge => return Err(SessionError::Refused(401)),
                 401 => {
-                    let challenge = answer.header("www-authenticate").and_then(Challenge::read);
+                    let challenge = response.header("www-authenticate").and_then(Challenge::read);
                     let challenge = challenge.ok_or(SessionError::Refused(401))?;
                     challenges += 1;
                     if challenges > 1 && !(challenge.is_stale() && challenges == 2) {
@@ -121,9 +121,9 @@ impl EdgeConnection {
         if let Some(cookie) = cookie {
             let pair = cookie.split(';').next().unwrap_or_default();
             let cookie = match self.habits {
-                Habits { cookie_with_attributes: true, .. } => cookie.to_owned(),
-                Habits { cookie_among_others: true, .. } => format!("SERVERID=e1; {pair}"),
-                Habits { old_cookie: true, .. } => {
+                Quirks { cookie_with_attributes: true, .. } => cookie.to_owned(),
+                Quirks { cookie_among_others: true, .. } => format!("SERVERID=e1; {pair}"),
+                Quirks { old_cookie: true, .. } => {
                     let (name, value) = pair.split_once('=').unwrap_or_default();
                     format!("$Version=\"1\"; {name}=\"{value}\"; $Path=\"/\"")
                 }
@@ -132,7 +132,7 @@ impl EdgeConnection {
             head.push_str(&format!("cookie: {cookie}\r\n"));
         }
         let mut message = if self.habits.latin {
-            // All characters of the tests are in it.
+            // ISO-8859-1 covers all characters that the tests use.
             message.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect()
         } else {
             message.as_bytes().to_vec()
@@ -142,7 +142,7 @@ impl EdgeConnection {
             head.push_str(&format!("content-type: text/xml; charset=\"{charset}\"\r\nsoapaction:\r\n"));
             if !self.is_plain {
                 head.push_str("content-encoding: gzip\r\n");
-                // Nobody unpacks it.
+                // A gzip header is enough, because the edge rejects the body without decompressing it.
                 message.splice(..0, [0x1f, 0x8b, 8]);
             }
         }

@@ -15,7 +15,7 @@ use crate::http::Connection;
 const NONCE: &str = "n1";
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// A management server that asks scripted questions and records everything.
+/// A management server that sends scripted RPCs and records every request.
 struct Acs {
     server: Server,
     record: Arc<Mutex<Record>>,
@@ -24,9 +24,9 @@ struct Acs {
 #[derive(Default)]
 struct Record {
     questions: VecDeque<String>,
-    /// Headers and bodies of the requests that had a valid login.
+    /// Headers and bodies of the authenticated requests.
     requests: Vec<(HeaderMap, String)>,
-    /// Number of requests without a valid login.
+    /// Number of requests without valid credentials.
     refused: usize,
     /// True since the first Inform.
     informed: bool,
@@ -42,11 +42,11 @@ impl Acs {
         Acs { server, record }
     }
 
-    fn device(&self, habits: Habits) -> CwmpBox {
+    fn device(&self, habits: Quirks) -> CwmpBox {
         CwmpBox::new(Config { edge: self.server.authority.clone(), habits, ..Config::default() })
     }
 
-    /// Adds a question for the next session: the name of an RPC, a space, and its arguments.
+    /// Queues an RPC for the next session, given as its name, a space, and its arguments.
     fn ask(&self, question: &str) {
         let (name, arguments) = question.split_once(' ').unwrap_or((question, ""));
         self.record.lock().questions.push_back(envelope(name, arguments));
@@ -71,7 +71,7 @@ impl Acs {
     }
 }
 
-/// Writes a message with other prefixes than those of the device.
+/// Writes a message with different namespace prefixes than the device uses.
 fn envelope(name: &str, content: &str) -> String {
     format!(
         "<s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" xmlns:c=\"urn:dslforum-org:cwmp-1-0\" \
@@ -88,19 +88,19 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
     let mut record = record.lock();
     let mut response = Response::new(Full::default());
     let is_inform = element(&body, "Inform").is_some();
-    let is_digest = |path| is_admitted(login, "POST", path, NONCE, &account, Habits::default());
+    let is_digest = |path| is_admitted(login, "POST", path, NONCE, &account, Quirks::default());
     let has_login = login == account.basic() || is_digest("/") || is_digest("");
     let goes_on = login.is_empty() && record.informed && !is_inform;
     if !has_login && !goes_on {
         record.refused += 1;
         *response.status_mut() = StatusCode::UNAUTHORIZED;
-        let challenge = challenge(NONCE, Habits::default()).parse().unwrap();
+        let challenge = challenge(NONCE, Quirks::default()).parse().unwrap();
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         return response;
     }
     let own = ["Inform", "TransferComplete", "DUStateChangeComplete", "Kicked"];
     let own = own.into_iter().find(|name| element(&body, name).is_some());
-    let answer = match own {
+    let reply = match own {
         Some(name) if name == record.ignored => None,
         Some(name) => {
             let id = element(&body, "ID").map_or("", str::trim);
@@ -110,8 +110,8 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
         None if record.informed => record.questions.pop_front(),
         None => None,
     };
-    match answer {
-        Some(answer) => *response.body_mut() = Full::from(answer),
+    match reply {
+        Some(reply) => *response.body_mut() = Full::from(reply),
         None => *response.status_mut() = StatusCode::NO_CONTENT,
     }
     response.headers_mut().insert(header::SET_COOKIE, "session=1; Path=/".parse().unwrap());
@@ -120,16 +120,16 @@ async fn respond(request: Request<Incoming>, record: Arc<Mutex<Record>>) -> Resp
     response
 }
 
-/// Asks a device a question in a session of its own, and returns its answer without the envelope.
+/// Sends one RPC to a device in a new session, and returns the response without its envelope.
 async fn answer_to(acs: &Acs, device: &CwmpBox, question: &str) -> String {
     acs.received();
     acs.ask(question);
     device.session(["2 PERIODIC"]).await.unwrap();
-    let answer = acs.received().pop().unwrap();
-    assert_eq!(element(&answer, "ID"), Some("7"), "{answer}");
+    let response = acs.received().pop().unwrap();
+    assert_eq!(element(&response, "ID"), Some("7"), "{response}");
     let name = question.split(' ').next().unwrap();
-    let content = element(&answer, &format!("{name}Response"));
-    content.or_else(|| element(&answer, "detail")).unwrap_or_else(|| panic!("{answer}")).to_owned()
+    let content = element(&response, &format!("{name}Response"));
+    content.or_else(|| element(&response, "detail")).unwrap_or_else(|| panic!("{response}")).to_owned()
 }
 
 /// Arguments of a SetParameterValues.
@@ -157,9 +157,9 @@ fn names(names: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_device_answers_questions_on_its_parameters() {
+async fn a_device_responds_to_parameter_rpcs() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let all = ["Device.DeviceInfo.MemoryStatus.", "Device.DeviceInfo.ModelName"];
     let attributes = "SetParameterAttributes <ParameterList><SetParameterAttributesStruct>\
         <Name>Device.DeviceInfo.</Name><NotificationChange>1</NotificationChange>\
@@ -187,8 +187,8 @@ async fn a_device_answers_questions_on_its_parameters() {
         ("SetVouchers".to_owned(), "<FaultCode>9000</FaultCode>"),
     ];
     for (question, expected) in checks {
-        let answer = answer_to(&acs, &device, &question).await;
-        assert!(answer.contains(expected), "{question}: {answer}");
+        let response = answer_to(&acs, &device, &question).await;
+        assert!(response.contains(expected), "{question}: {response}");
     }
     let set = Effect::Set("Device.NAT.PortMapping.1.Enable".to_owned(), "true".to_owned());
     let row = "Device.NAT.PortMapping.1.".to_owned();
@@ -199,7 +199,7 @@ async fn a_device_answers_questions_on_its_parameters() {
 #[tokio::test]
 async fn values_are_set_together_or_not_at_all() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let interval = "Device.ManagementServer.PeriodicInformInterval";
     let wrong = set(&[
         (interval, "unsignedInt", "60"),
@@ -216,9 +216,9 @@ async fn values_are_set_together_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_device_does_what_it_is_told_after_the_session() {
+async fn a_device_executes_commands_after_the_session() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     acs.ask("Reboot <CommandKey>r1</CommandKey>");
     acs.ask("ScheduleInform <DelaySeconds>0</DelaySeconds><CommandKey>i1</CommandKey>");
     acs.ask("ScheduleInform <DelaySeconds>600</DelaySeconds><CommandKey>i2</CommandKey>");
@@ -238,12 +238,12 @@ async fn a_device_does_what_it_is_told_after_the_session() {
 }
 
 #[tokio::test]
-async fn events_and_reports_are_told_until_the_edge_has_them() {
+async fn events_and_reports_are_resent_until_the_edge_acknowledges_them() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
     files.protect("u", "p");
     files.put("/firmware", "2.0\nbinary");
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let url = files.url("/firmware");
     acs.ask(&download("d1", &url, 0));
     device.session(["2 PERIODIC"]).await.unwrap();
@@ -269,11 +269,11 @@ async fn events_and_reports_are_told_until_the_edge_has_them() {
 }
 
 #[tokio::test]
-async fn a_transfer_that_fails_says_why() {
+async fn a_failed_transfer_reports_its_fault_code() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
     files.protect("u", "secret");
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let upload = format!(
         "Upload <CommandKey>u1</CommandKey><FileType>2 Vendor Log File</FileType><URL>{}</URL><Username>u</Username>\
          <Password>secret</Password><DelaySeconds>0</DelaySeconds>",
@@ -294,9 +294,9 @@ async fn a_transfer_that_fails_says_why() {
 }
 
 #[tokio::test]
-async fn a_transfer_waits_for_its_time_and_can_be_cancelled() {
+async fn a_delayed_transfer_is_queued_and_can_be_canceled() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     answer_to(&acs, &device, &download("d1", "http://127.0.0.1:1/", 600)).await;
     assert_eq!(device.act().await, []);
     let queued = answer_to(&acs, &device, "GetAllQueuedTransfers").await;
@@ -310,7 +310,7 @@ async fn a_transfer_waits_for_its_time_and_can_be_cancelled() {
 async fn software_is_installed_updated_and_removed() {
     let acs = Acs::start().await;
     let files = FileServer::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     let url = files.url("/app");
     let id = "12345678-1234-1234-1234-123456789abc";
     let version = "Device.SoftwareModules.DeploymentUnit.1.Version";
@@ -339,7 +339,7 @@ async fn software_is_installed_updated_and_removed() {
 }
 
 #[tokio::test]
-async fn changes_are_reported_if_the_edge_asks_for_them() {
+async fn changes_are_reported_only_if_notification_is_enabled() {
     let acs = Acs::start().await;
     let name = "Device.DeviceInfo.MemoryStatus.Free";
     let mut free = Parameter::read_only(Kind::UnsignedInt, "9");
@@ -356,9 +356,9 @@ async fn changes_are_reported_if_the_edge_asks_for_them() {
     assert_eq!(acs.events(), ["2 PERIODIC"]);
 }
 
-/// Lets a device with these habits have a session with one question, and returns the requests that had a login.
+/// Runs a session with one RPC on a device with these quirks, and returns the authenticated requests.
 async fn session_with(
-    habits: Habits,
+    habits: Quirks,
     question: &str,
 ) -> (Result<Vec<String>, SessionError>, Vec<(HeaderMap, String)>) {
     let acs = Acs::start().await;
@@ -370,25 +370,25 @@ async fn session_with(
 }
 
 #[tokio::test]
-async fn habits_of_http_are_seen_in_the_requests() {
-    let on = Habits::default();
-    // The habit, the header, and its value in the request that answers the question; none: there is no such header.
+async fn http_quirks_affect_the_requests() {
+    let on = Quirks::default();
+    // The quirk, the header, and its value in the request that carries the RPC response (`None`: the header is absent).
     let checks = [
         (on, "cookie", Some("session=1")),
-        (Habits { no_cookie: true, ..on }, "cookie", None),
-        (Habits { cookie_with_attributes: true, ..on }, "cookie", Some("session=1; Path=/")),
-        (Habits { cookie_among_others: true, ..on }, "cookie", Some("SERVERID=e1; session=1")),
-        (Habits { old_cookie: true, ..on }, "cookie", Some("$Version=\"1\"; session=\"1\"; $Path=\"/\"")),
-        (Habits { latin: true, ..on }, "content-type", Some("ISO-8859-1")),
+        (Quirks { no_cookie: true, ..on }, "cookie", None),
+        (Quirks { cookie_with_attributes: true, ..on }, "cookie", Some("session=1; Path=/")),
+        (Quirks { cookie_among_others: true, ..on }, "cookie", Some("SERVERID=e1; session=1")),
+        (Quirks { old_cookie: true, ..on }, "cookie", Some("$Version=\"1\"; session=\"1\"; $Path=\"/\"")),
+        (Quirks { latin: true, ..on }, "content-type", Some("ISO-8859-1")),
         (on, "authorization", Some("nc=00000003")),
-        (Habits { login_once: true, ..on }, "authorization", None),
-        (Habits { constant_nc: true, ..on }, "authorization", Some("nc=00000001")),
-        (Habits { empty_uri: true, ..on }, "authorization", Some("uri=\"\"")),
-        (Habits { basic: true, ..on }, "authorization", Some("Basic ")),
-        (Habits { digest_without_qop: true, ..on }, "authorization", Some("Digest nonce=")),
-        (Habits { chunks: true, ..on }, "transfer-encoding", Some("chunked")),
-        (Habits { new_connection_after_challenge: true, ..on }, "authorization", Some("nc=00000003")),
-        (Habits { empty_request_first: true, ..on }, "authorization", Some("nc=00000004")),
+        (Quirks { login_once: true, ..on }, "authorization", None),
+        (Quirks { constant_nc: true, ..on }, "authorization", Some("nc=00000001")),
+        (Quirks { empty_uri: true, ..on }, "authorization", Some("uri=\"\"")),
+        (Quirks { basic: true, ..on }, "authorization", Some("Basic ")),
+        (Quirks { digest_without_qop: true, ..on }, "authorization", Some("Digest nonce=")),
+        (Quirks { chunks: true, ..on }, "transfer-encoding", Some("chunked")),
+        (Quirks { new_connection_after_challenge: true, ..on }, "authorization", Some("nc=00000003")),
+        (Quirks { empty_request_first: true, ..on }, "authorization", Some("nc=00000004")),
     ];
     for (habits, name, expected) in checks {
         let (result, requests) = session_with(habits, "GetRPCMethods").await;
@@ -404,38 +404,38 @@ async fn habits_of_http_are_seen_in_the_requests() {
 }
 
 #[tokio::test]
-async fn habits_of_messages_are_seen_in_the_answers() {
-    let on = Habits::default();
+async fn message_quirks_affect_the_responses() {
+    let on = Quirks::default();
     let one = format!("GetParameterValues {}", names(&["Device.DeviceInfo.ProvisioningCode"]));
     let unknown = format!("GetParameterValues {}", names(&["Device.DeviceInfo.ModelName", "Device.Nothing"]));
     let enable = "Device.ManagementServer.PeriodicInformEnable";
     let boolean = format!("GetParameterValues {}", names(&[enable]));
     let below = "GetParameterNames <ParameterPath>Device.</ParameterPath><NextLevel>1</NextLevel>".to_owned();
     let checks = [
-        (Habits { lists_everything: true, ..on }, &below, "<Name>Device.DeviceInfo.ModelName</Name>"),
-        (Habits { odd_prefixes: true, ..on }, &one, "<c_w-mp:GetParameterValuesResponse>"),
-        (Habits { no_namespaces: true, ..on }, &one, "<soap-env:Envelope><soap-env:Header>"),
-        (Habits { no_id: true, ..on }, &one, "cwmp-1-2\"><soap-env:Body>"),
-        (Habits { spaces_in_keys: true, ..on }, &one, "<Name> Device.DeviceInfo.ProvisioningCode </Name>"),
-        (Habits { no_empty_values: true, ..on }, &one, "ProvisioningCode</Name></ParameterValueStruct>"),
-        (Habits { nameless_types: true, ..on }, &one, "<Value xsi:type=\"xsd:\">"),
-        (Habits { control_characters: true, ..on }, &one, "\u{1}</Value>"),
-        (Habits { numeric_booleans: true, ..on }, &boolean, ">1</Value>"),
-        (Habits { numeric_booleans: true, ..on }, &set(&[(enable, "boolean", "true")]), ">9007<"),
-        (Habits { empty_list_for_unknown_name: true, ..on }, &unknown, "ParameterValueStruct[0]"),
-        (Habits { names_max: 1, ..on }, &unknown, ">9002<"),
-        (Habits { names_max: 2, ..on }, &unknown, ">9005<"),
+        (Quirks { lists_everything: true, ..on }, &below, "<Name>Device.DeviceInfo.ModelName</Name>"),
+        (Quirks { odd_prefixes: true, ..on }, &one, "<c_w-mp:GetParameterValuesResponse>"),
+        (Quirks { no_namespaces: true, ..on }, &one, "<soap-env:Envelope><soap-env:Header>"),
+        (Quirks { no_id: true, ..on }, &one, "cwmp-1-2\"><soap-env:Body>"),
+        (Quirks { spaces_in_keys: true, ..on }, &one, "<Name> Device.DeviceInfo.ProvisioningCode </Name>"),
+        (Quirks { no_empty_values: true, ..on }, &one, "ProvisioningCode</Name></ParameterValueStruct>"),
+        (Quirks { nameless_types: true, ..on }, &one, "<Value xsi:type=\"xsd:\">"),
+        (Quirks { control_characters: true, ..on }, &one, "\u{1}</Value>"),
+        (Quirks { numeric_booleans: true, ..on }, &boolean, ">1</Value>"),
+        (Quirks { numeric_booleans: true, ..on }, &set(&[(enable, "boolean", "true")]), ">9007<"),
+        (Quirks { empty_list_for_unknown_name: true, ..on }, &unknown, "ParameterValueStruct[0]"),
+        (Quirks { names_max: 1, ..on }, &unknown, ">9002<"),
+        (Quirks { names_max: 2, ..on }, &unknown, ">9005<"),
     ];
     for (habits, question, expected) in checks {
         let (result, requests) = session_with(habits, question).await;
         assert!(result.is_ok(), "{habits:?}: {result:?}");
         assert!(requests.last().unwrap().1.contains(expected), "{habits:?}: {requests:?}");
     }
-    let empty = Habits { empty_request_for_unknown_rpc: true, ..on };
+    let empty = Quirks { empty_request_for_unknown_rpc: true, ..on };
     assert_eq!(session_with(empty, "SetVouchers").await.1.last().unwrap().1, "");
     for habits in [
-        Habits { hangs_up_at_unknown_name: true, ..on },
-        Habits { names_max: 1, hangs_up_above_names_max: true, ..on },
+        Quirks { hangs_up_at_unknown_name: true, ..on },
+        Quirks { names_max: 1, hangs_up_above_names_max: true, ..on },
     ] {
         let (result, _) = session_with(habits, &unknown).await;
         assert!(matches!(result, Err(SessionError::HungUp)), "{habits:?}: {result:?}");
@@ -443,16 +443,16 @@ async fn habits_of_messages_are_seen_in_the_answers() {
 }
 
 #[tokio::test]
-async fn habits_of_sessions_are_seen_in_their_course() {
-    let on = Habits::default();
+async fn session_quirks_affect_the_message_sequence() {
+    let on = Quirks::default();
     let reboot = "Reboot <CommandKey>r1</CommandKey>";
-    // The habit, the RPCs that the device answers in one session, and the number of its Informs in two sessions.
-    let checks: [(Habits, &[&str], usize); 4] = [
+    // The quirk, the RPCs that the device handles in one session, and the number of its Informs in two sessions.
+    let checks: [(Quirks, &[&str], usize); 4] = [
         (on, &["Reboot", "GetRPCMethods"], 2),
-        (Habits { restarts_at_once: true, ..on }, &["Reboot"], 2),
-        (Habits { old_nonce: true, ..on }, &["Reboot", "GetRPCMethods"], 2),
-        // The first question is lost with the first Inform.
-        (Habits { second_inform: true, ..on }, &["GetRPCMethods"], 3),
+        (Quirks { restarts_at_once: true, ..on }, &["Reboot"], 2),
+        (Quirks { old_nonce: true, ..on }, &["Reboot", "GetRPCMethods"], 2),
+        // The first RPC is lost with the first Inform.
+        (Quirks { second_inform: true, ..on }, &["GetRPCMethods"], 3),
     ];
     for (habits, answered, informs) in checks {
         let acs = Acs::start().await;
@@ -472,21 +472,21 @@ async fn habits_of_sessions_are_seen_in_their_course() {
 }
 
 #[tokio::test]
-async fn habits_of_transfers_are_seen_in_the_reports() {
-    let on = Habits::default();
+async fn transfer_quirks_affect_the_reports() {
+    let on = Quirks::default();
     let files = FileServer::start().await;
     files.put("/firmware", "2.0");
     let checks = [
         (on, "1 BOOT, 7 TRANSFER COMPLETE, M Download d1", Some("<CommandKey>d1</CommandKey>")),
-        (Habits { no_transfer_complete: true, ..on }, "1 BOOT", None),
-        (Habits { no_transfer_events: true, ..on }, "1 BOOT", Some("<CommandKey>d1</CommandKey>")),
+        (Quirks { no_transfer_complete: true, ..on }, "1 BOOT", None),
+        (Quirks { no_transfer_events: true, ..on }, "1 BOOT", Some("<CommandKey>d1</CommandKey>")),
         (
-            Habits { empty_transfer_complete: true, ..on },
+            Quirks { empty_transfer_complete: true, ..on },
             "1 BOOT, 7 TRANSFER COMPLETE, M Download d1",
             Some("<CommandKey></CommandKey>"),
         ),
         (
-            Habits { downloads_fail: true, ..on },
+            Quirks { downloads_fail: true, ..on },
             "7 TRANSFER COMPLETE, M Download d1",
             Some("<FaultCode>9010"),
         ),
@@ -512,20 +512,20 @@ async fn call(url: &str, login: &str) -> (u16, Option<Challenge>) {
     let (authority, path) = edge_connection::split_url(url).unwrap();
     let mut connection = Connection::open(&authority, WITHIN).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {authority}\r\nauthorization: {login}\r\n\r\n");
-    let answer = connection.send(request.as_bytes(), false).await.unwrap();
-    (answer.status, answer.header("www-authenticate").and_then(Challenge::read))
+    let response = connection.send(request.as_bytes(), false).await.unwrap();
+    (response.status, response.header("www-authenticate").and_then(Challenge::read))
 }
 
 #[tokio::test]
-async fn a_running_device_comes_when_it_is_called() {
-    let on = Habits::default();
-    // A caller that adds nothing to what the challenge has can call all of them.
+async fn a_connection_request_makes_a_running_device_start_a_session() {
+    let on = Quirks::default();
+    // A caller that sends only the fields that the challenge requires works with all of these quirks.
     for habits in [
         on,
-        Habits { challenge_without_qop: true, ..on },
-        Habits { challenge_with_opaque: true, challenge_without_commas: true, ..on },
-        Habits { basic_challenge: true, ..on },
-        Habits { short_cnonce: true, ..on },
+        Quirks { challenge_without_qop: true, ..on },
+        Quirks { challenge_with_opaque: true, challenge_without_commas: true, ..on },
+        Quirks { basic_challenge: true, ..on },
+        Quirks { short_cnonce: true, ..on },
     ] {
         let acs = Acs::start().await;
         let device = acs.device(habits);
@@ -568,7 +568,7 @@ async fn acs_events(acs: &Acs, count: usize) -> Vec<String> {
 #[tokio::test]
 async fn a_running_device_informs_periodically_and_after_a_restart() {
     let acs = Acs::start().await;
-    let device = acs.device(Habits::default());
+    let device = acs.device(Quirks::default());
     device.change("Device.ManagementServer.PeriodicInformInterval", "1");
     acs.ask("Reboot <CommandKey>r1</CommandKey>");
     tokio::select! {

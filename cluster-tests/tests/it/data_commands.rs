@@ -1,4 +1,4 @@
-//! `banyan ls`, `get`, `put`, `tail` and `rm` against a `banyan dev`, as somebody types them.
+//! `banyan ls`, `get`, `put`, `tail` and `rm` against `banyan dev`, as a user would type them.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +16,7 @@ use crate::support::beside;
 const LIMIT: Duration = Duration::from_secs(180);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// A running `banyan dev`, and a user of it.
+/// A running `banyan dev` and a user's home directory.
 struct Trial {
     home: TempDir,
     edge: String,
@@ -25,7 +25,7 @@ struct Trial {
 
 impl Trial {
     async fn start() -> Trial {
-        let home = tempfile::tempdir().expect("a temporary folder");
+        let home = tempfile::tempdir().expect("a temporary directory");
         let mut command = Command::new(&binaries::build().node);
         command.args(["dev", "--listen", "0"]);
         let dev = Process::start("dev", command, home.path()).expect("it can be started");
@@ -47,7 +47,7 @@ impl Trial {
         command
     }
 
-    /// Runs a command that gets `input`.
+    /// Runs a command with `input` on stdin.
     fn run(&self, arguments: &str, input: &str) -> Output {
         let file = self.home.path().join("input");
         fs::write(&file, input).expect("a file can be written");
@@ -55,7 +55,7 @@ impl Trial {
         self.command(arguments).stdin(input).output().expect("it can be run")
     }
 
-    /// Returns what a command prints that succeeds.
+    /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
     fn prints(&self, arguments: &str, input: &str) -> String {
         let output = self.run(arguments, input);
@@ -64,7 +64,7 @@ impl Trial {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    /// Runs a command that fails, and checks its exit code and the reason.
+    /// Runs a command that must fail, and checks its exit code and error message.
     #[track_caller]
     fn fails(&self, arguments: &str, code: i32, reason: &str) {
         let output = self.run(arguments, "");
@@ -109,30 +109,30 @@ fn data_is_stored_listed_read_and_deleted() {
         let content = "get /m2m/applications/meter/containers/hall/contentInstances/latest/content";
         assert_eq!(trial.prints(content, ""), DAY);
 
-        trial.fails("rm meter/hall", 2, "give --yes");
+        trial.fails("rm meter/hall", 2, "pass --yes");
         assert_eq!(trial.prints("rm meter/hall --yes", ""), "");
-        trial.fails("get meter/hall", 1, "there is no such resource");
+        trial.fails("get meter/hall", 1, "resource not found");
     });
 }
 
 #[test]
-fn what_goes_wrong_is_a_sentence_and_an_exit_code() {
+fn errors_have_a_message_and_an_exit_code() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;
         trial.prints("put meter/power -5", "");
         trial.prints("put meter/power 1", "");
         trial.fails("get", 2, "PATH");
         trial.fails("get meter//power", 2, "as meter/power");
-        trial.fails("put meter 1", 2, "only containers take values");
+        trial.fails("put meter 1", 2, "only containers store values");
         trial.fails("get meter --newest 5", 2, "only containers have readings");
         trial.fails("get meter/power --since yesterday", 4, "since");
         trial.fails("put meter/power --time 2999-01-01 5", 4, "time");
-        trial.fails("get meter/power --from stranger", 1, "you may not see it");
-        trial.fails("get meter/power --edge http://127.0.0.1:9", 3, "http://127.0.0.1:9 does not answer");
-        trial.fails("get meter/power -o json --profile none", 1, "{\"error\":\"there is no profile none");
+        trial.fails("get meter/power --from stranger", 1, "you lack permission to see it");
+        trial.fails("get meter/power --edge http://127.0.0.1:9", 3, "request to http://127.0.0.1:9 failed");
+        trial.fails("get meter/power -o json --profile none", 1, "{\"error\":\"profile none not found");
         trial.prints("profile add wrong --edge http://127.0.0.1:9 --from meter", "");
         let mut get = trial.command("get meter/power --profile wrong -o raw");
-        // The variable goes before the profile.
+        // The environment variable takes precedence over the profile.
         assert_eq!(get.output().expect("it can be run").stdout, b"1\n-5\n");
         let by_profile = get.env_remove("BANYAN_EDGE").output().expect("it can be run");
         assert_eq!(by_profile.status.code(), Some(3));
@@ -154,7 +154,8 @@ fn a_tail_waits_for_its_container() {
         let mut tail = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
         let mut notes = BufReader::new(tail.stderr.take().expect("it is piped")).lines();
         let note = notes.next().expect("a line").expect("text");
-        assert!(note.contains("meter/containers/power") && note.ends_with("Waiting for it"), "{note}");
+        assert!(note.contains("meter/containers/power"), "{note}");
+        assert!(note.ends_with("waiting for it to be created"), "{note}");
         trial.prints("put meter/power", "[1, 2]");
         let lines = BufReader::new(tail.stdout.take().expect("it is piped")).lines();
         let printed: Vec<String> = lines.take(2).map(|line| line.expect("text")).collect();
@@ -165,7 +166,7 @@ fn a_tail_waits_for_its_container() {
 }
 
 #[test]
-fn a_tail_shows_values_as_they_arrive_and_ends_with_its_reader() {
+fn tail_prints_values_as_they_arrive_and_exits_when_stdout_closes() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;
         trial.prints("put meter/power 1", "");
@@ -179,7 +180,7 @@ fn a_tail_shows_values_as_they_arrive_and_ends_with_its_reader() {
         drop(lines);
         trial.prints("put meter/power 4", "");
         let status = eventually(READY_WITHIN, async || {
-            tail.try_wait().expect("it can be waited for").ok_or("it goes on without a reader")
+            tail.try_wait().expect("it can be waited for").ok_or("tail still runs after stdout was closed")
         })
         .await;
         assert!(status.success(), "{status}");

@@ -1,5 +1,5 @@
-//! Nodes join, leave in order, and are lost during writes: no acknowledged instance is lost, no write is refused, and
-//! the output of `banyan ctl` is correct.
+//! Nodes join, leave gracefully, and are lost during writes. No acknowledged instance is lost, no write is rejected,
+//! and the output of `banyan ctl` is correct.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,8 +13,8 @@ use cluster_tests::repeat::Seed;
 
 use crate::support::{alone, application, beside, cluster};
 
-/// Time limit for a response to a device; the edge repeats the request internally until then.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Response timeout for a device. The edge retries the request internally in the meantime.
+const TIMEOUT: Duration = Duration::from_secs(20);
 const MOVED_WITHIN: Duration = Duration::from_secs(90);
 
 /// Writers that run until they are stopped, each in its own application.
@@ -29,7 +29,7 @@ impl Load {
         let mut writers = Vec::new();
         for number in 0..count {
             let (device, collection) = application(cluster, &format!("busy{number}")).await;
-            let device = cluster.device(device.from()).with_timeout(PATIENCE);
+            let device = cluster.device(device.from()).with_timeout(TIMEOUT);
             writers.push(Writer::new(number, device, &collection, seed.rng(number)));
             collections.push(collection);
         }
@@ -45,7 +45,7 @@ impl Load {
                 history.iter().filter(|write| write.answer != Answer::Acknowledged).collect();
             assert!(failed.is_empty(), "of {} writes failed: {failed:?}", history.len());
             let mut device = cluster.device(application_of(&collection));
-            let stored = stored_within(&mut device, &collection, PATIENCE).await;
+            let stored = stored_within(&mut device, &collection, TIMEOUT).await;
             let histories_here = [history];
             if let Err(violations) = instances::check(&histories_here, &stored) {
                 panic!("{violations}");
@@ -61,19 +61,19 @@ fn application_of(collection: &str) -> &str {
 }
 
 pub(crate) async fn number(cluster: &Cluster, node: usize) -> u64 {
-    let status = cluster.status(node).await.expect("a node that runs answers");
-    status.node.expect("it says who it is").node
+    let status = cluster.status(node).await.expect("a response");
+    status.node.expect("the status identifies the node").node
 }
 
-/// Returns the directory once it satisfies `condition`.
-pub(crate) async fn directory_once(
+/// Returns the cluster metadata once it satisfies `condition`.
+pub(crate) async fn wait_for_metadata(
     cluster: &Cluster,
     what: &str,
     condition: impl Fn(&DirectoryState) -> bool,
 ) -> DirectoryState {
     eventually(MOVED_WITHIN, async || match cluster.directory().await {
         Some(state) if condition(&state) => Ok(state),
-        state => Err(format!("waited in vain for {what}: {state:?}")),
+        state => Err(format!("timed out waiting for {what}: {state:?}")),
     })
     .await
 }
@@ -86,18 +86,18 @@ pub(crate) fn replicas(state: &DirectoryState) -> BTreeMap<u64, usize> {
     count
 }
 
-pub(crate) fn rests(state: &DirectoryState) -> bool {
+pub(crate) fn has_no_moves(state: &DirectoryState) -> bool {
     state.shards.iter().chain(&state.keys).all(|shard| !shard.moving && shard.former.is_empty())
 }
 
-/// Returns the groups, except the directory, of which a node has a replica.
+/// Returns the groups of which a node has a replica, except the metadata group.
 fn groups(status: &NodeStatus) -> BTreeSet<u64> {
     status.groups.iter().map(|group| group.group).filter(|group| *group != 0).collect()
 }
 
 #[test]
-fn nodes_come_and_go_under_load_and_no_request_fails() {
-    let seed = Seed::of("membership::nodes_come_and_go_under_load_and_no_request_fails");
+fn nodes_join_and_leave_under_load_and_no_request_fails() {
+    let seed = Seed::of("membership::nodes_join_and_leave_under_load_and_no_request_fails");
     alone(Duration::from_secs(300), || async {
         // A short log, so that new replicas start with a snapshot.
         let config = Config {
@@ -119,12 +119,12 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
         cluster.wait_node(4).await;
         let all_have = |state: &DirectoryState| {
             let count = replicas(state);
-            rests(state)
+            has_no_moves(state)
                 && state.members.len() == 5
                 && count.len() == 5
                 && count.values().all(|has| *has >= 4)
         };
-        let grown_state = directory_once(&cluster, "five nodes to have their share", all_have).await;
+        let grown_state = wait_for_metadata(&cluster, "five nodes to have their share", all_have).await;
         eprintln!("three to five nodes in {:?}: {:?}", start.elapsed(), replicas(&grown_state));
         for node in [3, 4] {
             let id = number(&cluster, node).await;
@@ -137,20 +137,20 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
             assert_eq!(
                 groups(&status),
                 mine.map(|shard| shard.shard).collect(),
-                "what it should have it has"
+                "the node has exactly its assigned replicas"
             );
             let installed: u64 = status.groups.iter().map(|group| group.snapshots_installed).sum();
             assert!(installed > 0, "some replica began with a snapshot");
         }
 
-        // Remove the first two nodes, of which one may lead the directory.
+        // Remove the first two nodes, one of which may lead the metadata group.
         let start = Instant::now();
         for node in [0, 1] {
             let id = number(&cluster, node).await;
             let address = cluster.node_rpc(node).to_owned();
             let printed = cluster.ctl(&["node", "drain", &address, "--wait-s", "90"], 2).await;
             let printed = printed.unwrap_or_else(|why| panic!("node-{node} is not drained: {why}"));
-            assert!(printed.contains("has no replica"), "{printed}");
+            assert!(printed.contains("is drained"), "{printed}");
             let status = cluster.status(node).await.expect("it runs");
             assert!(
                 status.groups.iter().all(|group| group.group == 0 || group.role != "Leader"),
@@ -164,12 +164,12 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
             .await;
             let removed = cluster.ctl(&["node", "remove", &format!("{id:016x}")], 2).await;
             removed.unwrap_or_else(|why| panic!("node-{node} is not removed: {why}"));
-            let status = cluster.wait_end(node, Duration::from_secs(20));
-            assert!(!status.success(), "a node that was removed says so: {status}");
+            let status = cluster.wait_for_exit(node, Duration::from_secs(20));
+            assert!(!status.success(), "a removed node exits with an error: {status}");
             assert!(cluster.node_log(node).contains("was removed from the cluster"));
         }
-        let shrunk = directory_once(&cluster, "three nodes to be left", |state| {
-            rests(state) && state.members.len() == 3
+        let shrunk = wait_for_metadata(&cluster, "three nodes to be left", |state| {
+            has_no_moves(state) && state.members.len() == 3
         })
         .await;
         eprintln!("five to three nodes in {:?}: {:?}", start.elapsed(), replicas(&shrunk));
@@ -185,7 +185,7 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
             gaps.iter().max()
         );
 
-        // A removed node learns that, and cannot join again.
+        // A removed node detects its removal and cannot rejoin.
         let (status, log) = cluster.start_node_to_fail(0, Duration::from_secs(30));
         assert!(!status.success(), "{status}");
         assert!(log.contains("was removed from the cluster"), "{log}");
@@ -193,15 +193,15 @@ fn nodes_come_and_go_under_load_and_no_request_fails() {
 }
 
 #[test]
-fn a_rolling_restart_costs_no_request() {
-    let seed = Seed::of("membership::a_rolling_restart_costs_no_request");
+fn a_rolling_restart_fails_no_request() {
+    let seed = Seed::of("membership::a_rolling_restart_fails_no_request");
     alone(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { leader_return_ms: 1_000, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 6).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         for node in 0..cluster.len() {
             let status = cluster.stop_node(node, Duration::from_secs(20));
-            assert!(status.success(), "a node that leaves in order ends with success: {status}");
+            assert!(status.success(), "a graceful shutdown exits with success: {status}");
             cluster.start_node(node);
             cluster.wait_node(node).await;
         }
@@ -221,22 +221,22 @@ fn a_rolling_restart_costs_no_request() {
 }
 
 #[test]
-fn the_replicas_of_a_node_that_does_not_come_back_are_made_elsewhere() {
-    let seed = Seed::of("membership::the_replicas_of_a_node_that_does_not_come_back_are_made_elsewhere");
+fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
+    let seed = Seed::of("membership::the_replicas_of_a_lost_node_are_recreated_elsewhere");
     beside(Duration::from_secs(180), || async {
         let config = Config { spares: 1, node_gone_after_ms: Some(3_000), ..Config::default() };
         let mut cluster = cluster(config).await;
         let lost_node = number(&cluster, 0).await;
         cluster.start_node(3);
         cluster.wait_node(3).await;
-        directory_once(&cluster, "four nodes to have their share", |state| {
-            rests(state) && replicas(state).len() == 4
+        wait_for_metadata(&cluster, "four nodes to have their share", |state| {
+            has_no_moves(state) && replicas(state).len() == 4
         })
         .await;
         let load = Load::start(&cluster, &seed, 3).await;
         let start = Instant::now();
         cluster.kill_node(0);
-        directory_once(&cluster, "the replicas to be elsewhere", |state| {
+        wait_for_metadata(&cluster, "the replicas to be elsewhere", |state| {
             let count = replicas(state);
             !count.contains_key(&lost_node)
                 && count.len() == 3
@@ -244,17 +244,19 @@ fn the_replicas_of_a_node_that_does_not_come_back_are_made_elsewhere() {
         })
         .await;
         eprintln!("replaced {:?} after the kill", start.elapsed());
-        // The node returns after all: its data is obsolete.
+        // The node returns after all, with obsolete data.
         cluster.start_node(0);
         cluster.wait_node(0).await;
-        directory_once(&cluster, "everything to rest", |state| rests(state) && replicas(state).len() == 4)
-            .await;
+        wait_for_metadata(&cluster, "all moves to finish", |state| {
+            has_no_moves(state) && replicas(state).len() == 4
+        })
+        .await;
         load.check(&cluster).await;
     });
 }
 
 #[test]
-fn a_leadership_goes_where_an_operator_wants_it_and_returns_by_itself() {
+fn leadership_can_be_transferred_and_returns_after_a_restart() {
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { leader_return_ms: 1_000, ..Config::default() }).await;
         let path = "/m2m/applications/measured";
@@ -272,14 +274,14 @@ fn a_leadership_goes_where_an_operator_wants_it_and_returns_by_itself() {
         })
         .await;
         for (words, why) in [
-            (vec!["shard", "transfer", "99", cluster.node_rpc(0)], "there is no shard 99"),
-            (vec!["shard", "transfer", &shard, "nowhere:1"], "there is no member nowhere:1"),
+            (vec!["shard", "transfer", "99", cluster.node_rpc(0)], "shard 99 does not exist"),
+            (vec!["shard", "transfer", &shard, "nowhere:1"], "member nowhere:1 not found"),
             (
                 vec!["node", "drain", cluster.node_rpc(0)],
                 "2 nodes would be left for 3 replicas of each shard",
             ),
         ] {
-            let refused = cluster.ctl(&words, 1).await.expect_err("it cannot be");
+            let refused = cluster.ctl(&words, 1).await.expect_err("the command is rejected");
             assert!(refused.contains(why), "{refused}");
         }
     });

@@ -1,5 +1,5 @@
-//! A subscriber receives every change at least once and in order, although the leader is killed while it delivers the
-//! notifies.
+//! A subscriber receives every change at least once and in order, even if the leader is killed while it delivers the
+//! notifications.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use rand::RngExt;
 use crate::support::{alone, application, cluster, expect};
 
 #[test]
-fn every_change_is_notified_in_order_across_kills_of_the_leader() {
-    let seed = Seed::of("notify_across_kill::every_change_is_notified_in_order_across_kills_of_the_leader");
+fn every_change_is_notified_in_order_across_leader_kills() {
+    let seed = Seed::of("notify_across_kill::every_change_is_notified_in_order_across_leader_kills");
     let kills = value_of("BANYAN_NOTIFY_KILLS", 3);
     alone(Duration::from_secs(90 + 30 * kills), || async {
         let mut cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
         // Slow enough that there is always a delivery in flight during a kill.
-        subscriber.answer_after(Duration::from_millis(5));
+        subscriber.respond_after(Duration::from_millis(5));
         let (mut device, collection) = application(&cluster, "watched").await;
         let subscription = body::subscription("all", &subscriber.contact("/all"));
         expect("subscribe", 201, device.create(&format!("{collection}/subscriptions"), &subscription).await);
@@ -44,11 +44,11 @@ fn every_change_is_notified_in_order_across_kills_of_the_leader() {
             cluster.start_node(leader);
             cluster.wait_node(leader).await;
         }
-        // One error response in between: the courier tries again.
-        subscriber.answer_with(503);
+        // Return errors for a while, so that the dispatcher has to retry.
+        subscriber.respond_with(503);
         writer.write(Duration::from_millis(20)).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
-        subscriber.answer_with(204);
+        subscriber.respond_with(204);
 
         let history = writer.into_history();
         let stored = stored_within(&mut device, &collection, Duration::from_secs(20)).await;
@@ -62,7 +62,7 @@ fn every_change_is_notified_in_order_across_kills_of_the_leader() {
                     .any(|notify| notify.contents().contains(&last))
             })
             .await
-            .unwrap_or_else(|got| panic!("{last} was never notified; {} notifies arrived", got.len()));
+            .unwrap_or_else(|got| panic!("{last} was never notified; {} notifications arrived", got.len()));
         let repeated =
             notifications::check(&received, &stored).unwrap_or_else(|violations| panic!("{violations}"));
         eprintln!("{} instances, {} notifies, {repeated} contents repeated", stored.len(), received.len());

@@ -1,5 +1,5 @@
-//! Nodes as in a StatefulSet: all have the same settings, their folders are kept when they are removed, and each
-//! decides by itself whether to found, join or return.
+//! Nodes as in a StatefulSet: all have the same settings, their data directories are kept when they are removed, and
+//! each decides on its own whether to initialize the cluster, join it or rejoin it.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use banyan_proto::v1::DirectoryState;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::repeat::Seed;
 
-use crate::membership::{Load, directory_once, number, replicas, rests};
+use crate::membership::{Load, has_no_moves, number, replicas, wait_for_metadata};
 use crate::support::{beside, cluster};
 
-const ENDS_WITHIN: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until this number of members have replicas and no shard moves.
 async fn spread_over(cluster: &Cluster, members: usize) -> DirectoryState {
     let what = format!("{members} members with their share");
-    directory_once(cluster, &what, |state| rests(state) && replicas(state).len() == members).await
+    wait_for_metadata(cluster, &what, |state| has_no_moves(state) && replicas(state).len() == members).await
 }
 
 async fn leave(cluster: &Cluster, from: usize) -> Result<String, String> {
@@ -23,9 +23,9 @@ async fn leave(cluster: &Cluster, from: usize) -> Result<String, String> {
 }
 
 #[test]
-fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
+fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
     let seed =
-        Seed::of("stateful_set::nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder");
+        Seed::of("stateful_set::nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data");
     beside(Duration::from_secs(300), || async {
         let config = Config {
             spares: 2,
@@ -36,7 +36,7 @@ fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
         };
         let mut cluster = cluster(config).await;
         let output = leave(&cluster, 3).await.expect("there is nobody to leave");
-        assert!(output.contains("there is no such member"), "{output}");
+        assert!(output.contains("no member matches"), "{output}");
         let refused = leave(&cluster, 1).await.expect_err("three replicas need three nodes");
         assert!(refused.contains("1 nodes would be left for 3 replicas"), "{refused}");
 
@@ -51,30 +51,30 @@ fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
         let before = [number(&cluster, 3).await, number(&cluster, 4).await];
 
         let output = leave(&cluster, 3).await.unwrap_or_else(|why| panic!("they do not leave: {why}"));
-        assert!(output.contains("have nothing any more"), "{output}");
+        assert!(output.contains("the machines can now be removed"), "{output}");
         let state = spread_over(&cluster, 3).await;
         assert_eq!((state.members.len(), state.leaving.len()), (5, 2), "they are there still");
         for node in [3, 4] {
-            assert!(cluster.stop_node(node, ENDS_WITHIN).success());
+            assert!(cluster.stop_node(node, EXIT_TIMEOUT).success());
         }
         let has_three_members = |state: &DirectoryState| state.members.len() == 3 && state.leaving.is_empty();
-        directory_once(&cluster, "three members on the list", has_three_members).await;
+        wait_for_metadata(&cluster, "three members on the list", has_three_members).await;
 
-        // The nodes return with their old folders.
+        // The nodes return with their old data directories.
         for node in [3, 4] {
             cluster.start_node(node);
         }
         for node in [3, 4] {
             cluster.wait_node(node).await;
             assert!(!before.contains(&number(&cluster, node).await), "it is a new member");
-            assert!(cluster.node_log(node).contains("its folder begins anew"));
+            assert!(cluster.node_log(node).contains("clearing the data directory"));
         }
         assert_eq!(spread_over(&cluster, 5).await.members.len(), 5);
 
-        // A founder loses its data and gets no new instructions.
+        // An initial member loses its data and restarts with unchanged settings.
         let old_node = number(&cluster, 1).await;
         cluster.kill_node(1);
-        std::fs::remove_dir_all(cluster.data(1)).expect("a folder of ours");
+        std::fs::remove_dir_all(cluster.data(1)).expect("a directory of ours");
         cluster.start_node(1);
         cluster.wait_node(1).await;
         let new = number(&cluster, 1).await;
@@ -85,7 +85,7 @@ fn nodes_leave_and_come_again_and_a_founder_finds_back_without_its_folder() {
             let is_still = state.shards.iter().chain(&state.keys).all(|shard| !shard.moving);
             is_still && count.contains_key(&new) && !count.contains_key(&old_node)
         };
-        directory_once(&cluster, "the founder to have its share", has_its_share).await;
+        wait_for_metadata(&cluster, "the initial member to have its share", has_its_share).await;
         load.check(&cluster).await;
     });
 }

@@ -1,5 +1,5 @@
-//! Disks that fail, are slow or full: the node reports it and exits, acknowledges nothing that is not on the disks of a
-//! majority, and the other nodes continue.
+//! Failing, slow and full disks. The affected node reports the problem and exits, nothing is acknowledged unless it is
+//! on disk on a quorum, and the other nodes continue.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -17,9 +17,9 @@ use tokio::time::sleep;
 
 use crate::support::{alone, application, beside, cluster, waiting};
 
-/// Time limit for a response to a device; the edge repeats the request internally until then.
-const PATIENCE: Duration = Duration::from_secs(20);
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+/// Response timeout for a device. The edge retries the request internally in the meantime.
+const TIMEOUT: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writers that run until they are stopped, each in its own application.
 struct Load {
@@ -28,12 +28,12 @@ struct Load {
 }
 
 impl Load {
-    async fn start(cluster: &Cluster, seed: &Seed, count: u64, patience: Duration) -> Load {
+    async fn start(cluster: &Cluster, seed: &Seed, count: u64, timeout: Duration) -> Load {
         let mut collections = Vec::new();
         let mut writers = Vec::new();
         for number in 0..count {
             let (device, collection) = application(cluster, &format!("busy{number}")).await;
-            let device = cluster.device(device.from()).with_timeout(patience);
+            let device = cluster.device(device.from()).with_timeout(timeout);
             writers.push(Writer::new(number, device, &collection, seed.rng(number)));
             collections.push(collection);
         }
@@ -47,7 +47,7 @@ impl Load {
         for (collection, history) in self.collections.into_iter().zip(self.writers.end().await) {
             let history = [history];
             let application = collection.split("/containers").next().unwrap_or_default();
-            let stored = stored_within(&mut cluster.device(application), &collection, PATIENCE).await;
+            let stored = stored_within(&mut cluster.device(application), &collection, TIMEOUT).await;
             if let Err(violations) = instances::check(&history, &stored) {
                 panic!("{violations}");
             }
@@ -61,28 +61,28 @@ fn acknowledged(histories: &[Vec<Write>]) -> usize {
     histories.iter().flatten().filter(|write| write.answer == Answer::Acknowledged).count()
 }
 
-/// Waits until a node with a failed disk has ended.
+/// Waits until a node with a failed disk has exited.
 fn ends(cluster: &mut Cluster, node: usize) {
-    let status = cluster.wait_end(node, ENDS_WITHIN);
+    let status = cluster.wait_for_exit(node, EXIT_TIMEOUT);
     let log = cluster.node_log(node);
     assert_eq!(status.code(), Some(1), "node-{node}: {status}\n{log}");
-    assert!(log.contains("storage ended trust, the process must leave"), "{log}");
-    // sled's own thread may still say that it cannot write.
-    assert!(log.lines().rev().take(3).any(|line| line.contains("banyan ends")), "{log}");
+    assert!(log.contains("fatal storage error, the process must exit"), "{log}");
+    // sled's own thread may still log write errors.
+    assert!(log.lines().rev().take(3).any(|line| line.contains("banyan exiting")), "{log}");
 }
 
 #[test]
-fn a_node_whose_disk_fails_leaves_and_the_others_go_on() {
-    let seed = Seed::of("storage_faults::a_node_whose_disk_fails_leaves_and_the_others_go_on");
+fn a_node_whose_disk_fails_exits_and_the_others_continue() {
+    let seed = Seed::of("storage_faults::a_node_whose_disk_fails_exits_and_the_others_continue");
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         type Fault = fn(&Disk);
-        // A sync that fails once: the next one would succeed in spite of the missing data.
+        // Include a sync that fails only once: the next sync would succeed despite the lost data.
         let faults: [(&str, Fault); 3] = [
             ("a sync fails once", |disk| disk.fail_syncs(Failure::Device, 1)),
             ("writes fail", |disk| disk.fail_writes(Failure::Device, u64::MAX)),
-            ("no room is left", |disk| disk.fail_writes(Failure::Full, u64::MAX)),
+            ("the disk is full", |disk| disk.fail_writes(Failure::Full, u64::MAX)),
         ];
         for (what, fault) in faults {
             let leader = cluster.leader("/m2m/applications/busy0").await;
@@ -94,7 +94,7 @@ fn a_node_whose_disk_fails_leaves_and_the_others_go_on() {
                 start.elapsed(),
                 cluster.disk(leader).injected()
             );
-            cluster.disk(leader).mend();
+            cluster.disk(leader).repair();
             cluster.start_node(leader);
             cluster.wait_node(leader).await;
         }
@@ -110,9 +110,10 @@ fn a_node_whose_disk_fails_leaves_and_the_others_go_on() {
     });
 }
 
-/// A value costs a sync of the log, and a second later some of the state, which sled makes in threads of its own.
+/// A write causes one sync of the log and, a second later, several syncs of the state, which sled runs in its own
+/// threads.
 #[test]
-fn whichever_sync_fails_the_node_ends() {
+fn the_node_exits_whichever_sync_fails() {
     const UNTIL_IDLE: Duration = Duration::from_millis(1_500);
     waiting(Duration::from_secs(180), || async {
         let config = Config { shards: 1, disks: true, ..Config::single() };
@@ -138,8 +139,8 @@ fn whichever_sync_fails_the_node_ends() {
 }
 
 #[test]
-fn what_no_disk_takes_is_not_acknowledged() {
-    let seed = Seed::of("storage_faults::what_no_disk_takes_is_not_acknowledged");
+fn a_write_that_no_disk_stored_is_not_acknowledged() {
+    let seed = Seed::of("storage_faults::a_write_that_no_disk_stored_is_not_acknowledged");
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 3, Duration::from_secs(3)).await;
@@ -149,39 +150,40 @@ fn what_no_disk_takes_is_not_acknowledged() {
             cluster.disk(node).fail_syncs(Failure::Device, u64::MAX);
         }
         let armed = Instant::now();
-        // A node without writes does not notice the fault, such as one that has lost its connections.
+        // Wait only for the leader: a node that writes nothing, for example because it has lost its connections, does
+        // not notice the fault.
         ends(&mut cluster, leader);
         for node in (0..cluster.len()).filter(|node| *node != leader) {
             cluster.kill_node(node);
         }
         let ended = Instant::now();
         for node in 0..cluster.len() {
-            cluster.disk(node).mend();
+            cluster.disk(node).repair();
         }
         cluster.start_all();
         cluster.wait_ready().await;
         let histories = load.check(&cluster).await;
-        // Earlier writes may be on the disks, and later ones are repeated until the disks accept them.
+        // Earlier writes may be on the disks, and later ones are retried until the disks accept them.
         let lied = histories.iter().flatten().find(|write| {
             write.answer == Answer::Acknowledged && write.sent_at > armed && write.answered_at < ended
         });
-        assert!(lied.is_none(), "no disk took it: {lied:?}");
+        assert!(lied.is_none(), "acknowledged but on no disk: {lied:?}");
         eprintln!("{} acknowledged, all there", acknowledged(&histories));
     });
 }
 
 #[test]
-fn slow_syncs_cost_time_and_nothing_else() {
-    let seed = Seed::of("storage_faults::slow_syncs_cost_time_and_nothing_else");
+fn slow_syncs_only_increase_latency() {
+    let seed = Seed::of("storage_faults::slow_syncs_only_increase_latency");
     alone(Duration::from_secs(120), || async {
         let cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 6, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 6, TIMEOUT).await;
         for node in 0..cluster.len() {
             cluster.disk(node).delay_syncs(Duration::from_millis(150));
         }
         let slow = Instant::now();
         let mut elections = Vec::new();
-        // A machine that freezes for a moment causes an election, too, but not each time.
+        // A brief freeze of the machine also causes an election, but not in every attempt.
         while elections.len() < 3 && elections.last() != Some(&0) {
             let before = terms(&cluster).await;
             sleep(Duration::from_secs(4)).await;
@@ -189,7 +191,7 @@ fn slow_syncs_cost_time_and_nothing_else() {
             elections.push(before.iter().zip(&after).filter(|(before, after)| before != after).count());
         }
         for node in 0..cluster.len() {
-            cluster.disk(node).mend();
+            cluster.disk(node).repair();
         }
         let histories = load.check(&cluster).await;
         let mut took: Vec<Duration> = histories
@@ -207,24 +209,24 @@ fn slow_syncs_cost_time_and_nothing_else() {
             took[took.len() - 1]
         );
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
-        assert_eq!(elections.last(), Some(&0), "nobody is elected because disks are slow");
+        assert_eq!(elections.last(), Some(&0), "slow disks cause no elections");
     });
 }
 
 #[test]
-fn a_node_whose_disk_does_not_answer_says_so_and_leads_nothing() {
-    let seed = Seed::of("storage_faults::a_node_whose_disk_does_not_answer_says_so_and_leads_nothing");
+fn a_node_with_a_hung_disk_reports_it_and_leads_nothing() {
+    let seed = Seed::of("storage_faults::a_node_with_a_hung_disk_reports_it_and_leads_nothing");
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let silent = cluster.leader("/m2m/applications/busy0").await;
         cluster.disk(silent).delay_syncs(Duration::from_secs(600));
-        not_ready(&cluster, silent, "the disk does not answer").await;
+        not_ready(&cluster, silent, "the disk is unresponsive").await;
         leads_nothing(&cluster, silent).await;
-        cluster.disk(silent).mend();
+        cluster.disk(silent).repair();
         ready_again(&cluster, silent).await;
         let log = cluster.node_log(silent);
-        assert!(log.contains("ERROR banyan_member::node::disk: the disk does not answer"), "{log}");
+        assert!(log.contains("ERROR banyan_member::node::disk: the disk is unresponsive"), "{log}");
         let histories = load.check(&cluster).await;
         eprintln!("{} writes; longest gap {:?}", acknowledged(&histories), longest_gap(&histories));
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
@@ -232,8 +234,8 @@ fn a_node_whose_disk_does_not_answer_says_so_and_leads_nothing() {
 }
 
 #[test]
-fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
-    let seed = Seed::of("storage_faults::a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back");
+fn a_node_with_a_full_disk_transfers_its_leaderships_and_recovers() {
+    let seed = Seed::of("storage_faults::a_node_with_a_full_disk_transfers_its_leaderships_and_recovers");
     alone(Duration::from_secs(120), || async {
         let config = Config { storage: "free_bytes_min = 16777216", ..Config::default() };
         let mut cluster = Cluster::prepare(binaries::build(), config);
@@ -243,7 +245,7 @@ fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
         };
         cluster.start_all();
         cluster.wait_ready().await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
 
         small.fill_until(12 << 20);
         not_ready(&cluster, 0, "the disk is nearly full").await;
@@ -265,11 +267,11 @@ fn a_node_whose_disk_is_full_leaves_the_others_to_it_and_comes_back() {
 }
 
 #[test]
-fn a_node_with_a_damaged_folder_is_replaced_at_its_address() {
-    let seed = Seed::of("storage_faults::a_node_with_a_damaged_folder_is_replaced_at_its_address");
+fn a_node_with_a_corrupt_data_directory_is_replaced_at_its_address() {
+    let seed = Seed::of("storage_faults::a_node_with_a_corrupt_data_directory_is_replaced_at_its_address");
     beside(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config::default()).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let address = cluster.node_rpc(0).to_owned();
         let old = number(&cluster, 0).await;
         let replace = ["node", "replace", &address, "--wait-s", "60"];
@@ -277,7 +279,7 @@ fn a_node_with_a_damaged_folder_is_replaced_at_its_address() {
             let output = outcome.expect_err(why);
             assert!(output.contains(why), "{output}");
         };
-        refused(cluster.ctl(&replace, 1).await, "answers: stop it first");
+        refused(cluster.ctl(&replace, 1).await, "still responds; stop it first");
 
         cluster.stop_node(0, Duration::from_secs(20));
         let db = cluster.data(0).join("state/db");
@@ -289,33 +291,33 @@ fn a_node_with_a_damaged_folder_is_replaced_at_its_address() {
         assert!(log.contains("is corrupt") && log.contains("banyan ctl node replace"), "{log}");
         refused(cluster.ctl(&replace, 1).await, "2 nodes would be left for 3 replicas of each shard");
 
-        // Move the folder away and start a new node in its place.
-        std::fs::rename(cluster.data(0), cluster.folder().join("aside")).expect("the folder can be moved");
+        // Move the data directory aside and start a new node in its place.
+        std::fs::rename(cluster.data(0), cluster.folder().join("aside")).expect("the directory can be moved");
         let file = cluster.folder().join("node-0.toml");
         let config = std::fs::read_to_string(&file).expect("the configuration is there");
         std::fs::write(&file, config.replace("founders =", "join =")).expect("it can be written");
-        let ended = |cluster: &Cluster| cluster.node_log(0).matches("peer lost").count();
+        let ended = |cluster: &Cluster| cluster.node_log(0).matches("lost connection to peer").count();
         let before = ended(&cluster);
         cluster.start_node(0);
         cluster.wait_node(0).await;
         let new = number(&cluster, 0).await;
         assert_ne!(old, new);
         let output = cluster.ctl(&replace, 1).await.unwrap_or_else(|why| panic!("not replaced: {why}"));
-        assert!(output.contains(&format!("{old:016x} at {address} is replaced")), "{output}");
+        assert!(output.contains(&format!("{old:016x} at {address} was replaced")), "{output}");
 
-        let state = cluster.directory().await.expect("it is founded");
+        let state = cluster.directory().await.expect("the cluster is initialized");
         let members: BTreeSet<u64> = state.members.iter().map(|member| member.node).collect();
         assert!(!members.contains(&old) && members.contains(&new) && members.len() == 3, "{members:?}");
         assert!(state.shards.iter().all(|shard| shard.replicas.len() == 3 && shard.replicas.contains(&new)));
         let histories = load.check(&cluster).await;
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
-        // Nodes that still looked for the old node at this address have not disturbed the connections of the new one.
+        // Peers that still tried to reach the old node at this address have not disrupted the new node's connections.
         assert_eq!(ended(&cluster), before);
     });
 }
 
 async fn number(cluster: &Cluster, node: usize) -> u64 {
-    cluster.status(node).await.expect("a node that runs answers").node.expect("it says who it is").node
+    cluster.status(node).await.expect("a response").node.expect("the status identifies the node").node
 }
 
 /// Waits until `/readyz` of a node reports this reason.
@@ -357,24 +359,24 @@ async fn leads_nothing(cluster: &Cluster, node: usize) {
 
 /// Returns the term of each group.
 async fn terms(cluster: &Cluster) -> Vec<u64> {
-    let status = cluster.status(0).await.expect("a node that runs answers");
+    let status = cluster.status(0).await.expect("a response");
     status.groups.iter().map(|group| group.term).collect()
 }
 
 #[test]
 #[ignore = "takes half a minute"]
-fn a_node_ends_though_its_disk_does_not_answer() {
-    let seed = Seed::of("storage_faults::a_node_ends_though_its_disk_does_not_answer");
+fn a_node_exits_on_sigterm_even_if_its_disk_hangs() {
+    let seed = Seed::of("storage_faults::a_node_exits_on_sigterm_even_if_its_disk_hangs");
     beside(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { disks: true, ..Config::default() }).await;
-        let load = Load::start(&cluster, &seed, 3, PATIENCE).await;
+        let load = Load::start(&cluster, &seed, 3, TIMEOUT).await;
         let silent = cluster.leader("/m2m/applications/busy0").await;
         cluster.disk(silent).delay_syncs(Duration::from_secs(600));
         let start = Instant::now();
         let status = cluster.stop_node(silent, Duration::from_secs(30));
         eprintln!("ended {:?} after SIGTERM", start.elapsed());
         assert_eq!(status.code(), Some(1), "{}", cluster.node_log(silent));
-        cluster.disk(silent).mend();
+        cluster.disk(silent).repair();
         cluster.start_node(silent);
         cluster.wait_node(silent).await;
         let histories = load.check(&cluster).await;

@@ -1,5 +1,5 @@
-//! Wrong clocks are noticed: a member's is named by the log, the metrics and `banyan ctl status`, and an edge says that the
-//! nodes' certificates are not valid yet.
+//! Clock skew is detected. The log, the metrics and `banyan ctl status` name a member with a wrong clock, and an edge
+//! with a wrong clock reports that the nodes' certificates are not valid yet.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +16,7 @@ use crate::support::{beside, cluster};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// Loaded before libc: the wall clock is ahead by as many seconds as `CLOCK_AHEAD_S` says.
+/// Preloaded before libc to advance the wall clock by `CLOCK_AHEAD_S` seconds.
 const SHIM: &str = "
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -29,34 +29,34 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 ";
 
-/// Starts a program whose clock is wrong.
-fn start_with_clock(name: &str, mut command: Command, ahead_s: i64, folder: &Path) -> Process {
-    command.env("LD_PRELOAD", compile(folder)).env("CLOCK_AHEAD_S", ahead_s.to_string());
-    Process::start(name, command, folder).expect("the program starts")
+/// Starts a process with a skewed clock.
+fn start_with_clock(name: &str, mut command: Command, ahead_s: i64, dir: &Path) -> Process {
+    command.env("LD_PRELOAD", compile(dir)).env("CLOCK_AHEAD_S", ahead_s.to_string());
+    Process::start(name, command, dir).expect("the process starts")
 }
 
-fn compile(folder: &Path) -> String {
-    let source = folder.join("clock.c");
-    let shim = folder.join("clock.so");
-    std::fs::write(&source, SHIM).expect("the cluster's folder can be written");
+fn compile(dir: &Path) -> String {
+    let source = dir.join("clock.c");
+    let shim = dir.join("clock.so");
+    std::fs::write(&source, SHIM).expect("the cluster's directory can be written");
     let mut compiler = Command::new("cc");
     let compiled = compiler.args(["-shared", "-fPIC", "-o"]).arg(&shim).arg(&source).status();
     assert!(compiled.expect("the machine has a C compiler").success());
     shim.display().to_string()
 }
 
-/// Returns the offsets that the directory's leader reports.
+/// Returns the clock offsets that the metadata group's leader reports.
 async fn offsets(cluster: &Cluster) -> Vec<(String, f64)> {
     let mut offsets = Vec::new();
     for admin in &cluster.node_admins()[..cluster.len()] {
-        let metrics = Metrics::read(admin).await.expect("a running node tells its metrics");
+        let metrics = Metrics::read(admin).await.expect("the metrics");
         offsets.extend(metrics.by_label("banyan_clock_offset_seconds", "member"));
     }
     offsets
 }
 
 #[test]
-fn a_member_whose_clock_is_a_day_ahead_is_named() {
+fn a_member_whose_clock_is_a_day_ahead_is_reported() {
     beside(Duration::from_secs(180), || async {
         let cluster = cluster(Config { edges: 0, spares: 1, ..Config::default() }).await;
         eventually(WITHIN, async || {
@@ -72,7 +72,7 @@ fn a_member_whose_clock_is_a_day_ahead_is_named() {
         let start = Instant::now();
         let line = format!("attention the clock of {member} is 1d ahead of the others");
         loop {
-            let status = cluster.ctl(&["status"], 0).await.expect("it answers");
+            let status = cluster.ctl(&["status"], 0).await.expect("a response");
             if status.lines().any(|said| said == line) {
                 break;
             }
@@ -85,14 +85,14 @@ fn a_member_whose_clock_is_a_day_ahead_is_named() {
         assert!(matches!(&wrong[..], [(name, offset)] if name == member && *offset > 86_000.0), "{wrong:?}");
         let warned = (0..3).any(|node| {
             let log = cluster.node_log(node);
-            log.lines().any(|line| line.contains("the clock of a member differs") && line.contains(member))
+            log.lines().any(|line| line.contains("member's clock differs") && line.contains(member))
         });
-        assert!(warned, "the directory's leader has logged it");
+        assert!(warned, "the metadata group's leader logs a warning");
     });
 }
 
 /// Waits until `/readyz` of an edge contains a text.
-async fn says(admin: &str, text: &str) {
+async fn wait_for_readyz_reason(admin: &str, text: &str) {
     let mut operator = Device::new([admin], "");
     eventually(WITHIN, async || {
         let reply = operator.request("GET", "/readyz", &[], b"").await;
@@ -105,12 +105,12 @@ async fn says(admin: &str, text: &str) {
 }
 
 #[test]
-fn an_edge_says_why_no_node_answers() {
+fn an_edge_reports_why_no_node_responds() {
     beside(Duration::from_secs(180), || async {
-        let certificates = tempfile::tempdir().expect("a temporary folder");
-        let folder = certificates.path().join("made");
+        let certificates = tempfile::tempdir().expect("a temporary directory");
+        let dir = certificates.path().join("made");
         let binaries = binaries::build();
-        let certs = Command::new(&binaries.node).arg("certs").arg(&folder).output().expect("it can be run");
+        let certs = Command::new(&binaries.node).arg("certs").arg(&dir).output().expect("it can be run");
         assert!(certs.status.success(), "{certs:?}");
         for (name, role) in [
             ("cluster-ca.pem", "ca.pem"),
@@ -119,7 +119,7 @@ fn an_edge_says_why_no_node_answers() {
             ("edge.pem", "banyan-edge.pem"),
             ("edge.key", "banyan-edge.key"),
         ] {
-            std::fs::copy(folder.join(name), certificates.path().join(role)).expect("a file of that command");
+            std::fs::copy(dir.join(name), certificates.path().join(role)).expect("a file of that command");
         }
         let mutual = Some(certificates.path().to_owned());
         let config = Config { mutual, ..Config::single() };
@@ -128,10 +128,14 @@ fn an_edge_says_why_no_node_answers() {
         command.arg("--config").arg(cluster.folder().join("edge-0.toml"));
         let edge = start_with_clock("behind", command, -7 * 86_400, cluster.folder());
         let admin = cluster.edge_admins()[0].clone();
-        says(&admin, &format!("{}: not reachable: Connection refused", cluster.node_rpc(0))).await;
+        wait_for_readyz_reason(
+            &admin,
+            &format!("{}: node is unreachable: Connection refused", cluster.node_rpc(0)),
+        )
+        .await;
         cluster.start_node(0);
-        says(&admin, "not valid yet").await;
-        // It warns after five seconds, then after ten more.
+        wait_for_readyz_reason(&admin, "not valid yet").await;
+        // The edge logs a warning after five seconds, then after ten more.
         eventually(WITHIN, async || match edge.log() {
             log if log.contains("not valid yet") => Ok(()),
             log => Err(log),

@@ -1,5 +1,5 @@
-//! A client: a session whose requests have ids. It sends them to the leader, and repeats them with the same id while
-//! their outcome is unknown.
+//! A simulated client: a session whose requests have ids. It sends each request to the leader, and retries with the
+//! same id while the outcome is unknown.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant as StdInstant};
@@ -48,7 +48,7 @@ impl Client {
         Client { number, world: world.clone(), rng, node, sequence: 0, done: ClientHistory::default() }
     }
 
-    /// Sends one request after the other until `until`.
+    /// Sends requests sequentially until `until`.
     pub(crate) async fn work(mut self, until: Instant) -> ClientHistory {
         let start = StdInstant::now();
         while Instant::now() < until {
@@ -59,9 +59,12 @@ impl Client {
             let sent_at = self.world.elapsed();
             match self.rng.random_range(0..100) {
                 0..35 => {
-                    let is_done = self.ask(create_instance(LOG, &content)).await;
-                    let answer =
-                        if is_done { Answer::Acknowledged } else { Answer::Unknown("no answer".to_owned()) };
+                    let is_done = self.execute(create_instance(LOG, &content)).await;
+                    let answer = if is_done {
+                        Answer::Acknowledged
+                    } else {
+                        Answer::Unknown("no response".to_owned())
+                    };
                     let sent_at = start + sent_at;
                     let answered_at = start + self.world.elapsed();
                     self.done.writes.push(Write {
@@ -73,10 +76,10 @@ impl Client {
                     });
                 }
                 35..50 => {
-                    self.ask(create_instance(RING, &content)).await;
+                    self.execute(create_instance(RING, &content)).await;
                 }
                 50..70 => {
-                    let is_done = self.ask(write_register(name, &content)).await;
+                    let is_done = self.execute(write_register(name, &content)).await;
                     self.remember(name, Action::Write(content), sent_at, is_done);
                 }
                 _ => {
@@ -97,8 +100,8 @@ impl Client {
         self.done.registers.push(Registered { register, client, action, sent_at, answered_at });
     }
 
-    /// Has an operation carried out; returns false if the outcome is unknown.
-    pub(crate) async fn ask(&mut self, operation: Operation) -> bool {
+    /// Executes an operation. Returns false if the outcome is unknown.
+    pub(crate) async fn execute(&mut self, operation: Operation) -> bool {
         self.sequence += 1;
         let id = RequestId { session: self.number + 1, sequence: self.sequence, acked_below: self.sequence };
         let until = Instant::now() + between(&mut self.rng, ms(3_000), ms(9_000));
@@ -106,18 +109,18 @@ impl Client {
             let at_ms = self.world.elapsed().as_millis() as u64;
             let attempt = between(&mut self.rng, ms(400), ms(5_500));
             let proposed = self.propose(command(id, at_ms, operation.clone()));
-            let answer = tokio::time::timeout(attempt, proposed).await.ok();
-            self.world.trace((self.number, self.sequence, format!("{answer:?}")));
-            match answer {
+            let response = tokio::time::timeout(attempt, proposed).await.ok();
+            self.world.trace((self.number, self.sequence, format!("{response:?}")));
+            match response {
                 Some(Ok(reply)) if is_success(reply.clone()) => {
                     self.done.acknowledged += 1;
                     return true;
                 }
-                // Every request is allowed, so a refusal means that an earlier attempt was forgotten.
+                // Every request is valid, so a rejection means that an earlier attempt was not deduplicated.
                 Some(Ok(_)) => break,
-                Some(Err(ProposeError::NotLeader { leader })) => self.turn(leader).await,
+                Some(Err(ProposeError::NotLeader { leader })) => self.switch_node(leader).await,
                 Some(Err(ProposeError::Busy | ProposeError::Unknown | ProposeError::Stopped)) | None => {
-                    self.turn(None).await;
+                    self.switch_node(None).await;
                 }
             }
         }
@@ -126,14 +129,14 @@ impl Client {
     }
 
     /// Switches to another node.
-    async fn turn(&mut self, leader: Option<NodeId>) {
+    async fn switch_node(&mut self, leader: Option<NodeId>) {
         let position = leader.and_then(|leader| NODES.iter().position(|node| *node == leader));
         self.node =
             position.filter(|position| *position != self.node).unwrap_or((self.node + 1) % NODES.len());
         tokio::time::sleep(between(&mut self.rng, ms(1), ms(60))).await;
     }
 
-    /// Returns this client's node, after the travel time of a message.
+    /// Returns this client's node, after a simulated network delay.
     async fn arrive(&mut self) -> Option<Arc<RunningNode>> {
         tokio::time::sleep(between(&mut self.rng, ms(0), ms(3))).await;
         let node = self.world.node(NODES[self.node])?;
@@ -144,18 +147,18 @@ impl Client {
         let Some(node) = self.arrive().await else { return Err(ProposeError::NotLeader { leader: None }) };
         let (sender, receiver) = oneshot::channel();
         node.member.enter(|| {
-            node.group.propose(command, move |answer| {
+            node.group.propose(command, move |response| {
                 // The receiver is gone if the attempt took too long.
-                let _ = sender.send(answer);
+                let _ = sender.send(response);
             });
         });
         self.world.proposes();
-        let answer = receiver.await.unwrap_or(Err(ProposeError::Unknown));
-        if answer.is_ok() {
+        let response = receiver.await.unwrap_or(Err(ProposeError::Unknown));
+        if response.is_ok() {
             self.world.acknowledges();
         }
         tokio::time::sleep(between(&mut self.rng, ms(0), ms(3))).await;
-        answer
+        response
     }
 
     /// Reads a register under the leader's lease. `None` if there was no response.
@@ -166,8 +169,8 @@ impl Client {
             self.world.trace((self.number, name, format!("{read:?}")));
             match read {
                 Some(Ok(value)) => return Some(value),
-                Some(Err(NotLeader { leader })) => self.turn(leader).await,
-                None => self.turn(None).await,
+                Some(Err(NotLeader { leader })) => self.switch_node(leader).await,
+                None => self.switch_node(None).await,
             }
         }
         None
@@ -180,7 +183,7 @@ impl Client {
         let read = node.member.enter(|| {
             node.group.serves_reads()?;
             let resource = node.tree.resource(&register(name)).expect("the state can be read");
-            Ok(value_of(&resource.expect("it was made in the beginning")))
+            Ok(value_of(&resource.expect("the register was created during setup")))
         });
         tokio::time::sleep(between(&mut self.rng, ms(0), ms(3))).await;
         read
@@ -189,6 +192,6 @@ impl Client {
 
 fn is_success(reply: Bytes) -> bool {
     // An empty reply comes from a planted bug.
-    let status = |reply| convert::response_from_bytes(reply).expect("an answer").status;
+    let status = |reply| convert::response_from_bytes(reply).expect("a response").status;
     reply.is_empty() || matches!(status(reply), StatusCode::Ok | StatusCode::Created)
 }

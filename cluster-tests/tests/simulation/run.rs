@@ -1,4 +1,4 @@
-//! One run: found the cluster, inject faults, repair them, check the result.
+//! One run: initialize the cluster, inject faults, repair them, and check the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,11 +17,11 @@ use crate::network::keep_linked;
 use crate::node::{Machine, RunningNode};
 use crate::tree::{NODES, ReplicaContent, foundation};
 use crate::world::{World, between, ms};
-use crate::{broken, judge};
+use crate::{fault_duration, judge};
 
 const CLIENTS: u64 = 4;
-/// Time limit for the nodes to agree after all faults are repaired.
-const REST: Duration = Duration::from_secs(40);
+/// Timeout for the replicas to converge after all faults are repaired.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Result of a run.
 pub(crate) struct Report {
@@ -39,7 +39,7 @@ pub(crate) struct Report {
 /// Runs a seed; the same seed gives the same run.
 pub(crate) fn run(seed: u64, bug: Option<Bug>) -> Report {
     planted::choose(bug);
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime");
     let report = runtime.block_on(async {
@@ -70,7 +70,7 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
     let mut machines = Vec::new();
     for id in NODES {
         let mut machine = Machine::new(id, dir.join(id.to_string()), world);
-        std::fs::create_dir(dir.join(id.to_string())).expect("the folder is new");
+        std::fs::create_dir(dir.join(id.to_string())).expect("the directory is new");
         machine.start(world).await;
         machines.push(machine);
     }
@@ -86,10 +86,10 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
     }
     let mut founder = Client::new(CLIENTS, world);
     for operation in foundation() {
-        while !founder.ask(operation.clone()).await {}
+        while !founder.execute(operation.clone()).await {}
     }
 
-    let until = Instant::now() + broken();
+    let until = Instant::now() + fault_duration();
     let clients = (0..CLIENTS).map(|number| tokio::spawn(Client::new(number, world).work(until)));
     let clients: Vec<_> = clients.collect();
     let machines: Machines = Arc::new(tokio::sync::Mutex::new(machines));
@@ -112,7 +112,7 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
     for client in clients {
         results.push(client.await.expect("a client does not panic"));
     }
-    let verdict = match at_rest(world).await {
+    let verdict = match await_convergence(world).await {
         Ok(replicas) => judge::judge(&results, &replicas),
         Err(restless) => Err(restless),
     };
@@ -120,14 +120,14 @@ async fn play(world: &World, dir: &std::path::Path) -> (Result<(), String>, Vec<
 }
 
 /// Returns the content of the replicas once all have applied everything.
-async fn at_rest(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String> {
-    let deadline = Instant::now() + REST;
+async fn await_convergence(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String> {
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     loop {
         let nodes = world.nodes();
         if let Some(stopped) = nodes.iter().find_map(|node| node.group.status().stopped) {
             return Err(format!("a replica stopped: {stopped}"));
         }
-        if nodes.len() == NODES.len() && is_level(&nodes) {
+        if nodes.len() == NODES.len() && has_converged(&nodes) {
             let stored = |node: &Arc<RunningNode>| {
                 (node.id, node.member.enter(|| ReplicaContent::of(&node.state, &*node.tree.replica())))
             };
@@ -138,13 +138,13 @@ async fn at_rest(world: &World) -> Result<Vec<(NodeId, ReplicaContent)>, String>
                 |node: &Arc<RunningNode>| NODES.into_iter().filter(|peer| node.groups.is_up(*peer)).collect();
             let node_status = |node: &Arc<RunningNode>| (node.id, up(node), node.group.status());
             let status: Vec<(NodeId, Vec<NodeId>, _)> = nodes.iter().map(node_status).collect();
-            return Err(format!("the nodes do not come to rest (links, condition): {status:?}"));
+            return Err(format!("the nodes did not converge (node, links, status): {status:?}"));
         }
         tokio::time::sleep(ms(50)).await;
     }
 }
 
-fn is_level(nodes: &[Arc<RunningNode>]) -> bool {
+fn has_converged(nodes: &[Arc<RunningNode>]) -> bool {
     let status: Vec<_> = nodes.iter().map(|node| node.group.status()).collect();
     let last = status[0].last_index;
     let has_leader = nodes.iter().any(|node| node.group.leadership().borrow().ready);
@@ -155,7 +155,7 @@ fn is_level(nodes: &[Arc<RunningNode>]) -> bool {
 }
 
 impl Report {
-    /// Summarises many runs in words.
+    /// Returns a one-line summary of many runs.
     pub(crate) fn sum(reports: &[Report]) -> String {
         let mut faults: BTreeMap<&str, u64> = BTreeMap::new();
         for (fault, count) in reports.iter().flat_map(|report| &report.faults) {
@@ -164,7 +164,7 @@ impl Report {
         let sum = |count: fn(&Report) -> u64| reports.iter().map(count).sum::<u64>();
         let time: Duration = reports.iter().map(|report| report.time).sum();
         format!(
-            "{} seeds, {} steps, {time:?} of their time; writes acknowledged {}, unknown {}; reads {}; faults {faults:?}",
+            "{} seeds, {} steps, {time:?} of simulated time; writes acknowledged {}, unknown {}; reads {}; faults {faults:?}",
             reports.len(),
             sum(|report| report.steps),
             sum(|report| report.acknowledged),

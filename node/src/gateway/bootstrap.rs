@@ -1,8 +1,8 @@
-//! Service bootstrap by TLS with the device's certificate (docs/standard/security.md 3.1), which gives a node its first
+//! TLS service bootstrap with the device certificate (docs/standard/security.md 3.1), which gives an M2M node its first
 //! Kmr.
 //!
-//! Invariant: no key is taken from the channel before the response has arrived. In TLS 1.3 the client's handshake
-//! completes before the server has checked the client's certificate, so even a refused client can export a key.
+//! Invariant: no key from the channel is used before the response has arrived. In TLS 1.3 the client's handshake
+//! completes before the server has verified the client's certificate, so even a rejected client can export a key.
 
 use super::{
     connection::{RootKey, post, unwrapped},
@@ -25,20 +25,20 @@ const LABEL: &[u8] = b"EXPORTER-ETSI-TC-M2M-Bootstrap";
 /// Exporter context for the key that wraps a delivered Kmr.
 const WRAP: &[u8] = b"wrap";
 
-/// Reason why a bootstrap gave no root key.
+/// Reason why a bootstrap failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     /// The host of the MSBF is not a valid name for TLS.
-    #[error("{0}: no name for TLS")]
+    #[error("{0}: not a valid TLS server name")]
     Name(String),
-    /// The connection failed, or one side refused the other's certificate.
-    #[error("no channel with the MSBF")]
+    /// The connection failed, or one side rejected the other's certificate.
+    #[error("TLS connection to the MSBF failed")]
     Channel(#[from] io::Error),
-    /// The channel exports no key.
-    #[error("the channel exports no key")]
+    /// Key export from the TLS channel failed.
+    #[error("failed to export a key from the TLS channel")]
     Exporter(#[from] rustls::Error),
-    /// The MSBF refused the bootstrap.
-    #[error("bootstrap was refused: {status:?} {info}")]
+    /// The MSBF rejected the bootstrap.
+    #[error("the MSBF rejected the bootstrap: {status:?} {info}")]
     Refused {
         /// Status of the response.
         status: StatusCode,
@@ -46,14 +46,14 @@ pub enum BootstrapError {
         info: String,
     },
     /// The response is not a valid bootstrapParamSet.
-    #[error("{0}: missing in bootstrapParamSet, or not what it should be")]
+    #[error("{0}: missing or invalid in bootstrapParamSet")]
     Answer(&'static str),
 }
 
 /// Requests a root key from the MSBF at `host:port`, using the certificate in `tls`. The caller stores the key.
 ///
 /// # Errors
-/// [`BootstrapError`]; then this side has no usable key.
+/// [`BootstrapError`], in which case this side has no usable key.
 pub async fn bootstrap(address: &str, tls: Arc<ClientConfig>) -> Result<RootKey, BootstrapError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -69,16 +69,16 @@ pub async fn bootstrap(address: &str, tls: Arc<ClientConfig>) -> Result<RootKey,
     });
     let exported = exported?;
     let wrapping = wrapping?;
-    let answer = response(post(Box::new(stream), "/m2m/bootstrap", &host).await?, &Limits::default());
-    match answer.body {
-        Body::Message(params) if answer.status == StatusCode::Ok => {
+    let reply = response(post(Box::new(stream), "/m2m/bootstrap", &host).await?, &Limits::default());
+    match reply.body {
+        Body::Message(params) if reply.status == StatusCode::Ok => {
             root_key_from(&params, exported, &wrapping, &host)
         }
-        _ => Err(BootstrapError::Refused { status: answer.status, info: answer.info }),
+        _ => Err(BootstrapError::Refused { status: reply.status, info: reply.info }),
     }
 }
 
-/// Returns the root key of a response: the delivered one if there is one, otherwise the exported one.
+/// Returns the root key for a response: the delivered key if there is one, otherwise the exported key.
 fn root_key_from(
     params: &Struct,
     exported: Key,
@@ -145,26 +145,25 @@ mod tests {
         Struct { name: "BootstrapParamSet", fields }
     }
 
-    /// Writes a self-signed certificate for localhost into files of this name.
-    fn files(folder: &Path, name: &str) -> KeyFiles {
+    /// Writes a self-signed certificate for localhost, and its key, to files with this name.
+    fn files(dir: &Path, name: &str) -> KeyFiles {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-        let files = KeyFiles {
-            certificate: folder.join(format!("{name}.pem")),
-            key: folder.join(format!("{name}.key")),
-        };
+        let files =
+            KeyFiles { certificate: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}.key")) };
         std::fs::write(&files.certificate, made.cert.pem()).expect("a file");
         std::fs::write(&files.key, made.signing_key.serialize_pem()).expect("a file");
         files
     }
 
-    /// Bootstraps at a mock MSBF that answers with this status and body; also returns the key that the MSBF exported.
+    /// Bootstraps against a mock MSBF that responds with this status and body. Also returns the key that the MSBF
+    /// exported.
     async fn play(
         status: &str,
         body: Option<Struct>,
         known: bool,
     ) -> (Result<RootKey, BootstrapError>, Option<Key>) {
-        let folder = tempfile::tempdir().expect("a folder");
-        let [server, device, other] = ["server", "device", "other"].map(|name| files(folder.path(), name));
+        let dir = tempfile::tempdir().expect("a directory");
+        let [server, device, other] = ["server", "device", "other"].map(|name| files(dir.path(), name));
         let roots = if known { &device } else { &other };
         let trusted = ClientFiles { roots: roots.certificate.clone(), revoked: None };
         let acceptor = TlsAcceptor::from(tls::server(&server, Some(&trusted)).expect("settings"));
@@ -172,7 +171,7 @@ mod tests {
         let port = listener.local_addr().expect("bound").port();
         let body =
             body.map(|body| encode_message(Format::Xml, &body).expect("a message")).unwrap_or_default();
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 {status}\r\ncontent-type: application/xml\r\ncontent-length: {}\r\n\r\n",
             body.len()
         );
@@ -185,7 +184,7 @@ mod tests {
             let mut seen = vec![0; 4096];
             let length = stream.read(&mut seen).await.unwrap_or_default();
             assert!(seen[..length].starts_with(b"POST /m2m/bootstrap "));
-            let whole = [answer.as_bytes(), &body].concat();
+            let whole = [response.as_bytes(), &body].concat();
             stream.write_all(&whole).await.expect("it is read");
             stream.flush().await.expect("it is read");
         });
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_sides_have_the_same_key_once_the_answer_has_come() {
+    async fn both_sides_have_the_same_key_after_the_response() {
         let (taken, exported) = play("200 OK", Some(params(None)), true).await;
         let taken = taken.expect("a key");
         assert_eq!((taken.node, taken.index, taken.mas.as_str()), (M2mNodeId(NODE), 3, "mas.example.com"));
@@ -206,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_leaves_no_key() {
+    async fn a_rejected_bootstrap_yields_no_key() {
         let (refused, _) = play("403 Forbidden", None, true).await;
         assert!(matches!(refused, Err(BootstrapError::Refused { .. })), "{refused:?}");
         let (unknown, exported) = play("200 OK", Some(params(None)), false).await;
@@ -215,12 +214,12 @@ mod tests {
     }
 
     #[test]
-    fn a_delivered_key_is_unwrapped_and_half_an_answer_is_none() {
+    fn a_delivered_key_is_unwrapped_and_an_incomplete_response_is_rejected() {
         let exported = Key::new([1; KEY_OCTETS]);
         let wrapping = Key::new([2; KEY_OCTETS]);
-        let kek = AesKek::new(&AES_256, wrapping.expose()).expect("32 octets");
+        let kek = AesKek::new(&AES_256, wrapping.expose()).expect("32 bytes");
         let mut out = [0; KEY_OCTETS + 8];
-        let wrapped = Bytes::copy_from_slice(kek.wrap(&[5; KEY_OCTETS], &mut out).expect("32 octets"));
+        let wrapped = Bytes::copy_from_slice(kek.wrap(&[5; KEY_OCTETS], &mut out).expect("32 bytes"));
         let delivered = root_key_from(&params(Some(wrapped)), exported.clone(), &wrapping, "msbf");
         assert_eq!(delivered.expect("a key").key, Key::new([5; KEY_OCTETS]));
         let broken = params(Some(Bytes::from_static(&[0; KEY_OCTETS + 8])));

@@ -1,15 +1,15 @@
-//! mId channels for a node that bootstraps its root key: at the first connection, and again if the NSCL refuses the
-//! stored key (docs/standard/security.md 3.1).
+//! mId channels for an M2M node that bootstraps its root key: on the first connection, and again if the NSCL rejects
+//! the stored key (docs/standard/security.md 3.1).
 //!
-//! Invariants: a key is on disk before it is used; there is one bootstrap at a time, with growing pauses until a
-//! channel succeeds, so that a barred node retries rarely.
+//! Invariants: a key is on disk before it is used; only one bootstrap runs at a time, with increasing backoff until a
+//! channel succeeds, so that a blocked node retries rarely.
 
 pub use crate::renamed::gateway::bootstrapped::*;
 
 use super::{
     backoff::Backoff,
     bootstrap::bootstrap,
-    connection::{Handshake, RootKey, ServiceConnector, is_root_refused},
+    connection::{Handshake, RootKey, ServiceConnector, is_root_key_rejected},
     root_key::{self, RootKeyError},
     uplink::{MidConnectFuture, MidConnector},
 };
@@ -20,22 +20,22 @@ use parking_lot::Mutex;
 use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-/// Number of consecutive refusals after which a key is discarded; an edge without its cluster refuses keys for a while,
-/// too.
-const REFUSALS: u32 = 3;
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// Number of consecutive rejections after which a key is discarded. More than one, because an edge that has lost its
+/// cluster also rejects keys for a while.
+const REJECTIONS_MAX: u32 = 3;
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
 /// Address and certificates for a bootstrap.
 #[derive(Clone, Debug)]
 pub struct Msbf {
     /// `host:port`.
     pub address: String,
-    /// The device's certificate, and the CAs that may have issued the MSBF's.
+    /// The device's certificate, and the CAs that are trusted to issue the MSBF's certificate.
     pub tls: Arc<ClientConfig>,
 }
 
-/// Factory of mId channels with service connections and a bootstrapped root key.
+/// Opens mId channels with service connections and a bootstrapped root key.
 pub struct BootstrapConnector<H> {
     msbf: Msbf,
     /// File that stores the root key.
@@ -74,7 +74,7 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
             connected: None,
             expires: None,
             refusals: 0,
-            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             not_before: Timestamp(0),
         };
         let root_key = root_key::read(&file)?;
@@ -105,11 +105,11 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
                 state.refusals = 0;
                 state.backoff.succeeded();
             }
-            Err(error) if is_root_refused(error) => {
+            Err(error) if is_root_key_rejected(error) => {
                 let is_this = state.connected.as_ref().is_some_and(|known| Arc::ptr_eq(known, &connected));
                 state.refusals += u32::from(is_this);
-                if is_this && state.refusals >= REFUSALS {
-                    tracing::warn!("the root key is refused again and again: bootstrap for another one");
+                if is_this && state.refusals >= REJECTIONS_MAX {
+                    tracing::warn!("root key rejected repeatedly; bootstrapping a new one");
                     state.connected = None;
                 }
             }
@@ -144,7 +144,7 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
             let mut state = self.state.lock();
             let now = clock::now();
             if now < state.not_before {
-                return Err(io::Error::other("there is no root key, and the next bootstrap is due later"));
+                return Err(io::Error::other("no root key; waiting to retry the bootstrap"));
             }
             let pause = state.backoff.failed(rand::random());
             let pause = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
@@ -153,14 +153,14 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
         let Msbf { address, tls } = &self.msbf;
         let root = bootstrap(address, Arc::clone(tls)).await.map_err(|error| {
             let why = error.source().map(ToString::to_string).unwrap_or_default();
-            tracing::warn!(msbf = address, %error, why, "no bootstrap");
+            tracing::warn!(msbf = address, %error, why, "bootstrap failed");
             io::Error::other(error)
         })?;
         let file = self.file.clone();
         let root_copy = root.clone();
         let result = spawn_blocking(move || root_key::write(&file, &root_copy)).await;
         result.map_err(io::Error::other)?.map_err(io::Error::other)?;
-        tracing::info!(msbf = address, node = %root.node, index = root.index, "bootstrapped");
+        tracing::info!(msbf = address, node = %root.node, index = root.index, "root key bootstrapped");
         Ok(self.take(root))
     }
 }
@@ -173,7 +173,7 @@ impl<H: Handshake + Clone> MidConnector for BootstrapConnector<H> {
 
 impl<H> fmt::Debug for BootstrapConnector<H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bootstrapped").field("msbf", &self.msbf.address).finish_non_exhaustive()
+        f.debug_struct("BootstrapConnector").field("msbf", &self.msbf.address).finish_non_exhaustive()
     }
 }
 
@@ -186,7 +186,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::net::{TcpListener, TcpStream};
 
-    /// Refuses every key.
+    /// Rejects every key.
     #[derive(Clone, Debug, Default)]
     struct Refusing(Arc<AtomicUsize>);
 
@@ -198,10 +198,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_key_that_is_refused_again_and_again_is_given_up_and_bootstraps_are_rare() {
-        let folder = tempfile::tempdir().expect("a folder");
+    async fn a_repeatedly_rejected_key_is_discarded_and_bootstraps_back_off() {
+        let dir = tempfile::tempdir().expect("a directory");
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-        let trusted = folder.path().join("trusted.pem");
+        let trusted = dir.path().join("trusted.pem");
         std::fs::write(&trusted, made.cert.pem()).expect("a file");
         let edge = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = edge.local_addr().expect("bound").to_string();
@@ -211,7 +211,7 @@ mod tests {
             tls: tls::client(&trusted, None).expect("settings"),
         };
         drop(gone);
-        let file = folder.path().join("kmr.toml");
+        let file = dir.path().join("kmr.toml");
         let node = M2mNodeId([7; 16]);
         let key = Key::new([1; KEY_OCTETS]);
         let root = RootKey { node, index: 1, mas: "mas".to_owned(), expires: None, key };
@@ -219,17 +219,17 @@ mod tests {
         let shaken = Refusing::default();
         let channels = BootstrapConnector::new(msbf, file.clone(), shaken.clone(), "gw", "nscl")
             .expect("a key is there");
-        for _ in 0..REFUSALS {
+        for _ in 0..REJECTIONS_MAX {
             let refused = channels.connect(&address).await.err().expect("refused");
-            assert!(is_root_refused(&refused), "{refused}");
+            assert!(is_root_key_rejected(&refused), "{refused}");
         }
-        assert!(channels.known().is_none(), "it is given up");
+        assert!(channels.known().is_none(), "the key is discarded");
         for _ in 0..2 {
-            assert!(channels.connect(&address).await.is_err(), "nobody bootstraps");
+            assert!(channels.connect(&address).await.is_err(), "the MSBF is unreachable");
         }
         let pause = channels.state.lock().not_before.0 - clock::now().0;
-        assert!(pause > 0 && pause <= PAUSE_MIN.as_millis() as i64, "one attempt and its pause: {pause}");
-        assert_eq!(shaken.0.load(Ordering::SeqCst), REFUSALS as usize);
+        assert!(pause > 0 && pause <= BACKOFF_MIN.as_millis() as i64, "backoff after one attempt: {pause}");
+        assert_eq!(shaken.0.load(Ordering::SeqCst), REJECTIONS_MAX as usize);
         assert!(root_key::read(&file).expect("it is read").is_some(), "only another key replaces it");
     }
 }

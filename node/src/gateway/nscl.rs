@@ -1,4 +1,4 @@
-//! Carries out the steps of a registration, with requests to the NSCL over the uplink and requests to the local tree.
+//! Executes the registration steps, by sending requests to the NSCL over the uplink and to the local tree.
 
 use super::{
     Config, Reach,
@@ -6,7 +6,7 @@ use super::{
 };
 use banyan_codec::{Format, Limits};
 use banyan_http::{Caller, Client, ClientConfig, SendError, UPLINK_TIMEOUT, Uplink, response};
-use banyan_member::request::Desk;
+use banyan_member::request::RequestRouter;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Timestamp, Uri, Value, entity::normal, primitive::Correlation, value::Struct,
@@ -17,10 +17,10 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Time limit for one request.
+/// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for deregistering: the process waits for it before it exits.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for deregistration, which delays the exit of the process.
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Names of the resources that this SCL creates below its scl at the NSCL.
 const POC: &str = "mid";
 const CHANNEL: &str = "mid";
@@ -30,30 +30,30 @@ pub(super) struct Nscl {
     config: Arc<Config>,
     client: Client,
     caller: Caller,
-    desk: Desk,
+    router: RequestRouter,
     /// URI at which the channel is polled, once there is one.
     poll_at: watch::Sender<Option<String>>,
 }
 
-/// A failure that has already been logged.
+/// The NSCL did not respond. The failure has already been logged.
 struct MissingResponse;
 
 impl Nscl {
-    pub(super) fn new(config: Arc<Config>, uplink: Arc<dyn Uplink>, desk: Desk) -> Nscl {
+    pub(super) fn new(config: Arc<Config>, uplink: Arc<dyn Uplink>, router: RequestRouter) -> Nscl {
         let connect_timeout = UPLINK_TIMEOUT;
         let client =
             Client::new(ClientConfig { uplink: Some(uplink), connect_timeout, ..ClientConfig::default() });
         let caller = Caller { scl_id: config.scl_id.clone(), public_uri: config.public_uri.clone() };
-        Nscl { config, client, caller, desk, poll_at: watch::Sender::new(None) }
+        Nscl { config, client, caller, router, poll_at: watch::Sender::new(None) }
     }
 
     /// Returns true once the local tree is ready.
     pub(super) fn is_ready(&self) -> bool {
-        self.desk.scl().is_some()
+        self.router.scl().is_some()
     }
 
-    pub(super) fn desk(&self) -> &Desk {
-        &self.desk
+    pub(super) fn router(&self) -> &RequestRouter {
+        &self.router
     }
 
     pub(super) fn config(&self) -> &Config {
@@ -69,7 +69,7 @@ impl Nscl {
         self.poll_at.send_replace(None);
     }
 
-    /// Carries out a step. `expires`: the expirationTime to request.
+    /// Executes a step. `expires` is the expirationTime to request.
     pub(super) async fn perform(&self, step: Step, expires: Timestamp) -> Outcome {
         let outcome = match step {
             Step::Register => self.register(expires).await,
@@ -90,14 +90,12 @@ impl Nscl {
             if let Ok(answer) = result
                 && !is_done(&answer)
             {
-                tracing::warn!(status = ?answer.status, info = answer.info, "the NSCL did not take the goodbye");
+                tracing::warn!(status = ?answer.status, info = answer.info, "the NSCL rejected the deregistration");
             }
             self.forget().await
         };
-        if tokio::time::timeout(LEAVE_TIMEOUT, leave).await.is_err() {
-            tracing::warn!(
-                "the NSCL did not answer the goodbye; the registration ends with its expirationTime"
-            );
+        if tokio::time::timeout(DEREGISTER_TIMEOUT, leave).await.is_err() {
+            tracing::warn!("deregistration timed out; the registration will expire at its expirationTime");
         }
     }
 
@@ -108,28 +106,32 @@ impl Nscl {
         scl.set("link", text(&format!("{}{}", config.public_uri, config.scl_base)));
         scl.set("sclType", text("GSCL"));
         let scls = format!("{}/scls", config.nscl_base);
-        let answer = self.ask(Method::Create, &scls, Body::Representation(scl)).await?;
-        Ok(self.granted(answer).await)
+        let response = self.ask(Method::Create, &scls, Body::Representation(scl)).await?;
+        Ok(self.granted(response).await)
     }
 
     async fn adopt(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
-        let answer = self.ask(Method::Retrieve, &self.own_scl(), Body::None).await?;
+        let response = self.ask(Method::Retrieve, &self.own_scl(), Body::None).await?;
         let ours = format!("{}{}", self.config.public_uri, self.config.scl_base);
-        let link = match &answer.body {
+        let link = match &response.body {
             Body::Representation(scl) => scl.text("link"),
             _ => None,
         };
-        if is_done(&answer) && link.is_none_or(|link| normal(link) != normal(&ours)) {
-            tracing::warn!(scl_id = self.config.scl_id, ?link, "the sclId is another SCL's at the NSCL");
+        if is_done(&response) && link.is_none_or(|link| normal(link) != normal(&ours)) {
+            tracing::warn!(
+                scl_id = self.config.scl_id,
+                ?link,
+                "another SCL is registered with this sclId at the NSCL"
+            );
             return Ok(Outcome::Failed);
         }
-        if is_done(&answer) { self.refresh(expires).await } else { Ok(outcome(&answer)) }
+        if is_done(&response) { self.refresh(expires).await } else { Ok(outcome(&response)) }
     }
 
     async fn refresh(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
         let scl = self.refreshed(expires);
-        let answer = self.ask(Method::Update, &self.own_scl(), Body::Representation(scl)).await?;
-        Ok(self.granted(answer).await)
+        let response = self.ask(Method::Update, &self.own_scl(), Body::Representation(scl)).await?;
+        Ok(self.granted(response).await)
     }
 
     /// Returns the body of an UPDATE of this SCL's scl at the NSCL.
@@ -155,7 +157,7 @@ impl Nscl {
         let at = Path::scl_base().child("aPocHandling");
         let answer = self.here(Method::Update, at, body).await;
         if !is_done(&answer) {
-            tracing::warn!(status = ?answer.status, info = answer.info, "aPocHandling was not taken over");
+            tracing::warn!(status = ?answer.status, info = answer.info, "failed to apply the NSCL's aPocHandling");
         }
         Outcome::Done(scl.datetime("expirationTime"))
     }
@@ -175,14 +177,14 @@ impl Nscl {
             if let Some(granted) = granted {
                 revised.set("expirationTime", Value::Datetime(granted));
             }
-            let answer = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
-            return Ok(outcome(&answer));
+            let response = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
+            return Ok(outcome(&response));
         }
         if is_done(&local_scl) {
             // The address of the NSCL has changed.
-            let answer = self.here(Method::Delete, self.local_scl(), Body::None).await;
-            if !is_done(&answer) {
-                return Ok(outcome(&answer));
+            let response = self.here(Method::Delete, self.local_scl(), Body::None).await;
+            if !is_done(&response) {
+                return Ok(outcome(&response));
             }
         }
         let mut scl = Representation::new(ResourceType::Scl);
@@ -194,14 +196,14 @@ impl Nscl {
             scl.set("expirationTime", Value::Datetime(granted));
         }
         let scls = Path::scl_base().child("scls");
-        let answer = self.here(Method::Create, scls, Body::Representation(scl)).await;
-        Ok(outcome(&answer))
+        let response = self.here(Method::Create, scls, Body::Representation(scl)).await;
+        Ok(outcome(&response))
     }
 
     /// Copies searchStrings and accessRightID of the NSCL (docs/standard/procedures.md 2.2, 2 and 3).
     async fn copy(&self) -> Result<Outcome, MissingResponse> {
-        let answer = self.ask(Method::Retrieve, &self.config.nscl_base, Body::None).await?;
-        let Body::Representation(theirs) = &answer.body else { return Ok(outcome(&answer)) };
+        let response = self.ask(Method::Retrieve, &self.config.nscl_base, Body::None).await?;
+        let Body::Representation(theirs) = &response.body else { return Ok(outcome(&response)) };
         let local_scl = self.here(Method::Retrieve, self.local_scl(), Body::None).await;
         let Body::Representation(scl) = &local_scl.body else { return Ok(outcome(&local_scl)) };
         let before = kept_attributes(scl);
@@ -216,8 +218,8 @@ impl Nscl {
         if revised == before {
             return Ok(Outcome::Done(None));
         }
-        let answer = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
-        Ok(outcome(&answer))
+        let response = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
+        Ok(outcome(&response))
     }
 
     /// Tells the NSCL how to reach this SCL (docs/standard/procedures.md 2.2, 5).
@@ -236,32 +238,32 @@ impl Nscl {
         poc.set("expirationTime", Value::Datetime(expires));
         let pocs = format!("{}/m2mPocs", self.own_scl());
         let poc_path = format!("{pocs}/{POC}");
-        let answer = self.ask(Method::Update, &poc_path, Body::Representation(poc.clone())).await?;
-        if answer.status != StatusCode::NotFound {
-            return Ok(outcome(&answer));
+        let response = self.ask(Method::Update, &poc_path, Body::Representation(poc.clone())).await?;
+        if response.status != StatusCode::NotFound {
+            return Ok(outcome(&response));
         }
         poc.set("id", text(POC));
-        let answer = self.ask(Method::Create, &pocs, Body::Representation(poc)).await?;
-        Ok(outcome(&answer))
+        let response = self.ask(Method::Create, &pocs, Body::Representation(poc)).await?;
+        Ok(outcome(&response))
     }
 
     /// Returns the contactURI of the channel; creates the channel if it does not exist.
     async fn channel(&self) -> Result<Result<String, Outcome>, MissingResponse> {
         let channels = format!("{}/communicationChannels", self.own_scl());
-        let mut answer = self.ask(Method::Retrieve, &format!("{channels}/{CHANNEL}"), Body::None).await?;
-        if answer.status == StatusCode::NotFound {
+        let mut response = self.ask(Method::Retrieve, &format!("{channels}/{CHANNEL}"), Body::None).await?;
+        if response.status == StatusCode::NotFound {
             let mut channel = Representation::new(ResourceType::CommunicationChannel);
             channel.set("id", text(CHANNEL));
             channel.set("channelType", text("LONG_POLLING"));
-            answer = self.ask(Method::Create, &channels, Body::Representation(channel)).await?;
+            response = self.ask(Method::Create, &channels, Body::Representation(channel)).await?;
         }
-        let Body::Representation(channel) = &answer.body else { return Ok(Err(outcome(&answer))) };
+        let Body::Representation(channel) = &response.body else { return Ok(Err(outcome(&response))) };
         let poll = match channel.get("channelData") {
             Some(Value::Struct(data)) => data.text("longPollingURI"),
             _ => None,
         };
         let (Some(contact), Some(poll)) = (channel.text("contactURI"), poll) else {
-            tracing::warn!("the NSCL made a channel that cannot be polled");
+            tracing::warn!("the NSCL created a channel that cannot be polled");
             return Ok(Err(Outcome::Failed));
         };
         let poll = self.at_nscl(poll);
@@ -278,7 +280,7 @@ impl Nscl {
         Ok(outcome(&self.here(Method::Delete, self.local_scl(), Body::None).await))
     }
 
-    /// Returns the URI of this SCL's scl at the NSCL, in whose name it sends requests there.
+    /// Returns the URI of this SCL's scl at the NSCL, which is the requestingEntity of its requests there.
     fn own_scl(&self) -> String {
         format!("{}/scls/{}", self.config.nscl_base, self.config.scl_id)
     }
@@ -288,33 +290,33 @@ impl Nscl {
         Path::scl_base().child("scls").child(self.config.nscl_id.as_str())
     }
 
-    /// Rewrites an address that the NSCL reported to the authority that leads over the uplink; an edge may use another
-    /// one for itself.
+    /// Rewrites an address that the NSCL reported to use the authority that is routed over the uplink, because an edge
+    /// may report a different authority for itself.
     pub(super) fn at_nscl(&self, address: &str) -> String {
         let path = Uri::parse(address).map_or(address, |uri| uri.path);
         let origin = Uri::parse(&self.config.nscl_base).map_or("", |uri| uri.origin);
         format!("{origin}{path}")
     }
 
-    /// Sends a request of this SCL to the NSCL; logs a missing response.
+    /// Sends a request from this SCL to the NSCL, and logs a warning if there is no response.
     async fn ask(&self, method: Method, uri: &str, body: Body) -> Result<ResponsePrimitive, MissingResponse> {
         self.send(method, uri, body, None, TIMEOUT).await.map_err(|failure| {
-            tracing::warn!(uri, %failure, "the NSCL did not answer");
+            tracing::warn!(uri, %failure, "the NSCL did not respond");
             MissingResponse
         })
     }
 
-    /// Sends a request with all options.
+    /// Sends a request to the NSCL with the timeout `limit`. `responses` is the request's correlationID, if it has one.
     pub(super) async fn send(
         &self,
         method: Method,
         uri: &str,
         body: Body,
-        answers: Option<String>,
+        responses: Option<String>,
         limit: Duration,
     ) -> Result<ResponsePrimitive, SendError> {
         let entity = Entity(self.own_scl());
-        let correlation = answers.map(|id| Correlation { id, contact: None });
+        let correlation = responses.map(|id| Correlation { id, contact: None });
         let request =
             RequestPrimitive { body, correlation, ..RequestPrimitive::new(method, Path::scl_base(), entity) };
         let request = match self.caller.request(&request, uri, Format::Xml) {
@@ -324,13 +326,13 @@ impl Nscl {
         Ok(response(self.client.send(request, limit).await?, &Limits::default()))
     }
 
-    /// Sends a request of this SCL to its own tree.
+    /// Sends a request from this SCL to its own tree.
     async fn here(&self, method: Method, target: Path, body: Body) -> ResponsePrimitive {
         let base = &self.config.scl_base;
         let uri = format!("{base}{target}");
         let request =
             RequestPrimitive { body, ..RequestPrimitive::new(method, target, Entity(base.clone())) };
-        self.desk.call(&uri, request, Instant::now() + TIMEOUT).await
+        self.router.call(&uri, request, Instant::now() + TIMEOUT).await
     }
 }
 
@@ -348,17 +350,17 @@ fn kept_attributes(scl: &Representation) -> Representation {
     copy
 }
 
-fn is_done(answer: &ResponsePrimitive) -> bool {
-    matches!(answer.status, StatusCode::Ok | StatusCode::Created)
+fn is_done(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::Ok | StatusCode::Created)
 }
 
-fn outcome(answer: &ResponsePrimitive) -> Outcome {
-    match answer.status {
+fn outcome(response: &ResponsePrimitive) -> Outcome {
+    match response.status {
         StatusCode::Ok | StatusCode::Created => Outcome::Done(None),
         StatusCode::Conflict => Outcome::Conflict,
         StatusCode::NotFound => Outcome::Gone,
         status => {
-            tracing::warn!(?status, info = answer.info, "a request of the registration was refused");
+            tracing::warn!(?status, info = response.info, "registration request rejected");
             Outcome::Failed
         }
     }

@@ -1,4 +1,4 @@
-//! Messages that only oneM2M has: the part of a request, filters, and events.
+//! oneM2M-only messages: request parameters, filters and events.
 
 use super::{ConversionError, required};
 use crate::v1;
@@ -48,10 +48,10 @@ impl TryFrom<v1::OneM2mRequest> for OneM2mRequest {
             Ok(v1::OneM2mPurpose::Result) => Purpose::Result,
             Err(_) => return Err(ConversionError::unknown("purpose", request.purpose)),
         };
-        let octets = request.source.as_ref();
-        let source = <[u8; 4]>::try_from(octets)
+        let bytes = request.source.as_ref();
+        let source = <[u8; 4]>::try_from(bytes)
             .map(IpAddr::from)
-            .or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from));
+            .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
         Ok(OneM2mRequest {
             purpose,
             root_name: request.root_name,
@@ -100,7 +100,7 @@ impl TryFrom<v1::Event> for Event {
             subscriber: event.subscriber,
             subscription: required("subscription", event.subscription)?.try_into()?,
             kind: EventKind::numbered(event.kind)
-                .ok_or_else(|| ConversionError::unknown("kind of event", event.kind))?,
+                .ok_or_else(|| ConversionError::unknown("event kind", event.kind))?,
             resource: match event.resource {
                 None => EventResource::None,
                 Some(v1::event::Resource::View(view)) => EventResource::View(view.try_into()?),

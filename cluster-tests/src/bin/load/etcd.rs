@@ -1,4 +1,4 @@
-//! etcd as a reference: three members on the loopback interface, and puts of random values through its v3 API.
+//! etcd as a baseline: three members on the loopback interface, and puts of random values through its v3 API.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,7 +17,7 @@ mod api;
 
 use api::{Client, PutRequest};
 
-/// On a busy machine, a killed member has needed more than 20 s.
+/// Timeout for agreeing on a leader. On a busy machine, a killed member can take more than 20 s to rejoin.
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Three etcd processes.
@@ -30,11 +30,11 @@ pub(crate) struct EtcdCluster {
 }
 
 impl EtcdCluster {
-    /// Starts three members with their data in `folder` and these additional arguments, and waits until puts succeed.
+    /// Starts three members with their data in `dir` and these additional arguments, and waits until puts succeed.
     ///
     /// # Errors
     /// Debian's `etcd-server` is not installed, or no put succeeded within 20 s.
-    pub(crate) async fn start(folder: &Path, further: &[&str]) -> std::io::Result<EtcdCluster> {
+    pub(crate) async fn start(dir: &Path, further: &[&str]) -> std::io::Result<EtcdCluster> {
         let ports = free_ports(6);
         let peer = |i: usize| format!("http://127.0.0.1:{}", ports[i]);
         let client = |i: usize| format!("http://127.0.0.1:{}", ports[3 + i]);
@@ -42,7 +42,7 @@ impl EtcdCluster {
         let arguments = |i: usize| {
             let peer = peer(i);
             let client = client(i);
-            let data = folder.join(format!("e{i}")).display().to_string();
+            let data = dir.join(format!("e{i}")).display().to_string();
             let own = [
                 ["--name", &format!("e{i}")],
                 ["--data-dir", &data],
@@ -57,10 +57,10 @@ impl EtcdCluster {
             own.iter().flatten().chain(further).map(|argument| (*argument).to_owned()).collect()
         };
         let arguments: Vec<Vec<String>> = (0..3).map(arguments).collect();
-        let members = arguments.iter().enumerate().map(|(i, arguments)| member(i, arguments, folder));
+        let members = arguments.iter().enumerate().map(|(i, arguments)| member(i, arguments, dir));
         let members = members.collect::<std::io::Result<Vec<Process>>>()?;
         let endpoints = (0..3).map(client).collect();
-        let cluster = EtcdCluster { members, arguments, endpoints, folder: folder.to_owned() };
+        let cluster = EtcdCluster { members, arguments, endpoints, folder: dir.to_owned() };
         let until = Instant::now() + Duration::from_secs(20);
         loop {
             let mut workers = cluster.workers(3, 3, 16, 0)?;
@@ -73,7 +73,7 @@ impl EtcdCluster {
             }
             if Instant::now() > until {
                 let logs: String = cluster.members.iter().map(Process::log).collect();
-                return Err(std::io::Error::other(format!("etcd took no put within 20 s\n{logs}")));
+                return Err(std::io::Error::other(format!("etcd accepted no put within 20 s\n{logs}")));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -84,10 +84,10 @@ impl EtcdCluster {
         self.members.iter().map(Process::id).collect()
     }
 
-    /// Returns the member that leads, once all three are running and agree on it.
+    /// Returns the index of the leader, once all three members are running and agree on it.
     ///
     /// # Errors
-    /// That takes longer than a minute.
+    /// The members do not agree on a leader within a minute.
     pub(crate) async fn leader(&self) -> Result<usize, String> {
         let until = Instant::now() + LEADER_WITHIN;
         loop {
@@ -113,15 +113,15 @@ impl EtcdCluster {
     /// Kills a member with SIGKILL.
     ///
     /// # Errors
-    /// Waiting fails.
+    /// Waiting for the process fails.
     pub(crate) fn kill(&mut self, member: usize) -> Result<(), String> {
         self.members[member].kill().map(drop).map_err(|error| error.to_string())
     }
 
-    /// Restarts a killed member on its own data.
+    /// Restarts a killed member with its existing data.
     ///
     /// # Errors
-    /// The program cannot be started.
+    /// The process cannot be started.
     pub(crate) fn restart(&mut self, member: usize) -> Result<(), String> {
         let process = self::member(member, &self.arguments[member], &self.folder);
         self.members[member] = process.map_err(|error| error.to_string())?;
@@ -132,7 +132,7 @@ impl EtcdCluster {
     /// members.
     ///
     /// # Errors
-    /// Never with the addresses that [`EtcdCluster::start`] made.
+    /// Cannot fail with the addresses that [`EtcdCluster::start`] generates.
     pub(crate) fn workers(
         &self,
         count: usize,
@@ -144,10 +144,10 @@ impl EtcdCluster {
     }
 }
 
-fn member(number: usize, arguments: &[String], folder: &Path) -> std::io::Result<Process> {
+fn member(number: usize, arguments: &[String], dir: &Path) -> std::io::Result<Process> {
     let mut command = Command::new("etcd");
     command.args(arguments);
-    Process::start(&format!("etcd-{number}"), command, folder)
+    Process::start(&format!("etcd-{number}"), command, dir)
 }
 
 /// Returns the id of the member at this endpoint, and the id of its leader.

@@ -1,14 +1,14 @@
-//! `load compare idle`: the cost of a cluster without requests, awake and asleep, and the cost of the first request to
-//! a sleeping shard.
+//! `load compare idle`: the cost of an idle cluster with awake and with sleeping shards, and the cost of the first
+//! request to a sleeping shard.
 //!
-//! Every member runs in its own network namespace, so that the traffic on its interface belongs to the cluster. If
-//! namespaces are not available, the traffic is left out.
+//! Every member runs in its own network namespace, so that its interface carries only cluster traffic. If namespaces
+//! are unavailable, traffic is not measured.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::observe::octets;
+use crate::observe::traffic;
 use crate::work::{Container, set_up};
 use cluster_tests::binaries;
 use cluster_tests::body;
@@ -19,7 +19,7 @@ use cluster_tests::process::{cpu_time, resident_bytes};
 const NODES: usize = 3;
 /// Number of containers whose first write after a sleep is measured.
 const CONTAINERS: usize = 64;
-/// Time after the start until the cluster is really idle.
+/// Time for the cluster to become idle after it starts.
 const SETTLE: Duration = Duration::from_secs(5);
 /// The product's default.
 const HIBERNATE_AFTER: Duration = Duration::from_secs(5);
@@ -28,21 +28,24 @@ const ASLEEP_WITHIN: Duration = Duration::from_secs(120);
 /// Measures both states and prints the table.
 ///
 /// # Errors
-/// The cluster refuses requests.
-pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Result<(), String> {
+/// The cluster rejects requests.
+pub(crate) async fn run(dir: &Path, duration: Duration, shards: u64) -> Result<(), String> {
     println!("{shards} idle shards on {NODES} nodes, {} s each", duration.as_secs_f64());
     println!(
-        "| shards | asleep | CPU of a node, share of a core | octets/s a node sends | memory of a node |"
+        "| shards | asleep | CPU of a node, share of a core | bytes/s sent per node | memory of a node |"
     );
     println!("| --- | --- | --- | --- | --- |");
     for hibernate_after_ms in [0, HIBERNATE_AFTER.as_millis() as u64] {
-        let lan = Lan::new(NODES + 1).inspect_err(|why| println!("without octets: {why}")).ok().map(Arc::new);
+        let lan = Lan::new(NODES + 1)
+            .inspect_err(|why| println!("traffic is not measured: {why}"))
+            .ok()
+            .map(Arc::new);
         let config = Config {
             nodes: NODES,
             edges: 1,
             shards,
             hibernate_after_ms: Some(hibernate_after_ms),
-            folder: Some(folder.join(format!("idle-{hibernate_after_ms}"))),
+            folder: Some(dir.join(format!("idle-{hibernate_after_ms}"))),
             lan,
             log: "warn".to_owned(),
             ..Config::default()
@@ -59,16 +62,16 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
         let after = CostSample::now(&cluster)?;
         let seconds = (after.at - before.at).as_secs_f64();
         let cpu = (after.cpu - before.cpu).as_secs_f64() / seconds / NODES as f64;
-        let octets = (after.octets - before.octets) as f64 / seconds / NODES as f64;
-        let octets = if has_octets { format!("{octets:.0}") } else { "-".to_owned() };
+        let traffic = (after.traffic - before.traffic) as f64 / seconds / NODES as f64;
+        let traffic = if has_octets { format!("{traffic:.0}") } else { "-".to_owned() };
         println!(
-            "| {shards} | {} | {:.2}% | {octets} | {} MiB |",
+            "| {shards} | {} | {:.2}% | {traffic} | {} MiB |",
             cluster.asleep().await,
             cpu * 100.0,
             (after.resident / NODES as u64) >> 20,
         );
         let (first, second) = first_writes(&cluster, &containers).await?;
-        println!("first write into each of {CONTAINERS} containers: {first}; the second: {second}");
+        println!("first write to each of {CONTAINERS} containers: {first}; second write: {second}");
     }
     Ok(())
 }
@@ -76,23 +79,23 @@ pub(crate) async fn run(folder: &Path, duration: Duration, shards: u64) -> Resul
 struct CostSample {
     at: Instant,
     cpu: Duration,
-    octets: u64,
+    traffic: u64,
     resident: u64,
 }
 
 impl CostSample {
     fn now(cluster: &Cluster) -> Result<CostSample, String> {
-        let mut sample = CostSample { at: Instant::now(), cpu: Duration::ZERO, octets: 0, resident: 0 };
+        let mut sample = CostSample { at: Instant::now(), cpu: Duration::ZERO, traffic: 0, resident: 0 };
         for pid in cluster.node_pids() {
             sample.cpu += cpu_time(pid).map_err(|error| error.to_string())?;
             sample.resident += resident_bytes(pid).map_err(|error| error.to_string())?;
-            sample.octets += octets(pid)?.sent;
+            sample.traffic += traffic(pid)?.sent;
         }
         Ok(sample)
     }
 }
 
-/// Measures the first and the second write into each container; returns the median and the longest time of both.
+/// Measures the first and the second write to each container, and returns the median and maximum latency of each.
 async fn first_writes(cluster: &Cluster, containers: &[Container]) -> Result<(String, String), String> {
     let mut took = [Vec::new(), Vec::new()];
     for container in containers {

@@ -1,5 +1,5 @@
-//! `load compare rates`: creates, and reads of latest, beside puts into etcd and requests to an HTTP server that does
-//! nothing. They take turns, because the machine's speed changes within a minute.
+//! `load compare rates`: creates and reads of `latest`, compared with etcd puts and with requests to a no-op HTTP
+//! server. The measurements alternate, because the machine's speed changes within a minute.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,11 +15,11 @@ use crate::work::{Container, HttpWorker, Work, set_up};
 use cluster_tests::cluster::Cluster;
 use cluster_tests::process::{POLL, Process};
 
-/// Measures every number of connections and prints the table. Without a cluster: only etcd and the idle server.
+/// Measures each connection count and prints the table. Without a cluster, measures only etcd and the no-op server.
 pub(super) async fn run(
     options: &Options,
     cluster: Option<&Cluster>,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<Vec<Row>, String> {
     let containers: Rc<[Container]> = match cluster {
         Some(cluster) => {
@@ -30,11 +30,11 @@ pub(super) async fn run(
     let etcd = if options.no_etcd {
         None
     } else {
-        let folder = folder.join("etcd");
-        std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        Some(EtcdCluster::start(&folder, &[]).await.map_err(|error| error.to_string())?)
+        let dir = dir.join("etcd");
+        std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+        Some(EtcdCluster::start(&dir, &[]).await.map_err(|error| error.to_string())?)
     };
-    let (idle, address) = do_nothing(folder).await?;
+    let (idle, address) = do_nothing(dir).await?;
     let observe = |pids, admins| ObservedProcesses { pids, admins };
     let of_idle = observe(vec![idle.id()], Vec::new());
     let of_etcd = observe(etcd.as_ref().map(EtcdCluster::pids).unwrap_or_default(), Vec::new());
@@ -89,7 +89,7 @@ pub(super) async fn run(
     Ok(rows)
 }
 
-/// Returns how the cluster's rows compare with those of the others.
+/// Returns the ratios of the cluster's rows to the baselines.
 fn comparison(create: &Row, latest: &Row, put: Option<&Row>, get: &Row) -> String {
     let mut line = format!("c={}:", create.connections);
     if let Some(put) = put {
@@ -103,18 +103,18 @@ fn comparison(create: &Row, latest: &Row, put: Option<&Row>, get: &Row) -> Strin
     line + &format!(" latest / do-nothing GET {:.2}", latest.per_second / get.per_second)
 }
 
-/// Starts the idle server as a separate process; the first line that it prints is its address.
-async fn do_nothing(folder: &Path) -> Result<(Process, String), String> {
+/// Starts the no-op server as a separate process, which prints its address on the first line.
+async fn do_nothing(dir: &Path) -> Result<(Process, String), String> {
     let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
     command.args(["do-nothing", "--listen", "127.0.0.1:0"]);
-    let process = Process::start("do-nothing", command, folder).map_err(|error| error.to_string())?;
+    let process = Process::start("do-nothing", command, dir).map_err(|error| error.to_string())?;
     let until = Instant::now() + Duration::from_secs(5);
     loop {
         if let Some(address) = process.log().lines().last() {
             return Ok((process, address.to_owned()));
         }
         if Instant::now() > until {
-            return Err("the do-nothing server does not listen".to_owned());
+            return Err("the do-nothing server did not start listening within 5 s".to_owned());
         }
         tokio::time::sleep(POLL).await;
     }

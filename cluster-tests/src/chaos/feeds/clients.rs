@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::Feed;
 use super::relay::Edge;
-use crate::chaos::round_context::ANSWER_WITHIN;
+use crate::chaos::round_context::RESPONSE_TIMEOUT;
 use crate::coap;
 use crate::device::Device;
 use crate::mqtt::{self, Login, QoS};
@@ -70,7 +70,7 @@ pub(super) struct Client {
     coap: Option<coap::Client>,
 }
 
-/// The status of a response, written as in HTTP, and its body.
+/// The status of a response, as an HTTP status code, and its body.
 type Response = (u16, Vec<u8>);
 
 impl Client {
@@ -96,7 +96,7 @@ impl Client {
                 }
             }
         };
-        let response = timeout(ANSWER_WITHIN, request).await;
+        let response = timeout(RESPONSE_TIMEOUT, request).await;
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }
 
@@ -112,7 +112,7 @@ impl Client {
                 Protocol::MqttQos1 | Protocol::MqttQos2 => unreachable!("MQTT has no reads"),
             }
         };
-        let response = timeout(ANSWER_WITHIN, request).await;
+        let response = timeout(RESPONSE_TIMEOUT, request).await;
         let body = self.judge(response.ok())?;
         let body = String::from_utf8_lossy(&body);
         Ok(match self.protocol {
@@ -125,25 +125,25 @@ impl Client {
     /// Creates a oneM2M subscription that sends each new instance of the feed to this URL.
     pub(super) async fn subscribe_onem2m(&mut self, feed: &Feed, url: &str) -> Answer {
         let subscription = json!({ "m2m:sub": { "rn": "all", "enc": { "net": [3] }, "nu": [url] } });
-        let response = timeout(ANSWER_WITHIN, self.onem2m(feed, "", Some((23, subscription)))).await;
+        let response = timeout(RESPONSE_TIMEOUT, self.onem2m(feed, "", Some((23, subscription)))).await;
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }
 
-    /// Returns the body of a successful response. `None` stands for a timeout.
+    /// Returns the body of a successful response. `response` is `None` after a timeout.
     fn judge(&mut self, response: Option<io::Result<Response>>) -> Result<Vec<u8>, Answer> {
-        let answer = match response {
+        let reply = match response {
             Some(Ok((200..300, body))) => return Ok(body),
             Some(Ok((status, _))) => judge_status(status),
             Some(Err(error)) => Answer::Unknown(error.to_string()),
             None => Answer::Unknown("timeout".to_owned()),
         };
-        if matches!(answer, Answer::Unknown(_)) {
+        if matches!(reply, Answer::Unknown(_)) {
             self.switches += 1;
             self.http = None;
             self.mqtt = None;
             self.coap = None;
         }
-        Err(answer)
+        Err(reply)
     }
 
     fn edge(&self) -> Edge {

@@ -8,13 +8,13 @@ use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
 use super::{Endpoint, Failure, Login, Reason, Target, Value, etsi, onem2m};
-use crate::columns::{Transport, Way};
+use crate::columns::{AccessMethod, Transport};
 
-/// DTLS drops the records of a client with a wrong key, so silence for this time counts as a rejection.
-const SILENCE: Duration = Duration::from_secs(4);
+/// DTLS drops records from a client with a wrong key, so a handshake that stalls for this long counts as rejected.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 const JSON: u32 = 50;
 const SENML_JSON: u32 = 110;
-/// The options of oneM2M (TS-0008, 6.2.2.4).
+/// oneM2M option numbers (TS-0008, 6.2.2.4).
 const RESOURCE_TYPE: u16 = 267;
 const RELEASE: u16 = 271;
 const ORIGINATOR: u16 = 279;
@@ -33,14 +33,15 @@ impl Coap {
         let Endpoint { source, address, .. } = endpoint;
         let client = match (endpoint.column.transport, &endpoint.login) {
             (Transport::Dtls, Login::Key { identity, key }) => {
-                let handshake = timeout(SILENCE, Client::dtls(source, address, identity, key)).await;
+                let handshake =
+                    timeout(HANDSHAKE_TIMEOUT, Client::dtls(source, address, identity, key)).await;
                 handshake.map_err(|_| Failure::new(Reason::Denied, "the handshake does not complete"))??
             }
             (Transport::Tcp, _) => Client::tcp(source, address).await?,
             _ => Client::udp(source, address).await?,
         };
         let mut coap = Coap { endpoint, client, observation: Message::default() };
-        if coap.endpoint.column.way == Way::LwM2m {
+        if coap.endpoint.column.way == AccessMethod::LwM2m {
             let mut register =
                 request(Code::POST, &format!("/rd?ep={}&lt=3600&lwm2m=1.1", coap.endpoint.name()));
             register.payload = "</1/0>,</10241/0>".into();
@@ -51,8 +52,8 @@ impl Coap {
 
     pub(super) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         let (path, format, payload) = match self.endpoint.column.way {
-            Way::LwM2m => ("/dp".to_owned(), SENML_JSON, senml(value).into_bytes()),
-            Way::CoapOneM2m => (onem2m::address(target), JSON, onem2m::instance(value).into_bytes()),
+            AccessMethod::LwM2m => ("/dp".to_owned(), SENML_JSON, senml(value).into_bytes()),
+            AccessMethod::CoapOneM2m => (onem2m::address(target), JSON, onem2m::instance(value).into_bytes()),
             _ => {
                 (target.path() + "/contentInstances", content_format(&value.media_type), value.bytes.clone())
             }
@@ -132,7 +133,8 @@ fn content_format(media_type: &str) -> u32 {
     }
 }
 
-/// Returns the payload of an LwM2M Send: a record for each number of a JSON list, or else one with the value as text.
+/// Returns the payload of an LwM2M Send: one record per number if the value is a JSON array, otherwise a single text
+/// record.
 fn senml(value: &Value) -> String {
     let name = "/10241/0/1";
     let records = match serde_json::from_slice::<Vec<u64>>(&value.bytes) {

@@ -6,11 +6,11 @@ use cluster_tests::sse::EventStream;
 
 use super::transport::Stream;
 use super::{Endpoint, Failure, Login, Reason, onem2m};
-use crate::columns::Way;
+use crate::columns::AccessMethod;
 
 const ALLOW_ORIGIN: &str = "access-control-allow-origin";
 
-/// A persistent connection, which is opened again if the server has closed it after a response.
+/// A persistent connection that is reopened if the server closed it after a response.
 pub(super) struct Http {
     pub(super) endpoint: Endpoint,
     connection: Option<Connection<Box<dyn Stream>>>,
@@ -40,7 +40,7 @@ impl Request {
     }
 }
 
-/// A response with a status of success.
+/// A response with a 2xx status.
 pub(super) struct Response {
     pub(super) body: Vec<u8>,
     pub(super) cookie: Option<String>,
@@ -57,21 +57,22 @@ impl Http {
             Some(connection) => connection,
             None => Connection::over(self.open().await?),
         };
-        let answer = connection.send(&self.encode(request), false).await?;
-        let onem2m_code = answer.header("x-m2m-rsc").and_then(|code| code.parse().ok());
-        let result = match answer.status {
+        let response = connection.send(&self.encode(request), false).await?;
+        let onem2m_code = response.header("x-m2m-rsc").and_then(|code| code.parse().ok());
+        let result = match response.status {
             200..300 => Ok(Response {
-                body: answer.body.to_vec(),
-                cookie: answer.header("set-cookie").map(str::to_owned),
-                is_readable_by_page: answer.header(ALLOW_ORIGIN).is_some(),
+                body: response.body.to_vec(),
+                cookie: response.header("set-cookie").map(str::to_owned),
+                is_readable_by_page: response.header(ALLOW_ORIGIN).is_some(),
             }),
-            status => Err(onem2m::refine(Failure::of_status(status, answer.body), onem2m_code)),
+            status => Err(onem2m::refine(Failure::of_status(status, response.body), onem2m_code)),
         };
         self.connection = Some(connection);
         result
     }
 
-    /// Opens a stream of events on a new connection. The flag tells whether the page of the Origin may read it.
+    /// Opens an event stream on a new connection. The flag is true if a page from the request's Origin may read the
+    /// stream.
     pub(super) async fn events(&self, path: String) -> Result<(EventStream<Box<dyn Stream>>, bool), Failure> {
         let request = Request { headers: "Accept: text/event-stream\r\n".to_owned(), ..Request::get(path) };
         let events = EventStream::open(self.open().await?, &self.encode(&request)).await?;
@@ -90,21 +91,21 @@ impl Http {
     pub(super) async fn closed(&mut self) -> Failure {
         let connection = self.connection.as_mut().expect("a request has opened the connection");
         match connection.send(b"", false).await {
-            Ok(answer) => Failure::new(Reason::Malformed, format!("{} without a request", answer.status)),
+            Ok(response) => Failure::new(Reason::Malformed, format!("{} without a request", response.status)),
             Err(error) => error.into(),
         }
     }
 
-    /// Opens a connection, which on mId starts with a service connection.
+    /// Opens a connection. On mId, also establishes the service connection.
     async fn open(&self) -> Result<Box<dyn Stream>, Failure> {
         let column = self.endpoint.column;
         let mut stream = self.endpoint.open_stream().await?;
-        if column.authenticates_in_handshake() && column.way != Way::Bootstrap {
+        if column.authenticates_in_handshake() && column.way != AccessMethod::Bootstrap {
             let request = self.encode(&Request::post("/m2m/connection".to_owned(), "application/json", ""));
             let mut connection = Connection::over(&mut stream);
-            let answer = connection.send(&request, false).await?;
-            if answer.status != 200 {
-                return Err(Failure::of_status(answer.status, answer.body));
+            let response = connection.send(&request, false).await?;
+            if response.status != 200 {
+                return Err(Failure::of_status(response.status, response.body));
             }
         }
         Ok(stream)
@@ -114,8 +115,8 @@ impl Http {
         let endpoint = &self.endpoint;
         let mut head = format!("{method} {path} HTTP/1.1\r\n{}{headers}", endpoint.page_headers());
         match &endpoint.login {
-            // OMA DM logs in within the body, and a cookie stands for the login of a TR-069 session.
-            _ if endpoint.column.way == Way::OmaDm || headers.contains("Cookie: ") => {}
+            // OMA DM authenticates in the body, and a TR-069 session uses a cookie after the first request.
+            _ if endpoint.column.way == AccessMethod::OmaDm || headers.contains("Cookie: ") => {}
             Login::Token(token) => head += &format!("Authorization: Bearer {token}\r\n"),
             Login::Password { user, password } => {
                 head += &format!(
@@ -129,7 +130,8 @@ impl Http {
             head += &format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n", endpoint.name());
         }
         head += &format!("Content-Length: {}\r\n", body.len());
-        // Like curl, ask before sending a large body: the server rejects it early and closes the connection.
+        // Like curl, send `Expect: 100-continue` for a large body, because the server rejects it early and closes the
+        // connection.
         if body.len() > 1 << 20 && !endpoint.column.is_managed_device() {
             return (head + "Expect: 100-continue\r\n\r\n").into_bytes();
         }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::http::{Http, Request, Response};
 use super::transport::Stream;
 use super::{Endpoint, Failure, Reason, Target, Value, etsi, onem2m};
-use crate::columns::Way;
+use crate::columns::AccessMethod;
 
 const JSON: &str = "application/json";
 
@@ -23,7 +23,7 @@ pub(super) struct Web {
     /// The open poll. It runs as a task, so that it stays open while the test does something else.
     poll: JoinSet<(Http, Result<Response, Failure>)>,
     poll_path: String,
-    /// Polled values that the test has not taken yet.
+    /// Polled values that the test has not consumed yet.
     polled: VecDeque<Vec<u8>>,
     pub(super) is_readable_by_page: bool,
 }
@@ -43,17 +43,19 @@ impl Web {
 
     pub(super) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         let request = match self.endpoint.column.way {
-            Way::Http => Request::post(target.path() + "/contentInstances", JSON, etsi::instance(value)),
-            Way::Readings => {
+            AccessMethod::Http => {
+                Request::post(target.path() + "/contentInstances", JSON, etsi::instance(value))
+            }
+            AccessMethod::Readings => {
                 let is_header =
                     value.media_type.len() < 4_096 && !value.media_type.contains(char::is_control);
                 let media_type = if is_header { &value.media_type } else { "application/octet-stream" };
                 Request::post(target.path() + "/readings", media_type, value.bytes.clone())
             }
-            Way::OneM2m => {
+            AccessMethod::OneM2m => {
                 Request::post(onem2m::address(target), "application/json;ty=4", onem2m::instance(value))
             }
-            Way::Bootstrap => {
+            AccessMethod::Bootstrap => {
                 // A connection can bootstrap only once.
                 self.http().disconnect();
                 Request::post("/m2m/bootstrap".to_owned(), JSON, "")
@@ -65,19 +67,19 @@ impl Web {
 
     pub(super) async fn read(&mut self, target: &Target) -> Result<Vec<u8>, Failure> {
         match self.endpoint.column.way {
-            Way::Readings => {
+            AccessMethod::Readings => {
                 let body =
                     self.send(&Request::get(target.path() + "/readings?since=2020-01-01&newest=20")).await?;
                 etsi::parse(&body).map(|_| body)
             }
-            Way::OneM2m => onem2m::content(&etsi::parse(
+            AccessMethod::OneM2m => onem2m::content(&etsi::parse(
                 &self.send(&Request::get(onem2m::address(target) + "/la")).await?,
             )?),
             _ => self.send(&Request::get(target.path() + "/contentInstances/latest/content")).await,
         }
     }
 
-    /// Creates a channel of the client with the name of the container, and subscribes it to the container.
+    /// Creates a channel for the client, named after the container, and subscribes the channel to the container.
     pub(super) async fn create_channel(&mut self, target: &Target) -> Result<(), Failure> {
         let Endpoint { entity, host, .. } = &self.endpoint;
         let client = self.endpoint.name();
@@ -106,7 +108,7 @@ impl Web {
         };
         for request in requests {
             match self.send(&request).await {
-                // An earlier attempt has created it.
+                // An earlier attempt has already created the resource.
                 Ok(_) | Err(Failure { reason: Reason::Conflict, .. }) => {}
                 Err(failure) => return Err(failure),
             }
@@ -117,8 +119,8 @@ impl Web {
     pub(super) async fn subscribe(&mut self, target: &Target) -> Result<(), Failure> {
         let channel = channel_name(&target.name);
         self.poll_path = match self.endpoint.column.way {
-            Way::LongPoll => format!("{}/notificationChannels/{channel}/poll", target.owner),
-            Way::OneM2mPoll => format!("/cse-in/{}/{channel}/pcu", target.owner_name()),
+            AccessMethod::LongPoll => format!("{}/notificationChannels/{channel}/poll", target.owner),
+            AccessMethod::OneM2mPoll => format!("/cse-in/{}/{channel}/pcu", target.owner_name()),
             _ => {
                 let (events, is_readable) = self.http().events(target.path() + "/contentInstances").await?;
                 self.events = Some(events);
@@ -160,7 +162,7 @@ impl Web {
         }
     }
 
-    /// Waits for the response to the open poll. A poll that ends without a message is no failure.
+    /// Waits for the response to the open poll. A poll that times out without a message is not a failure.
     pub(super) async fn finish_poll(&mut self) -> Result<(), Failure> {
         let task = self.poll.join_next().await.expect("a poll is open");
         let (http, result) = task.expect("a poll does not panic");

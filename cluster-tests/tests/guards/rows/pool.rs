@@ -1,5 +1,5 @@
-//! The pools of streams, polls, watches and DTLS sessions. A client that wants more than a pool has is told so, and
-//! leaves room for another identity. Each column has its own processes, since it fills their pools.
+//! The pools of streams, polls, watches and DTLS sessions. A client that exceeds a pool's limit gets an error, and
+//! capacity remains for other identities. Each column has its own processes, because it fills their pools.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tokio::time::{sleep, timeout};
 
 use super::{needs_limits, working_client};
 use crate::client::{Client, Failure, Reason};
-use crate::columns::{Column, Transport, Way};
+use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Matrix, Verdict, exempt, for_all_columns, require};
 use crate::site::{Account, Options, Server, Site};
-use crate::wait::{eventually, patience};
+use crate::wait::{event_timeout, eventually};
 
-/// Less than the service connections that an M2M node may have, since each client on mId opens one.
+/// Below the limit on service connections per M2M node, because each mId client opens one.
 const POOL: usize = 5;
 const SITES_MAX: usize = 4;
 
@@ -26,15 +26,13 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
         needs_limits(column)?;
         let is_session = column.transport == Transport::Dtls;
         exempt(
-            !is_session && column.way == Way::CoapObserve,
+            !is_session && column.way == AccessMethod::CoapObserve,
             "an observation is a subscription in the tree",
         )?;
-        exempt(
-            !is_session && !column.subscribes(),
-            "the client takes nothing from a pool that has a setting",
-        )?;
+        exempt(!is_session && !column.subscribes(), "the client uses no pool with a configurable limit")?;
         let _permit = sites.acquire().await;
-        // The node's pool is for MQTT. It is larger, so that a stream meets the limit of the edge first.
+        // The node's pool is tested with MQTT. For other columns it is larger, so that a stream reaches the edge's
+        // limit first.
         let node_settings =
             format!("request.observers_max = {}", if column.is_mqtt() { POOL } else { 8 * POOL });
         let edge_settings =
@@ -79,8 +77,8 @@ async fn fill(
 ) -> Result<Option<Failure>, Verdict> {
     let mut account = account.clone();
     for number in 0..POOL {
-        // A channel has room for few polls, so each gets its own. An AE can have only one channel.
-        if account.column.way == Way::LongPoll {
+        // A channel accepts only a few polls, so each poll gets its own channel. An AE can have only one channel.
+        if account.column.way == AccessMethod::LongPoll {
             account.container.name = format!("c{number}");
             let container = json!({"container": {"id": account.container.name}});
             edge.create(&format!("{}/containers", account.container.owner), &container).await?;
@@ -95,13 +93,14 @@ async fn fill(
     if !account.column.is_poll() || first_end(clients).await.is_none() {
         return Ok(None);
     }
-    // The rejection of a poll is its response. The rejected clients poll again, in case the positive control still had
-    // a place in the pool.
+    // A poll is rejected only in its response. The rejected clients poll again, in case the positive control still held
+    // a slot in the pool.
     sleep(Duration::from_secs(1)).await;
     Ok(first_end(clients).await)
 }
 
-/// A session above the limit ends the one that has been silent longest, but never that of a modest identity.
+/// A session above the limit evicts the session that has been idle longest, but never one of an identity with few
+/// sessions.
 async fn sessions(site: &Site, edge: &Server, column: Column) -> Result<(Cell, Cell), Verdict> {
     let modest = site.account(column).await?;
     let greedy = site.account(column).await?;
@@ -127,5 +126,5 @@ async fn first_end(clients: &mut [Client]) -> Option<Failure> {
         }
     };
     let first = select_all(clients.iter_mut().map(|client| Box::pin(end(client))));
-    timeout(patience(), first).await.ok().map(|(failure, ..)| failure)
+    timeout(event_timeout(), first).await.ok().map(|(failure, ..)| failure)
 }

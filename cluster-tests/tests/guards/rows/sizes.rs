@@ -2,14 +2,14 @@
 
 use super::working_client;
 use crate::client::{Reason, Value};
-use crate::columns::{Column, Way};
+use crate::columns::{AccessMethod, Column};
 use crate::matrix::{Cell, exempt, require};
 use crate::site::{Server, Site};
 use crate::wait::eventually;
 
 pub(super) const CONTENT_BYTES_MAX: usize = 32 << 10;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// The limits of a gateway and of TR-069, which have no setting.
+/// The request size limit of a gateway and of TR-069, which is not configurable.
 const FIXED_BYTES_MAX: usize = 4 << 20;
 const OMA_DM_BYTES_MAX: usize = 256 << 10;
 
@@ -21,11 +21,11 @@ pub(super) async fn start_edge(site: &Site) -> Server {
 }
 
 pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell {
-    exempt(column.subscribes() || column.way == Way::Bootstrap, "the client sends no value")?;
+    exempt(column.subscribes() || column.way == AccessMethod::Bootstrap, "the client sends no value")?;
     let server = if column.is_gateway() { site.server(column) } else { edge };
     let limit = match column.way {
-        Way::OmaDm => OMA_DM_BYTES_MAX,
-        _ if column.is_gateway() || column.way == Way::Tr069 => FIXED_BYTES_MAX,
+        AccessMethod::OmaDm => OMA_DM_BYTES_MAX,
+        _ if column.is_gateway() || column.way == AccessMethod::Tr069 => FIXED_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };
     // A PUBACK cannot have the code "packet too large", so MQTT may use "quota exceeded".
@@ -34,7 +34,7 @@ pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell 
     rejects(site, server, column, [REQUEST_BYTES_MAX / 2, limit + 1], expected).await
 }
 
-/// ETSI M2M has no status for a value that is too large; it is a bad request.
+/// ETSI M2M has no status code for an oversized value, so it reports a bad request.
 pub(super) async fn content(site: &Site, column: Column) -> Cell {
     exempt(!column.stores(), "the client stores no value in a container")?;
     let expected: &[Reason] = if column.is_mqtt() {

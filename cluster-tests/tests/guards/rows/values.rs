@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::working_client;
 use crate::client::{Client, Failure, Reason, Target, Value, shortened};
-use crate::columns::{Column, Role, Way};
+use crate::columns::{AccessMethod, Column, Role};
 use crate::matrix::{Cell, Verdict, exempt, for_all_columns};
 use crate::site::{Account, Server, Site};
 use crate::wait::{eventually, unless_busy};
@@ -40,7 +40,7 @@ const HOSTILE_MEDIA_TYPES: [&str; 6] = [
     "text/plain;x=\u{ffff}",
     "",
 ];
-/// Parts of contents that mean something in one of the formats.
+/// Content fragments that have a special meaning in one of the formats.
 const FRAGMENTS: [&[u8]; 20] = [
     b"21.5",
     b" ",
@@ -64,7 +64,7 @@ const FRAGMENTS: [&[u8]; 20] = [
     b",;\t",
 ];
 
-/// A column that takes part, with its first failure.
+/// A participating column, with its first failure.
 struct Member {
     account: Account,
     client: Client,
@@ -100,7 +100,7 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
                     )
                 };
                 match store(site.server(column), members[writer], &shared, &value).await {
-                    Ok(()) if column.way == Way::LwM2m => {}
+                    Ok(()) if column.way == AccessMethod::LwM2m => {}
                     Ok(()) => {
                         let readers = members.iter_mut().filter(|member| member.cell.is_ok());
                         join_all(readers.map(async |reader| {
@@ -121,7 +121,7 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
     members.into_iter().map(|member| member?.cell).collect()
 }
 
-/// Returns a client that may use the shared container, and that has subscribed to it if its column does that.
+/// Returns a client with access to the shared container. If its column subscribes, the client is already subscribed.
 async fn join(site: &Site, column: Column, shared: &Target) -> Result<Member, Verdict> {
     let server = site.server(column);
     create_shared(server, shared).await?;
@@ -160,7 +160,7 @@ fn values(rng: &mut StdRng, column: Column, number: &mut u32) -> Vec<(Value, boo
         media_types.push((*MEDIA_TYPES.choose(rng).expect("not empty")).to_owned());
     }
     // One listener is enough for the media types that only a document can carry.
-    if column.listener == "listen" && matches!(column.way, Way::Http | Way::OneM2m) {
+    if column.listener == "listen" && matches!(column.way, AccessMethod::Http | AccessMethod::OneM2m) {
         media_types.extend(HOSTILE_MEDIA_TYPES.map(str::to_owned));
         media_types.extend([long(1_000), long(65_600)]);
     }
@@ -183,10 +183,10 @@ fn values(rng: &mut StdRng, column: Column, number: &mut u32) -> Vec<(Value, boo
 
 async fn store(server: &Server, writer: &mut Member, shared: &Target, value: &Value) -> Result<(), Failure> {
     unless_busy(async || writer.client.write(shared, value).await).await?;
-    if writer.account.column.way != Way::LwM2m {
+    if writer.account.column.way != AccessMethod::LwM2m {
         return Ok(());
     }
-    // LwM2M stores readings in a container of the device, which the other clients cannot name.
+    // LwM2M stores readings in the device's own container, which the other clients cannot address.
     let path = writer.account.container.path() + "/readings";
     let readings = server.get(&path).await.map_err(|why| Failure::new(Reason::Other, why))?;
     has_reading(&readings, &String::from_utf8_lossy(&value.bytes))
@@ -203,8 +203,10 @@ async fn deliver(reader: &mut Member, shared: &Target, value: &Value) -> Result<
     let bytes = unless_busy(async || reader.client.read(shared).await).await?;
     match column.way {
         // Every value must leave the readings readable, but only a short, plain text is a reading itself.
-        Way::Readings if is_plain(value) => has_reading(&bytes, &String::from_utf8_lossy(&value.bytes)),
-        Way::Readings => Ok(()),
+        AccessMethod::Readings if is_plain(value) => {
+            has_reading(&bytes, &String::from_utf8_lossy(&value.bytes))
+        }
+        AccessMethod::Readings => Ok(()),
         _ if bytes == value.bytes => Ok(()),
         _ => Err(Failure::new(Reason::Malformed, format!("it is read as [{}]", shortened(&bytes)))),
     }

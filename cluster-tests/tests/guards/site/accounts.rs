@@ -17,17 +17,17 @@ use serde_json::{Value as Json, json};
 
 use super::Site;
 use crate::client::{Login, Target, container_name};
-use crate::columns::{Column, Transport, Way};
+use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Verdict, exempt};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Account {
     pub(crate) column: Column,
     pub(crate) login: Login,
-    /// The only address of its /24 network, since handshakes are limited per network.
+    /// The only address in use in its /24 network, because handshakes are limited per network.
     pub(crate) source: IpAddr,
     pub(crate) container: Target,
-    /// The id of the M2M node that has its key.
+    /// The id of the M2M node that holds the account's key.
     node: [u8; 16],
 }
 
@@ -58,7 +58,7 @@ impl Account {
         }
     }
 
-    /// Returns the login with a root key, or with the secret that is derived from it.
+    /// Returns the login that uses a root key, or the secret derived from that key.
     fn login_of_key(&self, root_key: &[u8], index: u64) -> Login {
         let name = self.name().to_owned();
         match self.column.transport {
@@ -75,8 +75,8 @@ impl Account {
 impl Site {
     /// Creates an account whose credential is in the cluster if the column accepts that, or else in the settings.
     pub(crate) async fn account(&self, column: Column) -> Result<Account, Verdict> {
-        let is_listed =
-            self.options.is_open && column.way != Way::OmaDm || accepts_cluster_credential(column).is_err();
+        let is_listed = self.options.is_open && column.way != AccessMethod::OmaDm
+            || accepts_cluster_credential(column).is_err();
         if is_listed { self.listed_account(column).await } else { self.cluster_account(column, None).await }
     }
 
@@ -120,8 +120,8 @@ impl Site {
     /// Runs `banyan ctl device add`, and returns the account with the new password.
     pub(crate) async fn add_device(&self, account: &Account) -> Result<Account, String> {
         let protocol = match account.column.way {
-            Way::Tr069 => "tr069",
-            Way::OmaDm => "oma-dm",
+            AccessMethod::Tr069 => "tr069",
+            AccessMethod::OmaDm => "oma-dm",
             _ => "lwm2m",
         };
         let output = self.ctl(&["device", "add", account.name(), "--protocol", protocol]).await?;
@@ -226,7 +226,7 @@ impl Site {
         let Target { owner, name } = &account.container;
         let id = account.name();
         if owner.starts_with("/m2m/scls/") {
-            let protocol = if account.column.way == Way::Tr069 { "BBF_TR069" } else { "OMA_DM" };
+            let protocol = if account.column.way == AccessMethod::Tr069 { "BBF_TR069" } else { "OMA_DM" };
             let link = format!("http://{id}.invalid/m2m");
             let scl = json!({"sclId": id, "link": link, "mgmtProtocolType": protocol, "sclType": "GSCL"});
             server.create("/m2m/scls", &json!({"scl": scl})).await?;
@@ -237,12 +237,9 @@ impl Site {
     }
 }
 
-/// Exempts the columns that accept no token or key of the cluster.
+/// Exempts the columns that do not accept tokens or keys stored in the cluster.
 fn accepts_cluster_credential(column: Column) -> Cell {
-    exempt(
-        column.is_gateway(),
-        "a gateway has credentials only in its settings, which it reads at its start",
-    )?;
+    exempt(column.is_gateway(), "a gateway has credentials only in its settings, which it reads at startup")?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let is_application_key = column.is_onem2m() && column.transport == Transport::Dtls;
     exempt(is_application_key, "oneM2M is for applications, whose pre-shared keys are not in the cluster")

@@ -1,4 +1,5 @@
-//! Devices that are hard to wake: behind NAT, which gives them other ports, or with credentials of their own.
+//! Devices that are hard to wake: behind a NAT that changes their port, or with their own connection request
+//! credentials.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use data_encoding::HEXLOWER;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
-use super::{PATIENCE, ended, execute, fault_code, sessions, start_for_device};
+use super::{TIMEOUT, ended, execute, fault_code, sessions, start_for_device};
 use crate::support::{expect, waiting};
 
 #[test]
@@ -23,9 +24,9 @@ fn a_device_behind_nat_is_woken_through_the_port_that_it_keeps_open() {
         let port = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let outside = port.local_addr().expect("an address");
         port.send_to(&[&[0, 1, 0, 0][..], &[7; 16]].concat(), server).await.expect("a binding request");
-        let answer = received(&port, server).await;
+        let response = received(&port, server).await;
         let mapped = [&[0, 1, 0, 8, 0, 1][..], &outside.port().to_be_bytes(), &[127, 0, 0, 1]].concat();
-        assert_eq!((&answer[..2], &answer[4..32]), (&[1, 1][..], &[&[7; 16][..], &mapped].concat()[..]));
+        assert_eq!((&response[..2], &response[4..32]), (&[1, 1][..], &[&[7; 16][..], &mapped].concat()[..]));
 
         let name = "Device.ManagementServer.UDPConnectionRequestAddress".to_owned();
         let parameters = vec![(name, Parameter::read_only(Kind::Text, &outside.to_string()))];
@@ -34,7 +35,7 @@ fn a_device_behind_nat_is_woken_through_the_port_that_it_keeps_open() {
         let scl = expect("the scl", 200, application.retrieve("/m2m/scls/a").await);
         assert_eq!(element(scl.text(), "remTriggerAddr"), Some(format!("udp://{outside}").as_str()));
 
-        // The NAT gives it another port.
+        // The NAT assigns the device another port.
         let moved = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let change = [&[0, 1, 0, 4][..], &[8; 16], &[0xC0, 0x02, 0, 0]].concat();
         moved.send_to(&change, server).await.expect("a binding request");
@@ -65,31 +66,32 @@ fn a_device_behind_nat_is_woken_through_the_port_that_it_keeps_open() {
 /// Returns the next datagram, which must come from this address.
 async fn received(port: &UdpSocket, from: SocketAddr) -> Vec<u8> {
     let mut datagram = [0; 1_500];
-    let received = tokio::time::timeout(PATIENCE, port.recv_from(&mut datagram)).await;
+    let received = tokio::time::timeout(TIMEOUT, port.recv_from(&mut datagram)).await;
     let (length, sender) = received.expect("a datagram in time").expect("a datagram");
-    assert_eq!(sender, from, "a NAT lets in nobody else");
+    assert_eq!(sender, from, "a NAT drops datagrams from other senders");
     datagram[..length].to_vec()
 }
 
-/// Answers connection requests as programs in C do: it looks for the header letter by letter, writes its own over several lines, and
-/// closes the connection in place of the last one. Only this user may wake it. Sends a message for each request that it accepts.
+/// Handles connection requests as agents written in C do: matches the header case-sensitively, folds its own header
+/// over several lines, and closes the connection instead of sending the final empty line. Only `user` may wake the
+/// device. Sends a message on `accepted` for each accepted request.
 async fn agent(listener: TcpListener, user: &str, accepted: tokio::sync::mpsc::Sender<()>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {
             match stream.read_u8().await {
-                Ok(octet) => request.push(octet),
+                Ok(byte) => request.push(byte),
                 Err(_) => break,
             }
         }
         let request = String::from_utf8_lossy(&request).into_owned();
         let is_accepted = request.contains(&format!("Authorization: Digest username=\"{user}\""));
-        let answer = if is_accepted {
+        let response = if is_accepted {
             "HTTP/1.1 200 OK\r\n"
         } else {
             "HTTP/1.1 401 Unauthorized\nWWW-Authenticate: Digest\n   realm=\"box\",\n   qop=\"auth\",\n   nonce=\"n\"\n"
         };
-        stream.write_all(answer.as_bytes()).await.expect("the edge reads it");
+        stream.write_all(response.as_bytes()).await.expect("the edge reads it");
         if is_accepted && accepted.send(()).await.is_err() {
             return;
         }
@@ -97,7 +99,7 @@ async fn agent(listener: TcpListener, user: &str, accepted: tokio::sync::mpsc::S
 }
 
 #[test]
-fn a_box_with_credentials_of_its_own_is_woken_with_those_of_the_settings() {
+fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
     waiting(Duration::from_secs(180), || async {
         let (cluster, mut edge, mut application) = start_for_device("a").await;
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -109,29 +111,26 @@ fn a_box_with_credentials_of_its_own_is_woken_with_those_of_the_settings() {
         let device = CwmpBox::new(cwmp_box::Config { parameters, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("a session");
 
-        let refused = "the device refuses the credentials";
+        let refused = "the device rejected the credentials";
         let wake = ["device", "wake", "a", "--seconds", "5"];
-        cluster.ctl(&wake, 0).await.expect_err("it does not come");
-        let until = Instant::now() + PATIENCE;
+        cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
+        let until = Instant::now() + TIMEOUT;
         loop {
             let output = cluster.ctl(&["device", "show", "a"], 0).await.expect("the device");
-            if output.contains("not woken") && output.contains(refused) {
+            if output.contains("wake failure") && output.contains(refused) {
                 break;
             }
             assert!(Instant::now() < until, "{output}");
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        let why = cluster.ctl(&wake, 0).await.expect_err("it does not come");
+        let why = cluster.ctl(&wake, 0).await.expect_err("the device does not connect");
         assert!(why.contains(refused), "{why}");
-        let strangers = cluster.ctl(&["device", "strangers"], 0).await.expect("a list");
+        let strangers = cluster.ctl(&["device", "rejected"], 0).await.expect("a list");
         assert!(!strangers.contains(refused), "{strangers}");
 
         edge.restart_with("devices.wake_user = \"factory\"\ndevices.wake_password = \"secret\"\n").await;
         let command = execute(&mut application, "/m2m/scls/a/mgmtObjs/reboot", &[]).await;
-        tokio::time::timeout(PATIENCE, accepted.recv())
-            .await
-            .expect("a connection request")
-            .expect("it runs");
+        tokio::time::timeout(TIMEOUT, accepted.recv()).await.expect("a connection request").expect("it runs");
         sessions(&device, "6 CONNECTION REQUEST").await.expect("a session");
         assert_eq!(fault_code(&ended(&mut application, &command).await), "0");
     });

@@ -1,4 +1,4 @@
-//! A campaign rolls firmware out to a group, and stops itself when too many devices fail.
+//! A campaign rolls out firmware to a group, and stops automatically when too many devices fail.
 //!
 //! `BANYAN_BOXES` sets the number of devices (100).
 
@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use cluster_tests::body::{self, element, elements};
 use cluster_tests::cluster::Config;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 use cluster_tests::repeat::value_of;
 use futures_util::future::join_all;
 
-use super::{Edge, PATIENCE, registered, sessions, until_all_exist};
+use super::{Edge, TIMEOUT, registered, sessions, until_all_exist};
 use crate::support::{alone, cluster, create_all, expect, waiting};
 
 const CAMPAIGNS: &str = "/m2m/scls/mgmtObjs";
@@ -36,7 +36,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
         files.put("/firmware", "2.0\n");
 
         let device = |(number, user): (usize, &String)| {
-            let habits = Habits { downloads_fail: number % 10 == 9, ..Habits::default() };
+            let habits = Quirks { downloads_fail: number % 10 == 9, ..Quirks::default() };
             CwmpBox::new(cwmp_box::Config { habits, ..edge.device(user) })
         };
         let devices: Vec<CwmpBox> = users.iter().enumerate().map(device).collect();
@@ -44,7 +44,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
             _ = join_all(devices.iter().map(CwmpBox::run)) => {}
             () = async {
                 let objects = |scl| ["deviceInfo", "download"].map(|object| format!("{scl}/mgmtObjs/{object}"));
-                let timeout = PATIENCE + Duration::from_secs(count as u64 / 4);
+                let timeout = TIMEOUT + Duration::from_secs(count as u64 / 4);
                 until_all_exist(&mut operator, timeout, members.iter().flat_map(objects)).await;
                 let url = files.url("/firmware");
                 let progress = run(&mut operator, "careful", &url, "<c:stages>10 100</c:stages>").await;
@@ -74,7 +74,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
 }
 
 #[test]
-fn a_campaign_takes_back_what_its_device_has_not_fetched() {
+fn a_campaign_cancels_commands_that_a_device_has_not_fetched() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a"]).await;
@@ -118,7 +118,7 @@ fn a_campaign_takes_back_what_its_device_has_not_fetched() {
     });
 }
 
-/// Returns a campaign that downloads a file, with further elements.
+/// Returns a campaign that downloads a file, with additional elements.
 fn campaign(name: &str, url: &str, further: &str) -> String {
     format!(
         "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" xmlns:c=\"urn:banyan:campaign\" m2m:id=\"{name}\"><m2m:searchStrings>\
@@ -131,18 +131,18 @@ fn has_ended(progress: &str) -> bool {
     element(progress, "end").is_some() && element(progress, "running").is_none()
 }
 
-/// Runs a campaign and returns its progress at its end.
+/// Runs a campaign and returns its final progress.
 async fn run(operator: &mut Device, name: &str, url: &str, further: &str) -> String {
     expect("campaign", 201, operator.create(CAMPAIGNS, &campaign(name, url, further)).await);
     progress_when(operator, name, has_ended).await
 }
 
-/// Waits for this progress of a campaign.
+/// Waits until a campaign's progress satisfies `is_there`.
 async fn progress_when(operator: &mut Device, name: &str, is_there: impl Fn(&str) -> bool) -> String {
     let path = format!("{CAMPAIGNS}/{name}/progress");
     let mut changed = (String::new(), Instant::now());
     loop {
-        let reply = operator.retrieve(&path).await.expect("an answer");
+        let reply = operator.retrieve(&path).await.expect("a response");
         let progress = if reply.status == 200 { reply.text().to_owned() } else { String::new() };
         if is_there(&progress) {
             return progress;
@@ -150,7 +150,7 @@ async fn progress_when(operator: &mut Device, name: &str, is_there: impl Fn(&str
         if progress != changed.0 {
             changed = (progress, Instant::now());
         }
-        assert!(changed.1.elapsed() < PATIENCE, "it does not go on: {}", changed.0);
+        assert!(changed.1.elapsed() < TIMEOUT, "the campaign has stalled: {}", changed.0);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

@@ -1,10 +1,10 @@
-//! Devices that differ from the standard: each is described in the tree and gets its firmware once.
+//! Devices with quirks: each gets a deviceInfo resource and downloads its firmware at most once.
 
 use std::time::Duration;
 
 use cluster_tests::body::element;
 use cluster_tests::cluster::Config;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 use futures_util::future::join_all;
@@ -12,14 +12,15 @@ use futures_util::future::join_all;
 use super::{Edge, all_registered, ended, execute, fault_code, outcome, sessions, start_for_device};
 use crate::support::{beside, cluster, expect, waiting};
 
-/// Sessions that a device may need until one succeeds.
+/// Maximum number of attempts until a session succeeds.
 const TRIES: usize = 8;
 
-/// Each device with its habits, and the fault code of its firmware update; empty: its end is not known yet.
-fn devices() -> Vec<(&'static str, Habits, &'static str)> {
+/// Returns each device with its quirks and the expected fault code of its firmware update. An empty code means that the
+/// outcome is still unknown.
+fn devices() -> Vec<(&'static str, Quirks, &'static str)> {
     macro_rules! devices {
         ($($code:literal: $($habit:ident),+;)+) => {
-            vec![$($((stringify!($habit), Habits { $habit: true, ..Habits::default() }, $code)),+),+]
+            vec![$($((stringify!($habit), Quirks { $habit: true, ..Quirks::default() }, $code)),+),+]
         };
     }
     let mut devices = devices! {
@@ -33,17 +34,17 @@ fn devices() -> Vec<(&'static str, Habits, &'static str)> {
         "0": empty_request_first, empty_request_for_unknown_rpc, restarts_at_once;
         "0": empty_transfer_complete, no_transfer_events;
         "9010": downloads_fail;
-        // It drops the session with the order.
+        // These devices drop the session that carries the command.
         "": no_transfer_complete, second_inform;
     };
-    devices.push(("names_max", Habits { names_max: 5, ..Habits::default() }, "0"));
-    let silent = Habits { names_max: 5, hangs_up_above_names_max: true, ..Habits::default() };
+    devices.push(("names_max", Quirks { names_max: 5, ..Quirks::default() }, "0"));
+    let silent = Quirks { names_max: 5, hangs_up_above_names_max: true, ..Quirks::default() };
     devices.push(("hangs_up_above_names_max", silent, "0"));
     devices
 }
 
 #[test]
-fn devices_with_every_habit_get_their_firmware_once() {
+fn devices_with_every_quirk_get_their_firmware_once() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config::single()).await;
         let devices = devices();
@@ -69,7 +70,7 @@ async fn manage(
     edge: &Edge,
     files: &FileServer,
     name: &str,
-    habits: Habits,
+    habits: Quirks,
     code: &str,
 ) -> Result<(), String> {
     let model = ("Device.DeviceInfo.ModelName".to_owned(), Parameter::read_only(Kind::Text, "Größe 5"));
@@ -102,10 +103,10 @@ async fn manage(
 }
 
 #[test]
-fn a_restart_waits_for_the_end_of_a_download() {
+fn a_restart_waits_for_a_download_to_finish() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
-        let habits = Habits { restart_ends_transfers: true, ..Habits::default() };
+        let habits = Quirks { restart_ends_transfers: true, ..Quirks::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("a session");
         let files = FileServer::start().await;
@@ -126,7 +127,7 @@ fn a_restart_waits_for_the_end_of_a_download() {
     });
 }
 
-/// Opens sessions until one succeeds, and those that follow from it.
+/// Retries until a session and its follow-up sessions succeed.
 async fn inform(device: &CwmpBox, event: &'static str) -> Result<(), String> {
     let mut why = String::new();
     for _ in 0..TRIES {

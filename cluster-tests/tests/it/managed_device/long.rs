@@ -1,15 +1,15 @@
-//! A device with much to say is managed like others.
+//! A device that sends very large messages can be managed like any other.
 
 use std::time::Duration;
 
 use cluster_tests::body::element;
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits, Kind, Parameter};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter, Quirks};
 
 use super::{ended, execute, fault_code, sessions, start_for_device};
 use crate::support::{expect, waiting};
 
 #[test]
-fn a_long_answer_keeps_no_command_from_its_device() {
+fn a_large_response_does_not_block_commands() {
     waiting(Duration::from_secs(180), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;
         let text = |length: usize| Parameter {
@@ -21,9 +21,9 @@ fn a_long_answer_keeps_no_command_from_its_device() {
         for (name, length) in [("Log", 270_000), ("Core", 5 << 20), ("Level", 1)] {
             parameters.push((format!("Device.X_ACME.Logs.{name}"), text(length)));
         }
-        let habits = Habits { lists_everything: true, ..Habits::default() };
+        let habits = Quirks { lists_everything: true, ..Quirks::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, parameters, ..edge.device("a") });
-        sessions(&device, "1 BOOT").await.expect("it lists all that it has");
+        sessions(&device, "1 BOOT").await.expect("an Inform with all parameters");
 
         let object = "<m2m:mgmtObj xmlns:m2m=\"http://uri.etsi.org/m2m\" m2m:id=\"logs\"><m2m:moID>logs</m2m:moID>\
             <m2m:originalMO>Device.X_ACME.Logs.</m2m:originalMO></m2m:mgmtObj>";

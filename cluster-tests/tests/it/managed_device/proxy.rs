@@ -1,11 +1,11 @@
-//! A real nginx between devices and an edge, which sends the requests of all of them over the same connection: each device gets only
-//! what is meant for it.
+//! A real nginx between devices and an edge sends the requests of all devices over one connection. Each device gets
+//! only its own messages.
 
 use std::process::Command;
 use std::time::Duration;
 
 use cluster_tests::cluster::{Config, free_ports};
-use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Habits};
+use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Quirks};
 use cluster_tests::device::Device;
 use cluster_tests::process::Process;
 use tempfile::TempDir;
@@ -25,7 +25,7 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// Returns `None` if there is no nginx here.
+    /// Returns `None` if nginx is not installed.
     async fn start(edge: &str) -> Option<Proxy> {
         let program = ["/usr/sbin/nginx", "/usr/bin/nginx"]
             .into_iter()
@@ -34,9 +34,9 @@ impl Proxy {
             banyan_testkit::skip::report("nginx", "apt-get install nginx-light");
             return None;
         };
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-        let at = folder.path().display();
+        let at = dir.path().display();
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let temporary: String = temporary.map(|name| format!("{name}_temp_path {at}/{name};\n")).concat();
         let settings = format!(
@@ -45,12 +45,12 @@ impl Proxy {
              server {{ listen {address}; location / {{ proxy_pass http://edge; proxy_http_version 1.1; \
              proxy_set_header Connection \"\"; }} }}\n}}\n"
         );
-        std::fs::write(folder.path().join("nginx.conf"), settings).expect("the folder can be written");
+        std::fs::write(dir.path().join("nginx.conf"), settings).expect("the directory can be written");
         let mut command = Command::new(program);
-        command.args(["-e", "stderr", "-p"]).arg(folder.path()).args(["-c", "nginx.conf"]);
-        let process = Process::start("nginx", command, folder.path()).expect("the program starts");
+        command.args(["-e", "stderr", "-p"]).arg(dir.path()).args(["-c", "nginx.conf"]);
+        let process = Process::start("nginx", command, dir.path()).expect("the process starts");
         wait_for_listener(&process, &address).await;
-        Some(Proxy { address, _process: process, _folder: folder })
+        Some(Proxy { address, _process: process, _folder: dir })
     }
 }
 
@@ -63,7 +63,7 @@ fn a_device_behind_a_proxy_gets_only_its_own_commands() {
         registered(&cluster, "a").await;
         let mut application = registered(&cluster, "b").await;
         let device = |user, no_cookie| {
-            let habits = Habits { no_cookie, ..Habits::default() };
+            let habits = Quirks { no_cookie, ..Quirks::default() };
             CwmpBox::new(cwmp_box::Config { edge: proxy.address.clone(), habits, ..edge.device(user) })
         };
         let one = device("a", true);
@@ -85,7 +85,7 @@ fn a_device_behind_a_proxy_gets_only_its_own_commands() {
 }
 
 #[test]
-fn nobody_takes_over_a_session_behind_a_proxy() {
+fn a_session_behind_a_proxy_cannot_be_hijacked() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, _) = start_for_device("b").await;
         let Some(proxy) = Proxy::start(&edge.devices).await else { return };

@@ -1,4 +1,4 @@
-//! A device belongs to one scl: nobody else acts for it, sees it, wakes it or manages it.
+//! A device belongs to one scl: no other client can impersonate, see, wake or manage it.
 
 use std::time::{Duration, Instant};
 
@@ -6,12 +6,12 @@ use banyan_testkit::certificates::Factory;
 use cluster_tests::body;
 use cluster_tests::certificates::tls_client;
 use cluster_tests::cluster::{Cluster, Config, free_ports};
-use cluster_tests::cwmp_box::{self, CwmpBox, Habits, SessionError};
+use cluster_tests::cwmp_box::{self, CwmpBox, Quirks, SessionError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::{Edge, PATIENCE, execute, outcome, registered, sessions, start_for_device};
+use super::{Edge, TIMEOUT, execute, outcome, registered, sessions, start_for_device};
 use crate::support::{beside, cluster, expect, waiting};
 
 #[test]
@@ -24,7 +24,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
         let device = CwmpBox::new(edge.device("a"));
         sessions(&device, "1 BOOT").await.expect("a session");
 
-        // To the other gateway there is no such device.
+        // The device is invisible to the other gateway.
         let mgmt_objs = "/m2m/scls/a/mgmtObjs";
         for object in ["deviceInfo", "reboot", "reboot/execInstances"] {
             expect(object, 404, other.retrieve(&format!("{mgmt_objs}/{object}")).await);
@@ -34,7 +34,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
         let trigger = body::scl("a", "http://b.example.com/m2m");
         expect("its address", 404, other.update("/m2m/scls/a", &trigger).await);
 
-        // Its own device claims to be this one.
+        // The other gateway's device claims this device's serial number.
         let command = execute(&mut owner, &format!("{mgmt_objs}/reboot"), &[]).await;
         let impostor = CwmpBox::new(cwmp_box::Config { serial: "a".to_owned(), ..edge.device("b") });
         let rpcs = impostor.session(["1 BOOT"]).await.expect("a session");
@@ -47,7 +47,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
 }
 
 #[test]
-fn a_device_proves_its_scl_by_its_certificate() {
+fn a_device_authenticates_with_its_certificate() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let mut edge = Edge::start(&cluster, &["b"]).await;
@@ -68,24 +68,24 @@ fn a_device_proves_its_scl_by_its_certificate() {
             1 BOOT</EventCode></EventStruct></Event></Inform></Body></Envelope>";
         let (refused, _) = post(&address, &factory, "00D09E-S2", "", inform).await;
         assert_eq!(refused, 401, "its certificate is not listed");
-        let (mut status, mut answer) = post(&address, &factory, "00D09E-S1", "", inform).await;
-        assert!(status == 200 && answer.contains("InformResponse"), "{answer}");
-        let cookie = answer.lines().find_map(|line| line.strip_prefix("Set-Cookie: ")).expect("a cookie");
+        let (mut status, mut response) = post(&address, &factory, "00D09E-S1", "", inform).await;
+        assert!(status == 200 && response.contains("InformResponse"), "{response}");
+        let cookie = response.lines().find_map(|line| line.strip_prefix("Set-Cookie: ")).expect("a cookie");
         let cookie = format!("cookie: {cookie}\r\n");
-        // It knows no method, so the edge has soon asked everything.
+        // The device supports no methods, so the edge soon runs out of requests.
         while status == 200 {
-            (status, answer) = post(&address, &factory, "00D09E-S1", &cookie, "").await;
+            (status, response) = post(&address, &factory, "00D09E-S1", &cookie, "").await;
         }
-        assert_eq!(status, 204, "{answer}");
-        expect("what it is", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
+        assert_eq!(status, 204, "{response}");
+        expect("its deviceInfo", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
 
         cluster.ctl(&["device", "remove", "a"], 0).await.expect("it is removed");
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while post(&address, &factory, "00D09E-S1", "", inform).await.0 != 401 {
             assert!(Instant::now() < until, "the certificate of a removed device is still accepted");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        listed(&cluster, |list| list.contains("it was removed")).await;
+        listed(&cluster, |list| list.contains("the device was removed")).await;
     });
 }
 
@@ -99,13 +99,13 @@ async fn post(address: &str, factory: &Factory, name: &str, headers: &str, body:
     let head =
         format!("POST / HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{headers}content-length: {length}");
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.expect("it is sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("an answer");
-    (answer.get(9..12).and_then(|status| status.parse().ok()).expect("a status"), answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("a response");
+    (response.get(9..12).and_then(|status| status.parse().ok()).expect("a status"), response)
 }
 
 #[test]
-fn a_device_is_let_in_while_the_edge_runs() {
+fn a_device_is_added_without_restarting_the_edge() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a"]).await;
@@ -113,8 +113,8 @@ fn a_device_is_let_in_while_the_edge_runs() {
         let device = CwmpBox::new(edge.device("b"));
         assert!(matches!(device.session(["1 BOOT"]).await, Err(SessionError::Refused(401))));
         listed(&cluster, |list| list.contains("unknown user") && list.contains(" b ")).await;
-        edge.let_in(&["b"]);
-        let until = Instant::now() + PATIENCE;
+        edge.write_credentials(&["b"]);
+        let until = Instant::now() + TIMEOUT;
         while device.session(["1 BOOT"]).await.is_err() {
             assert!(Instant::now() < until, "it is still refused");
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -124,41 +124,43 @@ fn a_device_is_let_in_while_the_edge_runs() {
 }
 
 #[test]
-fn a_device_that_cannot_log_in_leaves_a_trace() {
+fn a_device_that_cannot_authenticate_is_logged_and_listed() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
         let edge = Edge::start(&cluster, &["a", "b"]).await;
         registered(&cluster, "b").await;
         let device = |user, habits| CwmpBox::new(cwmp_box::Config { habits, ..edge.device(user) });
-        let new = device("a", Habits { stops_at_challenge: true, ..Habits::default() });
+        let new = device("a", Quirks { stops_at_challenge: true, ..Quirks::default() });
         assert!(matches!(new.session(["0 BOOTSTRAP"]).await, Err(SessionError::Refused(401))));
-        let nameless = device("b", Habits { no_cookie: true, login_once: true, ..Habits::default() });
+        let nameless = device("b", Quirks { no_cookie: true, login_once: true, ..Quirks::default() });
         assert!(matches!(nameless.session(["0 BOOTSTRAP"]).await, Err(SessionError::Refused(401))));
-        listed(&cluster, |list| list.contains("does not log in") && list.contains("devices.direct")).await;
+        listed(&cluster, |list| list.contains("does not authenticate") && list.contains("devices.direct"))
+            .await;
         let log = edge.process.as_ref().expect("it runs").log();
-        assert_eq!(log.matches("a device was refused").count(), 2, "{log}");
-        device("a", Habits::default()).session(["0 BOOTSTRAP"]).await.expect("it has got its password");
-        listed(&cluster, |list| !list.contains("does not log in")).await;
+        let messages = ["device rejected", "rejected a device", "device authentication failed"];
+        assert_eq!(messages.map(|message| log.matches(message).count()), [2, 0, 0], "{log}");
+        device("a", Quirks::default()).session(["0 BOOTSTRAP"]).await.expect("it has got its password");
+        listed(&cluster, |list| !list.contains("does not authenticate")).await;
     });
 }
 
 #[test]
-fn without_a_proxy_a_device_may_be_known_by_its_connection() {
+fn without_a_proxy_a_device_can_be_identified_by_its_connection() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, mut edge, mut application) = start_for_device("a").await;
         edge.restart_with("devices.direct = true\n").await;
-        let habits = Habits { no_cookie: true, login_once: true, ..Habits::default() };
+        let habits = Quirks { no_cookie: true, login_once: true, ..Quirks::default() };
         let device = CwmpBox::new(cwmp_box::Config { habits, ..edge.device("a") });
         sessions(&device, "1 BOOT").await.expect("a session");
         expect("it", 200, application.retrieve("/m2m/scls/a/mgmtObjs/deviceInfo").await);
     });
 }
 
-/// Waits until the list of refused devices is like this.
+/// Waits until the list of rejected devices satisfies `is_so`.
 pub(super) async fn listed(cluster: &Cluster, is_so: impl Fn(&str) -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
-        let list = cluster.ctl(&["device", "strangers"], 0).await.expect("a list");
+        let list = cluster.ctl(&["device", "rejected"], 0).await.expect("a list");
         if is_so(&list) {
             return;
         }

@@ -1,4 +1,4 @@
-//! Plays a transcript. Each line is a step, and the edges take turns:
+//! Runs a transcript. Each line is a step, and the steps alternate between the edges:
 //!
 //! ```text
 //! [soon] WHO METHOD[;ty] /PATH [Header:value ...] [BODY] => CODE [header:pattern ...] [JSON | text, !text, ...]
@@ -6,12 +6,13 @@
 //! quiet /PATH
 //! ```
 //!
-//! `WHO` is an origin of release 3, `old:` and an origin without a release and a request id, `etsi:` and a `From`, or `-` for no
-//! header at all; for the last two `CODE` is the status of HTTP. `soon` repeats a step until it passes. `notified` takes the next
-//! request that came to `$URL/PATH`; `quiet` demands that no other is there.
+//! `WHO` is a release 3 origin, `old:` and an origin that sends no release and no request id, `etsi:` and a `From`
+//! value, or `-` for no header at all. For the last two, `CODE` is the HTTP status. `soon` retries a step until it
+//! passes. `notified` consumes the next request to `$URL/PATH`, and `quiet` asserts that there is no further one.
 //!
-//! An answer has to contain the JSON: `null` is a member that is missing, `*` in a text stands for any characters, and `"?NAME"`
-//! keeps a text as `$NAME`. Else it has to contain each text, and none with `!` before it.
+//! The response must contain the JSON: `null` matches a missing member, `*` in a string matches any characters, and
+//! `"?NAME"` captures a string as `$NAME`. Without JSON, the response must contain each listed text, and none that is
+//! prefixed with `!`.
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -24,13 +25,13 @@ use cluster_tests::subscriber::Subscriber;
 use serde_json::Value as Json;
 use tokio::time::sleep;
 
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Time in which a notification that should not come would have come.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait before concluding that no notification will arrive.
 const QUIET: Duration = Duration::from_millis(500);
 
 struct Player {
     receiver: Subscriber,
-    /// Number of notifications taken, by path.
+    /// Number of consumed notifications, by path.
     taken: HashMap<String, usize>,
     variables: Vec<(String, String)>,
 }
@@ -51,7 +52,7 @@ pub(super) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
             .fold(line.to_owned(), |line, (name, value)| line.replace(name, value));
         let (step, deadline) = line
             .strip_prefix("soon ")
-            .map_or((&*line, Instant::now()), |step| (step, Instant::now() + PATIENCE));
+            .map_or((&*line, Instant::now()), |step| (step, Instant::now() + TIMEOUT));
         while let Err(fault) = player.step(step, &edges[at % edges.len()]).await {
             if Instant::now() >= deadline {
                 faults.push(format!(
@@ -73,7 +74,7 @@ impl Player {
         let (who, request) = action.split_once(' ').ok_or("no step")?;
         if who == "notified" || who == "quiet" {
             let taken = self.taken.entry(request.to_owned()).or_default();
-            let within = if who == "quiet" { QUIET } else { PATIENCE };
+            let within = if who == "quiet" { QUIET } else { TIMEOUT };
             return match (self.receiver.wait(request, within, |all| all.len() > *taken).await, who) {
                 (Ok(all), "notified") => {
                     *taken += 1;
@@ -94,7 +95,8 @@ impl Player {
         let mut headers = words.fold(String::new(), |lines, header| lines + header + "\r\n");
         if !headers.contains("Content-Type") && (!body.is_empty() || !number.is_empty()) {
             let format = if body.starts_with('<') { "xml" } else { "json" };
-            write!(headers, "Content-Type: application/{format}{number}\r\n").expect("a text takes it");
+            write!(headers, "Content-Type: application/{format}{number}\r\n")
+                .expect("writing to a String cannot fail");
         }
         let (mut client, is_http) = match who.split_once(':') {
             Some(("old", origin)) => {

@@ -15,11 +15,11 @@ use super::provisioned::{Node, Psk};
 use super::{LIMIT, handshake};
 use crate::support::{beside, cluster};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// Longer than an edge caches that an identity is unknown.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longer than an edge caches an unknown identity.
 const KNOWN_WITHIN: Duration = Duration::from_secs(15);
 
-/// Posts `body` as a client with a certificate of the factory `of`; returns the status and the response.
+/// Posts `body` with a client certificate from the factory `of`. Returns the status and the response.
 async fn post(address: &str, of: &Factory, trusts: &Factory, body: &str) -> std::io::Result<(u16, String)> {
     let client = tls_client(of, "naf", trusts);
     let asking = async {
@@ -29,12 +29,12 @@ async fn post(address: &str, of: &Factory, trusts: &Factory, body: &str) -> std:
         let head =
             format!("POST /keys HTTP/1.1\r\nhost: n\r\nconnection: close\r\ncontent-length: {}", body.len());
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        let status = answer.get(9..12).and_then(|status| status.parse().ok());
-        Ok((status.ok_or_else(|| std::io::Error::other(answer.clone()))?, answer))
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        let status = response.get(9..12).and_then(|status| status.parse().ok());
+        Ok((status.ok_or_else(|| std::io::Error::other(response.clone()))?, response))
     };
-    tokio::time::timeout(ANSWER_WITHIN, asking).await.expect("an answer, or a refusal")
+    tokio::time::timeout(RESPONSE_TIMEOUT, asking).await.expect("an answer, or a refusal")
 }
 
 fn body(node: &Node, psk: &Psk, index: u32) -> String {
@@ -45,8 +45,8 @@ fn body(node: &Node, psk: &Psk, index: u32) -> String {
     .to_string()
 }
 
-/// Connects as soon as no edge has cached the identity as unknown.
-async fn comes_in(cluster: &Cluster, edge: usize, psk: &Psk) {
+/// Retries a handshake until the edge no longer caches the identity as unknown.
+async fn connects(cluster: &Cluster, edge: usize, psk: &Psk) {
     let connector = PskConnector::new(&ConnectorConfig::default()).expect("OpenSSL can be set up");
     let address = cluster.mid(edge).psk.clone();
     let coming = async {
@@ -55,7 +55,7 @@ async fn comes_in(cluster: &Cluster, edge: usize, psk: &Psk) {
         }
     };
     let came = tokio::time::timeout(KNOWN_WITHIN, coming).await;
-    came.unwrap_or_else(|_| panic!("{} does not come in at edge {edge}", psk.identity));
+    came.unwrap_or_else(|_| panic!("{} is not accepted at edge {edge}", psk.identity));
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
 
         let connector = PskConnector::new(&ConnectorConfig::default()).expect("OpenSSL can be set up");
         let early = handshake(&connector, &cluster.mid(0).psk, &first).await;
-        assert!(early.is_err(), "nobody knows it yet");
+        assert!(early.is_err(), "the key is not known yet");
 
-        // A request of a client with a certificate of another CA is not even read.
+        // The request of a client with a certificate from another CA is not even read.
         let other = post(cluster.handover(leader), &stranger, &factory, &body(&node, &first, 1)).await;
         assert!(other.is_err(), "{other:?}");
 
@@ -88,32 +88,32 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
             ("node_id", &hex(&node.id)[..], "node"),
         ] {
             let bad = body(&node, &first, 1).replace(from, to);
-            let (status, answer) =
+            let (status, response) =
                 post(cluster.handover(follower), &factory, &factory, &bad).await.expect(to);
-            assert_eq!(status, 400, "{attribute}: {answer}");
-            assert!(answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{answer}");
+            assert_eq!(status, 400, "{attribute}: {response}");
+            assert!(response.contains(&format!("\"attribute\":\"{attribute}\"")), "{response}");
         }
 
-        // Through a node that does not lead, and again through the leader.
+        // Send the key to a follower, then again to the leader.
         for at in [follower, leader] {
             let answered = post(cluster.handover(at), &factory, &factory, &body(&node, &first, 1)).await;
-            let (status, answer) = answered.expect("its certificate is good");
-            assert_eq!(status, 201, "{answer}");
+            let (status, response) = answered.expect("its certificate is good");
+            assert_eq!(status, 201, "{response}");
         }
         for edge in 0..2 {
-            comes_in(&cluster, edge, &first).await;
+            connects(&cluster, edge, &first).await;
         }
         let duplicate = body(&node, &second, 1);
-        let (status, answer) =
+        let (status, response) =
             post(cluster.handover(leader), &factory, &factory, &duplicate).await.expect("good");
-        assert_eq!(status, 409, "another key has this index: {answer}");
+        assert_eq!(status, 409, "another key has this index: {response}");
 
-        // The next run of GBA: another key with another B-TID.
+        // The next GBA run produces a new key with a new B-TID.
         let next = body(&node, &second, 2);
-        let (status, answer) =
+        let (status, response) =
             post(cluster.handover(follower), &factory, &factory, &next).await.expect("good");
-        assert_eq!(status, 201, "{answer}");
-        comes_in(&cluster, 0, &second).await;
+        assert_eq!(status, 201, "{response}");
+        connects(&cluster, 0, &second).await;
 
         let lines = cluster.audit(cluster.leader_of_keys().await);
         for result in ["accepted", "refused"] {
@@ -131,8 +131,8 @@ fn a_key_that_is_handed_over_opens_a_channel_under_its_b_tid() {
         }
         let logs: String = (0..cluster.len()).map(|node| cluster.node_log(node)).collect();
         for key in [&first.key, &second.key] {
-            assert!(!logs.contains(&hex(key)) && !lines.contains(&hex(key)), "a key was told");
+            assert!(!logs.contains(&hex(key)) && !lines.contains(&hex(key)), "a key was logged");
         }
-        assert!(logs.contains("a root key was handed over"), "{logs}");
+        assert!(logs.contains("imported a root key from the handover port"), "{logs}");
     });
 }

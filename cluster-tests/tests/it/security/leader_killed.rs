@@ -1,4 +1,4 @@
-//! The leader of the keys' group dies during 1,000 handshakes (docs/standard/security.md 8, test 7).
+//! The key group's leader dies during 1,000 handshakes (docs/standard/security.md 8, test 7).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,25 +6,25 @@ use std::time::{Duration, Instant};
 use banyan_net::mid::{ConnectorConfig, PskConnector};
 use futures_util::{StreamExt, stream};
 
+use super::cluster_with_keys;
 use super::handshake;
-use super::keeping_keys;
 use super::provisioned::{Node, Psk, import};
 use crate::support::alone;
 
 const LIMIT: Duration = Duration::from_secs(240);
 const HANDSHAKES: usize = 1_000;
-const AT_ONCE: usize = 40;
+const CONCURRENCY: usize = 40;
 /// Number of completed handshakes before the kill.
 const KILL_AFTER: usize = 200;
-/// Time limit for a successful handshake with the right key, including an election and cached failures, on a busy
-/// machine.
+/// Timeout for a successful handshake with the correct key on a busy machine, including an election and cached
+/// failures.
 const RETRY_WITHIN: Duration = Duration::from_secs(40);
 
 #[test]
-fn the_leader_of_the_keys_dies_during_a_thousand_handshakes() {
+fn the_key_group_leader_dies_during_a_thousand_handshakes() {
     alone(LIMIT, || async {
-        let mut cluster = keeping_keys().await;
-        // A separate node for each handshake, because an edge caches keys.
+        let mut cluster = cluster_with_keys().await;
+        // Use a separate M2M node for each handshake, because an edge caches keys.
         let nodes: Vec<Node> = (0..HANDSHAKES).map(|number| Node::new(&format!("gw-{number}"))).collect();
         for some in nodes.chunks(20) {
             import(&cluster, some).await;
@@ -55,7 +55,7 @@ fn the_leader_of_the_keys_dies_during_a_thousand_handshakes() {
                     (right, result.is_ok(), (connector, edge, psk))
                 }
             })
-            .buffer_unordered(AT_ONCE);
+            .buffer_unordered(CONCURRENCY);
         while let Some((right, made, attempt)) = trying.next().await {
             ended += 1;
             if ended == KILL_AFTER {
@@ -80,21 +80,21 @@ fn the_leader_of_the_keys_dies_during_a_thousand_handshakes() {
         assert!(succeeded(&of_right) > 0);
 
         let retried = of_right.into_iter().filter(|(made, _)| !made).map(|(_, attempt)| again(attempt));
-        let waited: Vec<Duration> = stream::iter(retried).buffer_unordered(AT_ONCE).collect().await;
+        let waited: Vec<Duration> = stream::iter(retried).buffer_unordered(CONCURRENCY).collect().await;
         println!(
             "{} retries succeeded, the last one after {:?}",
             waited.len(),
             waited.iter().max().copied().unwrap_or_default()
         );
         assert_ne!(cluster.leader_of_keys().await, leader, "the killed node leads");
-        // The new leader refuses wrong keys, too.
+        // The new leader also rejects wrong keys.
         for (_, (connector, edge, psk)) in of_wrong.iter().take(20) {
-            assert!(handshake(connector, edge, psk).await.is_err(), "{} came in", psk.identity);
+            assert!(handshake(connector, edge, psk).await.is_err(), "{} was accepted", psk.identity);
         }
     });
 }
 
-/// Repeats a handshake until it succeeds; returns the duration.
+/// Retries a handshake until it succeeds, and returns the elapsed time.
 async fn again((connector, edge, psk): (Arc<PskConnector>, String, Psk)) -> Duration {
     let began = Instant::now();
     loop {

@@ -23,8 +23,8 @@ const REVOKED: u64 = 5;
 const ROUNDS: u64 = 5;
 
 #[test]
-fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
-    if !peer::are_here() {
+fn replaced_files_apply_to_the_next_handshake_without_rejecting_valid_clients() {
+    if !peer::are_installed() {
         return;
     }
     beside(LIMIT, || async {
@@ -61,7 +61,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
                 let connections = Arc::clone(&connections);
                 tokio::spawn(async move {
                     while !stop.load(Ordering::Relaxed) {
-                        let came = comes_in(Arc::clone(&client), &address).await;
+                        let came = connects(Arc::clone(&client), &address).await;
                         came.unwrap_or_else(|failure| panic!("{what}: {failure}"));
                         connections.fetch_add(1, Ordering::Relaxed);
                     }
@@ -76,7 +76,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
             let attempt = async || {
                 let is_done = connections.load(Ordering::Relaxed) >= so_far + 12
                     || coming.iter().any(|one| one.is_finished());
-                is_done.then_some(()).ok_or("nobody comes in any more")
+                is_done.then_some(()).ok_or("no new connection succeeds")
             };
             eventually(Duration::from_secs(20), attempt).await;
         }
@@ -95,7 +95,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
             assert_eq!(now.trim(), file.trim(), "{what} shows the new certificate");
             assert_ne!(now, first);
             let result = open(&factory, address, "revoked").ask("GET /m2m HTTP/1.1", "");
-            let output = result.expect_err("it is on the list now");
+            let output = result.expect_err("the certificate is revoked now");
             assert_eq!(peer::alert(&output), Some(CERTIFICATE_REVOKED), "{what}\n{output}");
         }
         for (what, name, peer) in &mut standing {
@@ -106,7 +106,7 @@ fn replaced_files_count_for_the_next_handshake_and_refuse_nobody() {
     });
 }
 
-/// Returns listeners that watch files, some of each edge.
+/// Returns listeners that watch files, from both edges.
 fn listeners(cluster: &Cluster) -> [(&'static str, &str); 4] {
     [
         ("bootstrap", &cluster.mid(0).bootstrap),
@@ -134,17 +134,17 @@ fn shown(factory: &Factory, address: &str) -> String {
     }
 }
 
-/// Makes a new connection and waits for any response, because in TLS 1.3 a refusal shows only then.
-async fn comes_in(client: Arc<ClientConfig>, address: &str) -> std::io::Result<()> {
+/// Opens a new connection and waits for any response, because TLS 1.3 reveals a rejection only then.
+async fn connects(client: Arc<ClientConfig>, address: &str) -> std::io::Result<()> {
     let socket = TcpStream::connect(address).await?;
     let name = "nscl".try_into().expect("a name");
     let mut stream = TlsConnector::from(client).connect(name, socket).await?;
     stream.write_all(b"GET /m2m HTTP/1.1\r\nHost: nscl\r\nFrom: /m2m\r\n\r\n").await?;
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).await?;
-    if answer.starts_with(b"HTTP/1.1 ") {
+    let mut response = [0; 12];
+    stream.read_exact(&mut response).await?;
+    if response.starts_with(b"HTTP/1.1 ") {
         Ok(())
     } else {
-        Err(std::io::Error::other(String::from_utf8_lossy(&answer).into_owned()))
+        Err(std::io::Error::other(String::from_utf8_lossy(&response).into_owned()))
     }
 }

@@ -1,4 +1,5 @@
-//! The released HTTP client, which also sends to `coap://` addresses. The client of `banyan-http` needs a transport for that.
+//! The HTTP client as exported by releases up to 0.3.0, which also supports `coap://` addresses. The `banyan-http`
+//! client supports them only if it is given a CoAP transport.
 
 use banyan_coap::protocol::CoapTransport;
 use banyan_http::{AnswerBody, Caller, ClientConfig, SendError};
@@ -7,7 +8,7 @@ use http::{Request, Response};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-/// An HTTP/1.1 client over pooled connections. It sends requests for `coap://` as CoAP, and is cheap to clone.
+/// An HTTP/1.1 client with a connection pool. It sends `coap://` requests over CoAP, and is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client(banyan_http::Client);
 
@@ -51,12 +52,12 @@ impl Client {
     }
 }
 
-/// A [`banyan_http::Relay`] with the released client.
+/// A [`banyan_http::Relay`] that uses this crate's `Client`.
 #[derive(Clone, Debug)]
 pub struct Relay {
     /// Sends the requests.
     pub client: Client,
-    /// The names of this SCL in those requests.
+    /// Identity of this SCL in outgoing requests.
     pub caller: Caller,
     /// Timeout for a response.
     pub timeout: Duration,

@@ -1,8 +1,8 @@
-//! Request ids: a random session for each shard, consecutive sequences in it, and the lowest one that is still
-//! unanswered.
+//! Request ids: a random session per shard, consecutive sequence numbers within it, and a watermark, which is the
+//! lowest pending sequence number.
 //!
-//! The shard keeps the reply to a sequence until it learns that the client has it. Separate sessions keep that table
-//! short: a shard without a majority delays only its own watermark.
+//! A shard keeps each reply until it learns that the client has received it. Separate sessions keep the reply table
+//! small: a shard without a quorum delays only its own watermark.
 
 use banyan_model::placement::ShardId;
 use parking_lot::Mutex;
@@ -12,21 +12,21 @@ use std::{
 };
 
 #[derive(Default)]
-pub(crate) struct Sessions {
+pub(crate) struct ClientSessions {
     by_shard: Mutex<HashMap<ShardId, Arc<Session>>>,
 }
 
-impl Sessions {
-    /// Returns an id for a new request to this shard; it counts as unanswered until the ticket is dropped.
-    pub(crate) fn ticket(&self, shard: ShardId) -> Ticket {
+impl ClientSessions {
+    /// Returns an id for a new request to this shard. The request is pending until the ticket is dropped.
+    pub(crate) fn ticket(&self, shard: ShardId) -> RequestTicket {
         let session = self.by_shard.lock().entry(shard).or_default().clone();
         let sequence = session.open.lock().start();
-        Ticket::Own(Arc::new(SequenceGuard { session, sequence }))
+        RequestTicket::Own(Arc::new(SequenceGuard { session, sequence }))
     }
 }
 
 struct Session {
-    /// Never 0, which stands for a leader's own commands.
+    /// Never 0, which is reserved for a leader's own commands.
     id: u64,
     open: Mutex<OpenSequences>,
 }
@@ -37,7 +37,7 @@ impl Default for Session {
     }
 }
 
-/// Unanswered sequences: `answered[i]` is about sequence `below + i`, and the first one is unanswered.
+/// Pending sequence numbers: `answered[i]` refers to sequence `below + i`, and the first entry is always pending.
 #[derive(Default)]
 struct OpenSequences {
     below: u64,
@@ -46,7 +46,7 @@ struct OpenSequences {
 
 impl OpenSequences {
     fn start(&mut self) -> u64 {
-        // Sequences count from 1.
+        // Sequence numbers start at 1.
         self.below = self.below.max(1);
         self.answered.push_back(false);
         self.below + self.answered.len() as u64 - 1
@@ -62,12 +62,12 @@ impl OpenSequences {
     }
 }
 
-/// Id of a request.
+/// A request id.
 #[derive(Clone)]
-pub(crate) enum Ticket {
-    /// Assigned by this process. The request counts as unanswered while a clone exists.
+pub(crate) enum RequestTicket {
+    /// Assigned by this process. The request is pending while a clone exists.
     Own(Arc<SequenceGuard>),
-    /// Assigned by the issuer, who uses it again to repeat the request.
+    /// Assigned by the issuer, which reuses the id to retry the request.
     Given(banyan_model::RequestId),
 }
 
@@ -76,12 +76,12 @@ pub(crate) struct SequenceGuard {
     sequence: u64,
 }
 
-impl Ticket {
+impl RequestTicket {
     /// Returns the id with the current watermark, which may change between two attempts.
     pub(crate) fn id(&self) -> banyan_model::RequestId {
         let guard = match self {
-            Ticket::Own(guard) => guard,
-            Ticket::Given(id) => return *id,
+            RequestTicket::Own(guard) => guard,
+            RequestTicket::Given(id) => return *id,
         };
         let SequenceGuard { session, sequence } = &**guard;
         let acked_below = session.open.lock().below;
@@ -100,10 +100,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn watermark_is_the_lowest_unanswered_sequence() {
-        let sessions = Sessions::default();
+    fn watermark_is_the_lowest_pending_sequence() {
+        let sessions = ClientSessions::default();
         let [first, second, third] = [(); 3].map(|()| sessions.ticket(ShardId(1)));
-        let below = |ticket: &Ticket| (ticket.id().sequence, ticket.id().acked_below);
+        let below = |ticket: &RequestTicket| (ticket.id().sequence, ticket.id().acked_below);
         assert_eq!([&first, &second, &third].map(below), [(1, 1), (2, 1), (3, 1)]);
         drop(second);
         assert_eq!(below(&third), (3, 1));
@@ -114,8 +114,8 @@ mod tests {
     }
 
     #[test]
-    fn shards_have_sessions_of_their_own() {
-        let sessions = Sessions::default();
+    fn each_shard_has_its_own_session() {
+        let sessions = ClientSessions::default();
         let one = sessions.ticket(ShardId(1));
         let other = sessions.ticket(ShardId(2));
         assert_ne!(one.id().session, other.id().session);

@@ -1,10 +1,10 @@
 //! `banyan ctl top`: a live view of the cluster in a terminal.
 //!
-//! Every member is polled on its own, so one that does not answer delays no other. The answers are kept ([`heard`]),
-//! made into tables ([`snapshot`]) and drawn ([`frame`]); keys change what is drawn ([`state`]). None of these modules
-//! does any I/O. Nodes are polled only while the view runs, and count nothing for it otherwise.
+//! Each member is polled independently, so an unresponsive member delays no other. The responses are stored
+//! (`answers`), turned into tables ([`snapshot`]) and drawn ([`frame`]); key presses change what is drawn ([`state`]).
+//! None of these modules does any I/O. Nodes are polled only while the view runs, and collect nothing for it otherwise.
 //!
-//! The terminal is restored on every way out: a key, a signal, an error, a panic.
+//! The terminal is restored on every exit path: a key press, a signal, an error, or a panic.
 
 mod answers;
 mod frame;
@@ -17,7 +17,7 @@ mod table;
 mod tests;
 
 use crate::{CtlError, NodeArguments, TlsArguments, output::Output, status::ROWS_MAX};
-use answers::ClusterAnswers;
+use answers::ClusterResponses;
 use banyan_client::{admin, cluster::status_after};
 use banyan_model::Timestamp;
 use banyan_program::{clock, error_chain::with_causes};
@@ -43,18 +43,18 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
-/// Time limit for an answer, after which a member counts as silent.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Response timeout, after which a member is shown as `silent`.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between the two polls of `--once`, from which rates are computed.
 const ONCE: Duration = Duration::from_secs(1);
-/// After a snapshot the next one waits this many times as long as it took: in a large cluster, one for each answer
-/// would take longer than the interval between two polls.
+/// The delay before the next snapshot, as a multiple of the time that the last one took. In a large cluster, one
+/// snapshot per response would take longer than the polling interval.
 const SNAPSHOT_PAUSE: u32 = 4;
 
 /// Options of `banyan ctl top`.
 #[derive(Args, Debug)]
 pub(crate) struct Top {
-    /// Nodes to ask first, host:port (gRPC); they name the other members. Give several in case one is down
+    /// gRPC addresses (host:port) of the nodes from which to discover the members. List several in case one is down
     #[arg(
         id = "node",
         long = "node",
@@ -67,10 +67,10 @@ pub(crate) struct Top {
     nodes: Vec<String>,
     #[command(flatten)]
     tls: TlsArguments,
-    /// Seconds between two polls
+    /// Polling interval in seconds
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = every)]
     every: Duration,
-    /// Print the current state as text and exit; the default where there is no terminal
+    /// Print the current state as text and exit; the default without a terminal
     #[arg(long)]
     once: bool,
     /// Print every row as text, not only the first 100 of each table
@@ -80,53 +80,58 @@ pub(crate) struct Top {
 
 fn every(text: &str) -> Result<Duration, String> {
     let every = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    every
-        .filter(|every| (EVERY_MIN..=EVERY_MAX).contains(every))
-        .ok_or_else(|| format!("from {} to {}", EVERY_MIN.as_secs_f64(), EVERY_MAX.as_secs()))
+    every.filter(|every| (EVERY_MIN..=EVERY_MAX).contains(every)).ok_or_else(|| {
+        format!("must be between {} and {} seconds", EVERY_MIN.as_secs_f64(), EVERY_MAX.as_secs())
+    })
 }
 
 pub(crate) async fn run(top: Top, output: Output) -> Result<(), CtlError> {
     let Top { nodes, tls, every, once, all } = top;
-    let mut answers = ClusterAnswers::new(nodes);
-    let mut asker = Asker { tls, ..Asker::default() };
+    let mut responses = ClusterResponses::new(nodes);
+    let mut asker = StatusPoller { tls, ..StatusPoller::default() };
     let is_dumb = env::var("TERM").map_or(true, |terminal| terminal.is_empty() || terminal == "dumb");
     if once || all || output == Output::Json || is_dumb || !io::stdout().is_terminal() {
-        poll_twice(&mut answers, &mut asker).await?;
-        let view = snapshot(&answers);
+        poll_twice(&mut responses, &mut asker).await?;
+        let view = snapshot(&responses);
         return output.print(view.json(), || frame::text(&view, if all { usize::MAX } else { ROWS_MAX }));
     }
-    watch(&mut answers, &mut asker, State::new(every)).await
+    watch(&mut responses, &mut asker, State::new(every)).await
 }
 
 /// # Errors
-/// No member answered.
-async fn poll_twice(answers: &mut ClusterAnswers, asker: &mut Asker) -> Result<(), CtlError> {
+/// No member responded.
+async fn poll_twice(responses: &mut ClusterResponses, asker: &mut StatusPoller) -> Result<(), CtlError> {
     let mut failure = None;
     for pause in [Duration::ZERO, ONCE] {
         sleep(pause).await;
-        asker.ask(answers, answers.to_ask());
+        asker.ask(responses, responses.addresses_to_poll());
         while let Some(answer) = asker.answer().await {
-            failure = record(answers, answer).or(failure);
-            asker.ask(answers, answers.new_ones());
+            failure = record(responses, answer).or(failure);
+            asker.ask(responses, responses.unpolled_addresses());
         }
     }
     match failure {
-        Some(failure) if answers.voices().next().is_none() => Err(failure),
+        Some(failure) if responses.voices().next().is_none() => Err(failure),
         _ => Ok(()),
     }
 }
 
-/// Draws the view until a key or a signal ends it.
-async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State) -> Result<(), CtlError> {
-    // Signals are caught before the terminal is taken: the default handler would not restore it.
+/// Draws the view until a key press or a signal closes it.
+async fn watch(
+    responses: &mut ClusterResponses,
+    asker: &mut StatusPoller,
+    mut state: State,
+) -> Result<(), CtlError> {
+    // Install the signal handlers before entering raw mode, because the default handlers would not restore the
+    // terminal.
     let mut resized = signal(SignalKind::window_change()).map_err(CtlError::Terminal)?;
     let ends = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup(), SignalKind::quit()];
     let mut ends = ends.into_iter().map(signal).collect::<Result<Vec<_>, _>>().map_err(CtlError::Terminal)?;
     let mut screen = Screen::take().map_err(CtlError::Terminal)?;
     let mut keys = keys().map_err(CtlError::Terminal)?;
-    asker.ask(answers, answers.to_ask());
+    asker.ask(responses, responses.addresses_to_poll());
     let mut last_question = Instant::now();
-    let mut view = snapshot(answers);
+    let mut view = snapshot(responses);
     let mut next_snapshot = Instant::now();
     let mut is_outdated = false;
     let mut needs_drawing = true;
@@ -138,26 +143,26 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
         tokio::select! {
             () = sleep_until((last_question + state.every).into()), if !state.is_paused => {
                 last_question = Instant::now();
-                asker.ask(answers, answers.to_ask());
+                asker.ask(responses, responses.addresses_to_poll());
                 is_outdated = true;
             }
             Some(answer) = asker.answer() => {
-                // A failure is shown among the troubles, and the next poll asks again.
-                record(answers, answer);
-                asker.ask(answers, answers.new_ones());
+                // A failure is shown in the list of problems, and the next poll retries.
+                record(responses, answer);
+                asker.ask(responses, responses.unpolled_addresses());
                 is_outdated = true;
                 needs_drawing = false;
             }
             () = sleep_until(next_snapshot.into()), if is_outdated && !state.is_paused => {
                 let start = Instant::now();
-                view = snapshot(answers);
+                view = snapshot(responses);
                 next_snapshot = Instant::now() + start.elapsed() * SNAPSHOT_PAUSE;
                 is_outdated = false;
             }
             key = keys.recv() => match key.map(|key| state.press(key, &view)) {
                 Some(KeyEffect::Go) => {}
                 Some(KeyEffect::Redraw) => screen.clear().map_err(CtlError::Terminal)?,
-                // The same if the terminal was closed.
+                // `None` means that the terminal was closed.
                 Some(KeyEffect::Quit) | None => return Ok(()),
             },
             _ = resized.recv() => {}
@@ -166,23 +171,23 @@ async fn watch(answers: &mut ClusterAnswers, asker: &mut Asker, mut state: State
     }
 }
 
-fn snapshot(answers: &ClusterAnswers) -> Snapshot {
+fn snapshot(responses: &ClusterResponses) -> Snapshot {
     let now = Timestamp(clock::now_ms() / 1_000 * 1_000);
-    Snapshot::of(answers, Instant::now(), now)
+    Snapshot::of(responses, Instant::now(), now)
 }
 
-/// Keeps an answer. A failure is kept and returned.
+/// Records a response or a failure, and returns the failure.
 fn record(
-    answers: &mut ClusterAnswers,
+    responses: &mut ClusterResponses,
     (address, answer): (String, Result<NodeStatus, CtlError>),
 ) -> Option<CtlError> {
     match answer {
         Ok(status) => {
-            answers.answered(address, Instant::now(), status);
+            responses.answered(address, Instant::now(), status);
             None
         }
         Err(error) => {
-            answers.failed(address, with_causes(&error));
+            responses.failed(address, with_causes(&error));
             Some(error)
         }
     }
@@ -200,23 +205,23 @@ async fn first(signals: &mut [Signal]) {
     .await;
 }
 
-/// Polls members over connections that are kept.
+/// Polls members over persistent connections.
 #[derive(Default)]
-struct Asker {
+struct StatusPoller {
     tls: TlsArguments,
-    /// Connections to the members that answered their last question.
+    /// Connections to the members that responded to their last request.
     channels: BTreeMap<String, Channel>,
     under_way: BTreeSet<String>,
     questions: JoinSet<(String, StatusResult)>,
 }
 
-/// Answer of a member, and the connection for the next question.
+/// A member's response, and the connection for the next request.
 type StatusResult = Result<(NodeStatus, Channel), CtlError>;
 
-impl Asker {
-    /// Asks members, except those whose last question is still open.
-    fn ask(&mut self, answers: &ClusterAnswers, addresses: BTreeSet<String>) {
-        let request = status_after(answers.directory());
+impl StatusPoller {
+    /// Queries the members, except those with a request in flight.
+    fn ask(&mut self, responses: &ClusterResponses, addresses: BTreeSet<String>) {
+        let request = status_after(responses.directory());
         for address in addresses {
             if !self.under_way.insert(address.clone()) {
                 continue;
@@ -229,7 +234,7 @@ impl Asker {
         }
     }
 
-    /// Returns the next answer; `None` if no question is open. Cancel safe.
+    /// Returns the next response; `None` if no request is in flight. Cancel safe.
     async fn answer(&mut self) -> Option<(String, Result<NodeStatus, CtlError>)> {
         let (address, answer) = match self.questions.join_next().await? {
             Ok(answered) => answered,
@@ -245,7 +250,7 @@ impl Asker {
 }
 
 impl NodeArguments {
-    /// Asks over an existing connection or a new one, and returns it.
+    /// Requests the status over an existing or new connection, and returns the connection for reuse.
     async fn status_by(&self, channel: Option<Channel>, request: StatusRequest) -> StatusResult {
         let exchange = async {
             let channel = match channel {
@@ -255,6 +260,6 @@ impl NodeArguments {
             let status = admin(channel.clone()).status(request).await;
             Ok((status.map_err(|status| self.refused(status))?.into_inner(), channel))
         };
-        timeout(PATIENCE, exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
+        timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| CtlError::Timeout(self.node.clone()))?
     }
 }

@@ -1,4 +1,4 @@
-//! Requests to the resource tree in the name of the SCL.
+//! Requests to the resource tree on behalf of the SCL.
 
 use crate::{CtlError, NodeArguments, TIMEOUT};
 use banyan_client::{Client, Config};
@@ -24,7 +24,7 @@ impl Tree {
         Instant::now() + TIMEOUT
     }
 
-    /// Sends a request; a refusal is an error, except that something is not there.
+    /// Sends a request. Returns `None` for NotFound, and an error for any other rejection.
     pub(crate) async fn ask(
         &self,
         method: Method,
@@ -33,28 +33,28 @@ impl Tree {
     ) -> Result<Option<ResponsePrimitive>, CtlError> {
         let mut request = RequestPrimitive::new(method, target.clone(), Entity(self.scl.base.clone()));
         request.body = body;
-        let answer = self.client.submit(request, self.deadline()).await;
-        let answer = answer.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
-        match answer.status {
+        let response = self.client.submit(request, self.deadline()).await;
+        let response = response.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
+        match response.status {
             StatusCode::NotFound => Ok(None),
             StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted => {
-                Ok(Some(answer))
+                Ok(Some(response))
             }
-            status => Err(CtlError::NotPlaced(format!("{status:?} {}", answer.info))),
+            status => Err(CtlError::NotPlaced(format!("{status:?} {}", response.info))),
         }
     }
 
-    /// Returns a resource; `None` if there is none.
+    /// Retrieves a resource; `None` if it does not exist.
     pub(crate) async fn retrieve(&self, target: &Path) -> Result<Option<Representation>, CtlError> {
-        let answer = self.ask(Method::Retrieve, target, Body::None).await?;
-        Ok(answer.and_then(|answer| match answer.body {
+        let response = self.ask(Method::Retrieve, target, Body::None).await?;
+        Ok(response.and_then(|response| match response.body {
             Body::Representation(representation) => Some(representation),
             _ => None,
         }))
     }
 }
 
-/// Returns the failure of a command for something that is not there.
+/// Returns the error for a missing resource.
 pub(crate) fn missing(target: &Path) -> CtlError {
-    CtlError::NotPlaced(format!("there is no {target}"))
+    CtlError::NotPlaced(format!("{target} not found"))
 }

@@ -11,25 +11,25 @@ use clap::Args;
 use http::{Method, header};
 use std::io::{self, IsTerminal};
 
-/// Number of readings if neither a number nor a time is given.
+/// Number of readings to print without `--newest` or `--since`.
 const NEWEST: u64 = 10;
 
 /// Options of `banyan get`.
 #[derive(Args, Debug)]
 pub struct Get {
-    /// Container, as meter/power, or any resource by its path, which begins with /
+    /// Container, such as meter/power, or the path of any resource, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Number of readings [default: 10, with --since all]
+    /// Number of newest readings [default: 10, or all with --since]
     #[arg(long, short, value_name = "N")]
     newest: Option<u64>,
-    /// Measured at this time or later: 2026-12-01, 7d
+    /// Only readings measured at or after this time: 2026-12-01, 7d
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Measured before this time
+    /// Only readings measured before this time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// One line for each span: min, max, mean, last, count
+    /// Aggregate into intervals of this length: min, max, mean, last, count
     #[arg(long, value_name = "SPAN")]
     every: Option<String>,
     #[command(flatten)]
@@ -51,25 +51,25 @@ impl Get {
             ("every", self.every.clone()),
         ];
         let path = edge.readings(&self.address, criteria);
-        let answer = match edge.open(Method::GET, &path, self.options.output.media_type(), NOTHING).await {
-            Ok(answer) => answer,
+        let response = match edge.open(Method::GET, &path, self.options.output.media_type(), NOTHING).await {
+            Ok(response) => response,
             Err(error) => return Err(edge.explained(&self.address, error).await),
         };
-        let mut answer = Answer::new(edge, answer.into_body());
+        let mut response = Answer::new(edge, response.into_body());
         match self.options.output {
             Output::Json | Output::Jsonl | Output::Csv => {
-                while let Some(part) = answer.next().await? {
+                while let Some(part) = response.next().await? {
                     print::write(&part)?;
                 }
             }
             Output::Table => {
                 let mut table = Table::default();
-                while let Some(rows) = answer.rows().await? {
+                while let Some(rows) = response.rows().await? {
                     print::write(table.page(&rows).as_bytes())?;
                 }
             }
             Output::Raw => {
-                while let Some(rows) = answer.rows().await? {
+                while let Some(rows) = response.rows().await? {
                     let values: String = rows.iter().map(print::value_line).collect();
                     print::write(values.as_bytes())?;
                 }
@@ -78,31 +78,31 @@ impl Get {
         Ok(())
     }
 
-    /// Prints a resource as JSON, and content as it is.
+    /// Prints a resource as JSON, or its content unchanged.
     async fn resource(&self, edge: &Edge) -> Result<(), DataError> {
         let criteria = [&self.since, &self.until, &self.every].into_iter().any(Option::is_some);
         if criteria || self.newest.is_some() || self.options.output == Output::Csv {
-            let why = format!("only containers have readings, and {} is none", self.address);
+            let why = format!("only containers have readings, and {} is not a container", self.address);
             return Err(DataError::Usage(why));
         }
         let path = self.address.path(&edge.base);
-        let answer = edge.open(Method::GET, &path, "application/json, */*;q=0.5", NOTHING).await?;
-        let media_type = answer.headers().get(header::CONTENT_TYPE);
+        let response = edge.open(Method::GET, &path, "application/json, */*;q=0.5", NOTHING).await?;
+        let media_type = response.headers().get(header::CONTENT_TYPE);
         let is_json = media_type.is_some_and(|media_type| media_type == JSON);
-        let mut answer = Answer::new(edge, answer.into_body());
+        let mut response = Answer::new(edge, response.into_body());
         if is_json && matches!(self.options.output, Output::Table | Output::Json) {
             let mut document = Vec::new();
-            while let Some(part) = answer.next().await? {
+            while let Some(part) = response.next().await? {
                 document.extend_from_slice(&part);
             }
             return print::write(&print::indented(&document));
         }
         let mut last = None;
-        while let Some(part) = answer.next().await? {
+        while let Some(part) = response.next().await? {
             print::write(&part)?;
             last = part.last().copied().or(last);
         }
-        // The prompt would stand behind the content.
+        // Without a newline, the shell prompt would follow the content on the same line.
         if last != Some(b'\n') && (io::stdout().is_terminal() || self.options.output == Output::Jsonl) {
             print::write(b"\n")?;
         }

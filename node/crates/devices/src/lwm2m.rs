@@ -1,8 +1,9 @@
-//! Devices that are managed by LwM2M, on the listeners of CoAP (docs/lwm2m.md).
+//! The LwM2M server, which runs on the CoAP listeners (docs/lwm2m.md).
 //!
-//! A registration stands in the tree, so every edge knows it (`registrations`). The edge that a device has spoken to last has the
-//! way to it, and gives it the tasks that wait in the tree (`session`, `commands`). Its values go into containers (`values`).
-//! Silence is no failure: the device sleeps, and its tasks wait for its next message.
+//! Registrations are stored in the tree, so every edge knows them (`registrations`). Only the edge that a device
+//! contacted last can reach it, and that edge sends it the tasks queued in the tree (`session`, `commands`). Reported
+//! values are stored in containers (`values`). A missing response is not a failure: the device is asleep, and its tasks
+//! wait for its next message.
 
 mod bootstrap;
 mod commands;
@@ -14,7 +15,7 @@ mod values;
 pub(crate) use management::LwM2mSetup;
 
 use crate::{
-    common::{results::Results, sessions::Sessions, stored::Tree, writer::Writer},
+    common::{results::ResultRecorder, sessions::Sessions, stored::TreeClient, writer::ReportWriter},
     metrics::DeviceMetrics,
 };
 use banyan_client::Client;
@@ -32,32 +33,32 @@ use banyan_net::Budget;
 use lru::LruCache;
 use parking_lot::Mutex;
 use registrations::short_name;
-use session::{Needs, Session};
+use session::{Lwm2mSession, PendingWork};
 use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 use values::Observation;
 
-/// Limit of devices whose way is known here; a further one takes the place of the one that has been silent longest.
+/// Maximum number of devices that this edge tracks. The least recently active device is evicted first.
 const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 const OBSERVATIONS_MAX: NonZeroUsize = NonZeroUsize::new(5 * DEVICES_MAX.get()).expect("more than 0");
-/// Limit of devices that get their tasks at once. Further ones wait, and new ones repeat their registration.
+/// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
 const SESSIONS_MAX: usize = 2_000;
-/// Limit for what a device answers.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
-/// Time limit for an answer: three transmissions, and a radio that wakes up.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+/// Maximum size of a device's response.
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
+/// Response timeout, which allows for three transmissions and for a radio to wake up.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The management server for devices of LwM2M.
+/// The LwM2M management server.
 pub(crate) struct LwM2m {
     client: Client,
     guard: Arc<Guard>,
     scl: Scl,
-    results: Results,
-    writer: Arc<Writer>,
+    results: ResultRecorder,
+    writer: Arc<ReportWriter>,
     resources: Arc<Resources>,
     metrics: Arc<DeviceMetrics>,
-    /// Fetches firmware for devices that cannot.
+    /// Downloads firmware for devices that cannot download it themselves.
     files: HttpClient,
     budget: Budget,
     limits: TransferLimits,
@@ -65,25 +66,25 @@ pub(crate) struct LwM2m {
     awake: Duration,
     /// True if devices need no key.
     is_open: bool,
-    /// The addresses of the listeners without and with DTLS, as devices reach them.
+    /// The URIs at which devices reach the plain UDP listener and the DTLS listener.
     plain_uri: Option<String>,
     secure_uri: Option<String>,
     permits: Semaphore,
-    memory: Mutex<Memory>,
+    memory: Mutex<DeviceCache>,
     stop: CancellationToken,
 }
 
-struct Memory {
+struct DeviceCache {
     devices: LruCache<Path, Arc<Device>>,
-    /// The devices without a key, by their last address.
+    /// Devices without a key, keyed by their last address.
     addresses: LruCache<SocketAddr, Path>,
-    /// By their tokens.
+    /// Observations, keyed by token.
     observations: LruCache<[u8; 8], Observation>,
 }
 
-/// A device that has spoken to this edge.
+/// A device that has contacted this edge.
 struct Device {
-    /// Its scl or attachedDevice.
+    /// The device's scl or attachedDevice.
     path: Path,
     contact: Mutex<Contact>,
 }
@@ -92,17 +93,17 @@ struct Contact {
     link: Link,
     last_heard: Instant,
     registration: Registration,
-    /// The work that waits for it beside the tasks in the tree.
-    needs: Needs,
-    /// The tokens of its observations.
+    /// Pending work other than the tasks in the tree.
+    needs: PendingWork,
+    /// The tokens of the device's observations.
     tokens: Vec<[u8; 8]>,
-    /// True if the tree may have tasks that it has not got.
+    /// True if the tree may have tasks that the device has not received.
     has_tasks: bool,
     is_in_session: bool,
 }
 
 impl LwM2m {
-    /// Creates the server behind the ports for plain UDP and for DTLS.
+    /// Creates the server for the given plain UDP and DTLS ports.
     fn new(
         setup: &LwM2mSetup,
         edge: &EdgeContext,
@@ -118,7 +119,7 @@ impl LwM2m {
             .filter(|_| !authority.ends_with(']'))
             .map_or(authority, |(host, _)| host);
         let host = settings.public_host.as_deref().unwrap_or(public_host);
-        let memory = Memory {
+        let memory = DeviceCache {
             devices: LruCache::sparse(DEVICES_MAX),
             addresses: LruCache::sparse(DEVICES_MAX),
             observations: LruCache::sparse(OBSERVATIONS_MAX),
@@ -127,16 +128,16 @@ impl LwM2m {
             client: client.clone(),
             guard: Arc::clone(&edge.guard),
             scl: cluster.scl().clone(),
-            results: Results::new(edge, Arc::clone(metrics)),
-            writer: Writer::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
+            results: ResultRecorder::new(edge, Arc::clone(metrics)),
+            writer: ReportWriter::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
             resources: Arc::clone(resources),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
             budget: cluster.budget(),
             limits: TransferLimits {
                 block_bytes: settings.block_bytes,
-                answer_bytes_max: ANSWER_BYTES_MAX,
-                timeout: ANSWER_WITHIN,
+                answer_bytes_max: RESPONSE_BYTES_MAX,
+                timeout: RESPONSE_TIMEOUT,
             },
             awake: millis(settings.awake_ms),
             is_open: config.open,
@@ -148,7 +149,7 @@ impl LwM2m {
         })
     }
 
-    /// Answers a request. `entity`: what its key or its address has proved.
+    /// Responds to a request. `entity` is the identity that the device's key or address authenticated.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         request: Message,
@@ -163,22 +164,26 @@ impl LwM2m {
         }
         let result = match (request.code, &path[..]) {
             (Code::POST, ["rd"]) => self.register(&request, link, entity).await,
-            // The drafts had PUT.
+            // The LwM2M drafts used PUT.
             (Code::POST | Code::PUT, ["rd", id]) => self.update(id, &request, link, entity).await,
             (Code::DELETE, ["rd", id]) => self.deregister(id, link, entity).await,
             (Code::POST, ["bs"]) => Ok(self.bootstrap(&request, link, entity)),
-            (Code::POST, ["dp"]) => self.take_values(&request, link, entity).await,
-            _ => Ok(Message::diagnostic(Code::METHOD_NOT_ALLOWED, "LwM2M has POST to rd, bs and dp").into()),
+            (Code::POST, ["dp"]) => self.handle_send(&request, link, entity).await,
+            _ => Ok(Message::diagnostic(
+                Code::METHOD_NOT_ALLOWED,
+                "method not allowed; use POST on /rd, /bs or /dp",
+            )
+            .into()),
         };
-        // Many devices give up after an error, and all repeat a message without an answer.
+        // Drop the request on failure: many devices give up after an error response, but all of them retransmit.
         result
             .inspect_err(
-                |why| tracing::warn!(source = %link.address(), why, "a device has to repeat its request"),
+                |why| tracing::warn!(source = %link.address(), why, "dropped an LwM2M request; the device must retransmit it"),
             )
             .ok()
     }
 
-    /// Returns the device that a request without a key speaks for, at an open edge.
+    /// Returns the device that a request without a key claims to be, in open mode.
     fn claimed_entity(&self, path: &[&str], request: &Message, link: &Link) -> Option<Entity> {
         let device = match path {
             ["rd", id] => self.device_of(id, None).ok()?,
@@ -198,7 +203,7 @@ impl LwM2m {
             && entity.is_none_or(|entity| self.guard.count_entity(&self.scl, entity).is_ok())
     }
 
-    /// Gives a device the tasks that wait for it, if its way is known here and it listens.
+    /// Sends a device its pending tasks, if this edge can reach it and it is awake.
     pub(crate) fn wake(self: &Arc<Self>, job: u64, scl: &str) -> Delivery {
         let device = Path::parse(scl).and_then(|path| self.memory.lock().devices.peek(&path).cloned());
         let Some(device) = device.filter(|device| !device.contact.lock().link.is_closed()) else {
@@ -212,19 +217,19 @@ impl LwM2m {
         };
         if sleeps {
             self.metrics.wakes.unanswered.inc();
-            // It may have woken up at another edge.
+            // The device may have woken up and contacted another edge.
             return Delivery::elsewhere(job);
         }
         self.metrics.wakes.confirmed.inc();
         self.begin_session(device);
         let mut delivery = Delivery::answered(job, http::StatusCode::OK);
-        // So the node asks all edges the next time, too: the device may have gone to another one.
+        // Make the node try all edges again next time, because the device may have moved to another one.
         delivery.result.is_elsewhere = true;
         delivery
     }
 
-    /// Records a message of a device, and returns the device.
-    fn hear(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
+    /// Records a message from a device, and returns the device.
+    fn record_contact(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
         let mut memory = self.memory.lock();
         if link.owner().is_none() {
             memory.addresses.put(link.address(), path.clone());
@@ -234,7 +239,7 @@ impl LwM2m {
                 link: link.clone(),
                 last_heard: Instant::now(),
                 registration: Registration::default(),
-                needs: Needs::default(),
+                needs: PendingWork::default(),
                 tokens: Vec::new(),
                 has_tasks: true,
                 is_in_session: false,
@@ -244,7 +249,7 @@ impl LwM2m {
         let device = Arc::clone(memory.devices.get_or_insert(path.clone(), new));
         drop(memory);
         let mut contact = device.contact.lock();
-        // A new session, like a new edge, does not have the observations of the old one.
+        // Observations do not carry over to a new DTLS session or to another edge.
         let is_new_session = contact.link.session() != link.session();
         contact.needs.observations |= is_new_session || contact.registration.objects != registration.objects;
         let older = std::mem::replace(&mut contact.link, link.clone());
@@ -258,7 +263,7 @@ impl LwM2m {
         device
     }
 
-    /// Returns an answer after which the device gets its tasks.
+    /// Returns a response that starts a session once it has been sent.
     fn then_session(self: &Arc<Self>, message: Message, device: Arc<Device>) -> Answer {
         let server = Arc::clone(self);
         Answer { message, on_sent: Some(Box::new(move || server.begin_session(device))) }
@@ -272,19 +277,19 @@ impl LwM2m {
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
             let _permit = server.permits.acquire().await;
             while let Some(needs) = device.next_session() {
-                Session::new(&server, &device, needs).run().await;
+                Lwm2mSession::new(&server, &device, needs).run().await;
             }
         }));
     }
 
-    fn tree(&self) -> Tree<'_> {
-        Tree { client: &self.client, scl: &self.scl, deadline: self.results.deadline() }
+    fn tree(&self) -> TreeClient<'_> {
+        TreeClient { client: &self.client, scl: &self.scl, deadline: self.results.deadline() }
     }
 }
 
 impl Device {
-    /// Returns the needs for another session, if something has happened since the last one began.
-    fn next_session(&self) -> Option<Needs> {
+    /// Returns the work for another session, if anything has happened since the last one started.
+    fn next_session(&self) -> Option<PendingWork> {
         let mut contact = self.contact.lock();
         contact.is_in_session = std::mem::take(&mut contact.has_tasks);
         contact.is_in_session.then(|| std::mem::take(&mut contact.needs))

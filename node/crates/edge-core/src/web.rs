@@ -21,10 +21,10 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// Time that a request waits for the cluster to be found.
-const FOUND_WITHIN: Duration = Duration::from_secs(1);
+/// How long a request waits for the edge to connect to the cluster.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A further API for the resource tree, at the listeners of ETSI M2M.
+/// An additional API for the resource tree, on the ETSI M2M listeners.
 pub trait HttpApi: Send + Sync {
     /// Returns true if the request is for this API.
     fn handles(&self, request: &Request<RequestBody>) -> bool;
@@ -53,12 +53,12 @@ pub struct WebService {
 }
 
 impl WebService {
-    /// Creates a service that answers scripts of web pages, too.
+    /// Creates a service that also responds to scripts on web pages.
     pub fn for_pages(origins: Vec<String>, listener: Option<SocketAddr>) -> WebService {
         WebService { cors: Cors(origins), listener, ..WebService::default() }
     }
 
-    /// Lets the requests of applications in, including those for the further APIs.
+    /// Starts accepting application requests, including those for the additional APIs.
     pub fn open_for_applications(
         &self,
         edge: &EdgeContext,
@@ -69,7 +69,7 @@ impl WebService {
         self.open(cluster.binding(identity).over(edge.point));
     }
 
-    /// Lets requests in.
+    /// Starts accepting requests.
     pub fn open(&self, binding: EdgeBinding) {
         self.binding.open(binding);
     }
@@ -87,15 +87,15 @@ impl Service for WebService {
 }
 
 impl WebService {
-    /// Answers a request, also one that was translated from another protocol.
+    /// Responds to a request, which may have been translated from another protocol.
     pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         if let Some(permission) = self.cors.permission(request.method(), request.headers()) {
             return permission;
         }
         let page = self.cors.allowed(request.headers());
-        // An edge that has just started finds the cluster in a moment.
-        let mut response = match timeout(FOUND_WITHIN, self.binding.wait()).await {
-            Ok(binding) => match (self.answer_early(binding, &request, peer), self.api_for(&request)) {
+        // An edge that has just started connects to the cluster shortly.
+        let mut response = match timeout(CLUSTER_TIMEOUT, self.binding.wait()).await {
+            Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
                 (None, Some(api)) => api.respond(binding, request, peer).await,
                 (None, None) => binding.respond(request, peer).await,
@@ -110,7 +110,7 @@ impl WebService {
 
     /// Returns the response to a request that does not reach the tree: one from a foreign web page, or one for the welcome
     /// page.
-    fn answer_early(
+    fn early_response(
         &self,
         binding: &EdgeBinding,
         request: &Request<RequestBody>,
@@ -119,7 +119,8 @@ impl WebService {
         let guard = &binding.handler().guard;
         let authority =
             request.uri().authority().map(Authority::as_str).or_else(|| host_header(request.headers()));
-        // In ETSI M2M a foreign host addresses another SCL, unless `targetID` leads back to this one.
+        // An ETSI M2M request with a foreign Host is for another SCL, so the Host check does not apply. The exception
+        // is a request with `targetID`, which may lead back to this SCL.
         let is_for_other_scl = || {
             let has_target_id = request.uri().query().is_some_and(|query| query.contains("targetID="));
             !binding.scl().authorities.is_empty() && !has_target_id && self.api_for(request).is_none()
@@ -143,9 +144,9 @@ impl WebService {
     }
 }
 
-/// Returns the answer to a request that comes before the cluster is known.
+/// Returns the response to a request that arrives before the cluster is known.
 pub fn cluster_unknown<B>(request: &Request<B>) -> Response {
-    let info = "the cluster is not found yet".to_owned();
+    let info = "the edge has not connected to the cluster yet".to_owned();
     let unavailable = ResponsePrimitive::status(StatusCode::ServiceUnavailable);
     refusal(request, ResponsePrimitive { info, retry_after_ms: Some(1_000), ..unavailable })
 }

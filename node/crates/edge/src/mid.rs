@@ -1,17 +1,17 @@
-//! Other SCLs over mId, with sessions (TS 102 690 clause 8): identification of the peer, its rights, and the end of its
-//! session.
+//! mId sessions with other SCLs (TS 102 690 clause 8): identification of the peer, its permissions, and session
+//! termination.
 //!
-//! In reading order: `keys` looks up the key for a handshake, `owners` the owner of a certificate, `sessions` has all
-//! open channels, `closures` ends them; `door` stands in front of the binding and answers `POST /m2m/bootstrap` and
-//! `POST /m2m/connection` (`creation`), `registry` identifies the SCL of a request.
+//! In reading order: `keys` looks up the key for a handshake and `owners` the owner of a certificate; `sessions` tracks
+//! all open channels and `closures` closes the revoked ones; `handlers` sits in front of the binding and handles
+//! `POST /m2m/bootstrap` and `POST /m2m/connection` (`creation`); `registry` identifies the SCL behind a request.
 //!
-//! Invariants: secrets leave this module only for a handshake; a session ends as soon as its key is closed, and a
-//! look-up that was under way at that time makes no session; a channel without a service connection can only be used to
-//! set one up.
+//! Invariants: secrets leave this module only for a handshake; a session closes as soon as its key is revoked, and a
+//! lookup that was in flight at that time creates no session; a channel without a service connection can only be used
+//! to set one up.
 
 mod closures;
 mod creation;
-mod door;
+mod handlers;
 mod keys;
 mod owners;
 mod registry;
@@ -33,7 +33,7 @@ use banyan_net::{
     tls::CertificateChannel,
 };
 use closures::MidSessions;
-use door::{BootstrapDoor, MidDoor};
+use handlers::{BootstrapHandler, MidHandler};
 use keys::{Keys, Lookup};
 use owners::DeviceCertificates;
 use registry::{NetworkRegistry, SessionRegistry};
@@ -57,7 +57,7 @@ pub(crate) struct Mid {
 
 /// Parts that exist while the listeners are served.
 struct OpenMid {
-    /// For requests that come by a session, and for those of the listener without protection.
+    /// The services for requests in a session, and for those on the unprotected listener.
     by_session: Arc<CountingService<WebService>>,
     by_address: Arc<CountingService<WebService>>,
     /// `None` if no listener has sessions.
@@ -93,8 +93,8 @@ impl Inbound for Mid {
             nodes: Arc::clone(&self.settings.nodes),
             sessions: Arc::clone(&sessions),
         };
-        let door = |binding: &Arc<CountingService<WebService>>| {
-            Arc::new(MidDoor {
+        let handler = |binding: &Arc<CountingService<WebService>>| {
+            Arc::new(MidHandler {
                 binding: Arc::clone(binding),
                 guard: Arc::clone(&edge.guard),
                 client: edge.client.clone(),
@@ -108,23 +108,23 @@ impl Inbound for Mid {
         };
         if let Some(port) = self.psk.take() {
             let channel = Psk::new(Lookup(Arc::clone(&keys)), PskConfig { legacy: config.legacy_psk })?;
-            edge.serve(port, Arc::new(channel), door(&by_session), tasks);
+            edge.serve(port, Arc::new(channel), handler(&by_session), tasks);
         }
         if let (Some(port), Some(tls)) = (self.tls.take(), self.settings.tls.take()) {
             let channel = CertificateChannel::new(tls, CONNECTION_LABEL, certificates());
-            edge.serve(port, Arc::new(channel), door(&by_session), tasks);
+            edge.serve(port, Arc::new(channel), handler(&by_session), tasks);
         }
         if let Some(port) = self.plain.take() {
-            edge.serve(port, Arc::new(Plain), door(&by_address), tasks);
+            edge.serve(port, Arc::new(Plain), handler(&by_address), tasks);
         }
         if let (Some(port), Some(tls)) = (self.bootstrap.take(), self.settings.bootstrap.take()) {
             let channel = CertificateChannel::new(tls, BOOTSTRAP_LABEL, certificates());
-            let door = BootstrapDoor {
+            let handler = BootstrapHandler {
                 guard: Arc::clone(&edge.guard),
                 client: edge.client.clone(),
                 metrics: Arc::clone(&edge.metrics),
             };
-            edge.serve(port, Arc::new(channel), Arc::new(door), tasks);
+            edge.serve(port, Arc::new(channel), Arc::new(handler), tasks);
         }
         let sessions = config.has_sessions().then(|| Arc::new(MidSessions { sessions, keys }));
         self.open = Some(OpenMid { by_session, by_address, sessions });

@@ -1,4 +1,4 @@
-//! The operator's listener: `/healthz` (the process runs), `/readyz` (it can answer requests), `/metrics`, and the
+//! The admin listener: `/healthz` (the process is running), `/readyz` (it can serve requests), `/metrics`, and the
 //! console, if there is one.
 
 mod console;
@@ -15,7 +15,7 @@ use banyan_http::{Response, Server, ServerConfig, Service, identity::OpenMode};
 use banyan_metrics::{Program, RenderedPage};
 use banyan_net::Peer;
 use bytes::Bytes;
-use console::{OperatorBinding, OperatorDoor};
+use console::{OperatorBinding, OperatorHandler};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use std::sync::{
@@ -25,19 +25,19 @@ use std::sync::{
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The listener `admin`. It stops after all others, so that operators see the end of an edge.
+/// The `admin` listener. It stops after all others, so that operators can observe the shutdown.
 pub(crate) struct Operator {
     settings: banyan_console::Config,
     port: Option<Port>,
     /// People who may sign in to the console; `None` if there is no console.
     people: Option<People>,
-    door: Arc<OperatorDoor>,
+    handler: Arc<OperatorHandler>,
     recorder: Arc<Recorder>,
     stopped: CancellationToken,
 }
 
 impl Operator {
-    /// `stopped`: cancelled when all other listeners have ended.
+    /// Binds the admin port. `stopped` is cancelled when all other listeners have stopped.
     pub(crate) fn bind(
         config: &Config,
         people: Option<People>,
@@ -48,7 +48,7 @@ impl Operator {
             settings: config.console.clone(),
             port,
             people,
-            door: Arc::default(),
+            handler: Arc::default(),
             recorder: Arc::default(),
             stopped,
         })
@@ -68,8 +68,8 @@ impl Inbound for Operator {
     fn serve(&mut self, edge: &EdgeContext, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let Some(port) = self.port.take() else { return Ok(()) };
         let console = self.people.take().map(|people| {
-            let door = Arc::clone(&self.door);
-            Console::new(&self.settings, people, door, edge.client.clone(), Arc::clone(&self.recorder))
+            let handler = Arc::clone(&self.handler);
+            Console::new(&self.settings, people, handler, edge.client.clone(), Arc::clone(&self.recorder))
         });
         let service = Admin {
             client: edge.client.clone(),
@@ -87,7 +87,7 @@ impl Inbound for Operator {
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let binding = cluster.binding(Arc::new(OpenMode { scl: cluster.scl().clone() }));
         let uri = cluster.public_uri.clone();
-        self.door.open(OperatorBinding { binding, uri, open: edge.config.open });
+        self.handler.open(OperatorBinding { binding, uri, open: edge.config.open });
         Vec::new()
     }
 }
@@ -97,13 +97,13 @@ struct Admin {
     metrics: Arc<Metrics>,
     program: Program,
     stop: CancellationToken,
-    /// True once requests are let in.
+    /// True once the edge accepts requests.
     is_open: Arc<AtomicBool>,
-    console: Option<Console<Arc<OperatorDoor>>>,
+    console: Option<Console<Arc<OperatorHandler>>>,
 }
 
 impl Admin {
-    /// Returns the reason why requests cannot be answered at the moment; `None` if they can.
+    /// Returns the reason why the edge cannot serve requests at the moment; `None` if it can.
     fn not_ready(&self) -> Option<String> {
         if self.stop.is_cancelled() {
             return Some("stopping".to_owned());
@@ -113,7 +113,7 @@ impl Admin {
             let what = "no shard map yet, or no stream to any node";
             return Some(if why.is_empty() { what.to_owned() } else { format!("{what}: {why}") });
         }
-        (!self.is_open.load(Ordering::Acquire)).then(|| "requests are not let in: see the log".to_owned())
+        (!self.is_open.load(Ordering::Acquire)).then(|| "not accepting requests; see the log".to_owned())
     }
 
     fn metrics(&self, headers: &HeaderMap) -> Response {
@@ -124,7 +124,7 @@ impl Admin {
         let RenderedPage { content_type, text } = banyan_metrics::write(accept, move |page| {
             page.gauge(
                 "edge_ready",
-                "Whether requests are let in and a node can be asked.",
+                "Whether the edge accepts requests and can reach a node.",
                 u64::from(ready),
             )?;
             metrics.tell(page)?;
@@ -141,11 +141,13 @@ impl Service for Admin {
         if banyan_console::is_at(request.uri().path()) {
             return match &self.console {
                 Some(console) => console.call(request, peer).await,
-                None => page(StatusCode::NOT_FOUND, "there is no console: console.people is not set\n"),
+                None => {
+                    page(StatusCode::NOT_FOUND, "the console is disabled; set console.people to enable it\n")
+                }
             };
         }
         if !matches!(*request.method(), http::Method::GET | http::Method::HEAD) {
-            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
+            let mut response = page(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return response;
         }
@@ -156,7 +158,7 @@ impl Service for Admin {
                 Some(why) => page(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
             },
             "/metrics" => self.metrics(request.headers()),
-            _ => page(StatusCode::NOT_FOUND, "/healthz, /readyz or /metrics\n"),
+            _ => page(StatusCode::NOT_FOUND, "not found; use /healthz, /readyz or /metrics\n"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Maps one HTTP request to a primitive, and its answer to an HTTP response.
+//! Maps an HTTP request to a request primitive, and the response primitive to an HTTP response.
 
 mod expiry;
 mod head;
@@ -37,27 +37,29 @@ use with_body::{ParsedRequest, ReadingsPart};
 /// Configuration of the mapping.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// Names of this SCL: the path of sclBase, and the authorities that stand for it (if empty: all).
+    /// Names of this SCL: the sclBase path and the authorities that refer to it (all authorities if empty).
     pub scl: Scl,
     /// Scheme and authority at which clients reach this SCL, as the operator configured them. Default: none.
     pub public_uri: Option<String>,
     /// Edition of the standard in which documents are written. Default V2.1.1.
     pub edition: Edition,
-    /// Reads a form, the media type of `curl -d`, as what its client typed: a document or a text. Default false: a form is the
-    /// content of a contentInstance, with its media type.
+    /// Treats a form body (the default media type of `curl -d`) as a document or plain text. Default false: a form body
+    /// is stored as the content of a contentInstance, with its media type.
     pub plain_forms: bool,
-    /// Limits for one body; a body above `bytes_max` is answered with 413.
+    /// Limits for one body; a body larger than `bytes_max` is rejected with 413.
     pub limits: Limits,
-    /// Time limit from the header to the end of the body. Default 30 s.
+    /// Timeout from the end of the header to the end of the body. Default 30 s.
     pub body_timeout: Duration,
-    /// Minimum rate of a body in octets per second, checked after the first 5 s; a slower one is answered with 408.
-    /// Default 100; 0 disables it. A body that could end in time at this rate always has the whole `body_timeout`.
+    /// Minimum transfer rate of a body in bytes per second, checked after the first 5 s; a slower body is rejected with 408.
+    /// Default 100; 0 disables the check. A body that is small enough to arrive in time at this rate always gets the
+    /// full `body_timeout`.
     pub body_rate_min: u64,
-    /// Limit of all request bodies in memory, in octets; beyond it requests are answered with 503. Default 256 MiB.
+    /// Maximum total size of all request bodies in memory, in bytes; further requests are rejected with 503. Default
+    /// 256 MiB.
     pub bodies_bytes_max: usize,
-    /// Limits of requests per second; beyond them requests are answered with 429.
+    /// Rate limits in requests per second; requests above a limit are rejected with 429.
     pub rates: PerSecond,
-    /// Time without an event after which a live stream has a comment, which keeps proxies from closing it. Default 15 s.
+    /// Idle time after which a live stream sends a comment, so that proxies do not close it. Default 15 s.
     pub comment_interval: Duration,
 }
 
@@ -94,11 +96,12 @@ pub struct Binding<H, I> {
     unclaimed_hosts: UnclaimedHosts,
 }
 
-/// An answer.
-#[allow(clippy::large_enum_variant, reason = "nearly all are ours")]
-enum Answer {
+/// The result of handling a request.
+#[allow(clippy::large_enum_variant, reason = "nearly all responses are local")]
+enum HandlerOutcome {
     Ours(Exchange),
-    /// A response that is written already: readings, a live stream, or that of the SCL or application to which the request was passed on.
+    /// A finished HTTP response: readings, a live stream, or the response of the SCL or application to which the
+    /// request was forwarded.
     Whole(Response),
 }
 
@@ -121,7 +124,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Passes requests for other SCLs and applications on through `relay`; without it they are answered with NOT_FOUND.
+    /// Forwards requests for other SCLs and applications through `relay`. Without a relay they fail with NOT_FOUND.
     #[must_use]
     pub fn with_relay(self, relay: impl Into<Relay>) -> Binding<H, I> {
         Binding { relay: Some(relay.into()), ..self }
@@ -133,7 +136,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         Binding { reference_point: Some(point), ..self }
     }
 
-    /// Counts the requests that its limits refuse in `refused`.
+    /// Counts requests that are rejected by a limit in `refused`.
     #[must_use]
     pub fn counting(self, refused: Arc<RefusalCounters>) -> Binding<H, I> {
         Binding { refused, ..self }
@@ -155,13 +158,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         &self.config.scl
     }
 
-    /// Shares the limit for bodies in memory with another mapping.
+    /// Shares the memory budget for bodies with another mapping.
     #[must_use]
     pub fn sharing<G, J>(self, with: &Binding<G, J>) -> Binding<H, I> {
         Binding { budget: with.budget.clone(), ..self }
     }
 
-    /// Returns the limit for bodies in memory, for protocols other than HTTP.
+    /// Returns the memory budget for bodies, for use by protocols other than HTTP.
     pub fn budget(&self) -> &Budget {
         &self.budget
     }
@@ -172,16 +175,16 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         body: RequestBody,
         peer: &Peer,
         context: &mut ResponseContext,
-    ) -> Answer {
+    ) -> HandlerOutcome {
         let claims = Claims::from(&head.headers);
         // The rare cases are boxed, because this future is copied several times for each request.
         match self.read(head, &claims, body, peer, context).await {
-            Err(refused) => Answer::Ours((*refused).into()),
+            Err(refused) => HandlerOutcome::Ours((*refused).into()),
             Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => {
                 Box::pin(async {
                     match self.handler.route_with_alternatives(uri).await {
-                        Ok(hop) => self.pass_on(&hop, head, body.as_ref(), &entity, &via).await,
-                        Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                        Ok(hop) => self.forward(&hop, head, body.as_ref(), &entity, &via).await,
+                        Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
                     }
                 })
                 .await
@@ -189,27 +192,27 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             Ok(ParsedRequest::Held { request, delay, body: _share }) => {
                 let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
                 let held = self.held_connections.answer(&self.handler, request, delay, peer);
-                Answer::Ours(Box::pin(self.while_valid(watch, context, held)).await)
+                HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, held)).await)
             }
             Ok(ParsedRequest::Ours { request, body, readings }) => {
-                let answer = match readings {
+                let reply = match readings {
                     Some(readings) => {
-                        Box::pin(self.answer_readings(request, readings, head, peer, context)).await
+                        Box::pin(self.handle_readings(request, readings, head, peer, context)).await
                     }
                     None if channel::polled_at(&request.target).is_some() => {
                         let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
                         let poll = self.handler.exchange(request, peer);
-                        Answer::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
+                        HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
                     }
-                    None => Answer::Ours(self.handler.exchange(request, peer).await),
+                    None => HandlerOutcome::Ours(self.handler.exchange(request, peer).await),
                 };
-                match answer {
-                    Answer::Ours(Exchange {
+                match reply {
+                    HandlerOutcome::Ours(Exchange {
                         response: ResponsePrimitive { retarget: Some(uri), .. },
                         ..
                     }) => Box::pin(self.retarget(uri, head, body.as_ref(), peer)).await,
-                    Answer::Ours(Exchange { response, handed, rest: Some(pages) }) => {
-                        Answer::Ours(match Box::pin(self.watch_request(head, peer)).await {
+                    HandlerOutcome::Ours(Exchange { response, handed, rest: Some(pages) }) => {
+                        HandlerOutcome::Ours(match Box::pin(self.watch_request(head, peer)).await {
                             Ok(watch) => {
                                 let rest = Some(Pages::new(expiry::until_ended(pages, watch)));
                                 Exchange { response, handed, rest }
@@ -217,20 +220,20 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                             Err(refusal) => ResponsePrimitive::from(refusal).into(),
                         })
                     }
-                    answer => answer,
+                    reply => reply,
                 }
             }
         }
     }
 
-    async fn answer_readings(
+    async fn handle_readings(
         &self,
         request: RequestPrimitive,
         readings: ReadingsPart,
         head: &Parts,
         peer: &Peer,
         context: &mut ResponseContext,
-    ) -> Answer {
+    ) -> HandlerOutcome {
         match readings {
             ReadingsPart::Selected { selection, format } => {
                 let container = request.target.parent().unwrap_or_default();
@@ -242,12 +245,14 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 Ok(watch) => {
                                     lines.rest = Some(LineStream::new(expiry::until_ended(rest, watch)))
                                 }
-                                Err(refusal) => return Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                                Err(refusal) => {
+                                    return HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into());
+                                }
                             }
                         }
-                        Answer::Whole(readings::response(lines, writer, &container, head, context))
+                        HandlerOutcome::Whole(readings::response(lines, writer, &container, head, context))
                     }
-                    Err(answer) => Answer::Ours(answer.into()),
+                    Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
             ReadingsPart::Live(selection) => {
@@ -261,14 +266,16 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 };
                 let interval = self.config.comment_interval;
                 match self.handler.watch(request, selection).await {
-                    Ok(events) => Answer::Whole(events::response(events, requester, interval, context)),
-                    Err(answer) => Answer::Ours(answer.into()),
+                    Ok(events) => {
+                        HandlerOutcome::Whole(events::response(events, requester, interval, context))
+                    }
+                    Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
             ReadingsPart::New(batch) => {
                 context.prefer_json();
                 let Exchange { response, .. } = self.handler.exchange(request, peer).await;
-                Answer::Ours(match batch {
+                HandlerOutcome::Ours(match batch {
                     Some(batch) => readings::receipt(response, &batch).into(),
                     None => response.into(),
                 })
@@ -276,47 +283,54 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
     }
 
-    /// Passes a request on to the address that the tree has named.
-    async fn retarget(&self, uri: String, head: &Parts, body: Option<&BufferedBody>, peer: &Peer) -> Answer {
+    /// Forwards a request to the address that the tree returned.
+    async fn retarget(
+        &self,
+        uri: String,
+        head: &Parts,
+        body: Option<&BufferedBody>,
+        peer: &Peer,
+    ) -> HandlerOutcome {
         let next = async {
             let hop = if uri.starts_with('/') {
                 self.handler.route_with_alternatives(uri).await?
             } else {
                 (Hop { uri, host: None, channel: None }, Vec::new())
             };
-            // Determined again instead of kept, because hardly any request is passed on.
+            // The entity and the Via list are recomputed here instead of stored with every request, because very few
+            // requests are forwarded.
             let claims = Claims::from(&head.headers);
             let entity = self.requesting_entity(peer, &claims).await?;
             Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))
         };
         match next.await {
-            Ok((hop, entity, via)) => self.pass_on(&hop, head, body, &entity, &via).await,
-            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+            Ok((hop, entity, via)) => self.forward(&hop, head, body, &entity, &via).await,
+            Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
 
-    async fn pass_on(
+    async fn forward(
         &self,
         (hop, alternatives): &(Hop, Vec<String>),
         head: &Parts,
         body: Option<&BufferedBody>,
         entity: &Entity,
         via: &[String],
-    ) -> Answer {
+    ) -> HandlerOutcome {
         let Some(relay) = &self.relay else {
-            return Answer::Ours(ResponsePrimitive::from(Refusal::not_found()).into());
+            return HandlerOutcome::Ours(ResponsePrimitive::from(Refusal::not_found()).into());
         };
         let bytes = body.map(|body| body.bytes.clone()).unwrap_or_default();
         if let Some(channel) = &hop.channel {
             let request = RelayRequest { head, bytes, entity: &entity.0, via };
             return match self.send_through_channel(relay, hop, channel, request).await {
-                Ok(response) => Answer::Whole(response),
-                Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+                Ok(response) => HandlerOutcome::Whole(response),
+                Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
             };
         }
-        match relay.pass_on(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
-            Ok(response) => Answer::Whole(response),
-            Err(refusal) => Answer::Ours(ResponsePrimitive::from(refusal).into()),
+        match relay.forward(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
+            Ok(response) => HandlerOutcome::Whole(response),
+            Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
 
@@ -343,13 +357,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let answer_at = self.config.scl.address(&channel.child(channel::ANSWER));
         let id = self.handler.correlation_id();
         let message = relay.channel_request(hop, method, request, &answer_at, &id)?;
-        let answer = self.handler.through(channel.clone(), message, id).await?;
-        Ok(response_for_requester(channel_response(&answer)))
+        let response = self.handler.through(channel.clone(), message, id).await?;
+        Ok(response_for_requester(channel_response(&response)))
     }
 
-    /// Turns the HTTP request into a primitive, or into the refusal of a malformed one, in three steps. The body is
-    /// read only after the second, so that a request refused before takes no memory for it. The body's share of the
-    /// budget is held as long as the primitive may be in memory.
+    /// Converts the HTTP request to a primitive in three steps, or rejects it. The body is read only after the second
+    /// step, so a request that is rejected earlier uses no memory for it. The body's share of the budget is held as
+    /// long as the primitive may be in memory.
     async fn read(
         &self,
         head: &Parts,
@@ -364,26 +378,26 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let body = if has_body { Some(self.read_body(head, body).await?) } else { None };
         let typed = body.as_ref().filter(|_| self.config.plain_forms);
         if let Some(typed) = typed.and_then(|body| intake::typed_format(&head.headers, &body.bytes)) {
-            // Like the answer to a document that came with its media type.
+            // Negotiate the format as if the document had been sent with its proper media type.
             context.format = context.accept.choose(typed).unwrap_or(context.format);
         }
         self.with_body(head, claims, request, body, context.format)
     }
 
-    fn rules(&self) -> intake::Rules<'_> {
-        intake::Rules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
+    fn rules(&self) -> intake::DecodeRules<'_> {
+        intake::DecodeRules { limits: &self.config.limits, plain_forms: self.config.plain_forms }
     }
 
-    /// Reads the body of a request within the limits, also for another protocol at the same port.
+    /// Reads a request body within the limits. Other protocols on the same port also use this method.
     ///
     /// # Errors
-    /// It is too large or too slow, or there is no room for it now.
+    /// The body is too large or too slow, or the memory budget for bodies is exhausted.
     pub async fn read_body(
         &self,
         head: &Parts,
         body: RequestBody,
     ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
-        let bounds = intake::Bounds {
+        let bounds = intake::BodyLimits {
             bytes_max: self.config.limits.bytes_max,
             timeout: self.config.body_timeout,
             rate_min: self.config.body_rate_min,
@@ -407,7 +421,7 @@ impl<H: Handler, I: Identity> Service for Binding<H, I> {
 }
 
 impl<H: Handler, I: Identity> Binding<H, I> {
-    /// Answers a request, also one that was translated from another protocol.
+    /// Handles a request, which may have been translated from another protocol.
     pub async fn respond(&self, request: Request<RequestBody>, peer: &Peer) -> Response {
         let (head, body) = request.into_parts();
         let mut context = ResponseContext {
@@ -416,16 +430,20 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             challenge: self.identity.challenge(),
             ..ResponseContext::new(&head.method, &head.headers)
         };
-        let Exchange { response: mut answer, handed: on_sent, rest } =
+        let Exchange { response: mut reply, handed: on_sent, rest } =
             match self.answer(&head, body, peer, &mut context).await {
-                Answer::Ours(exchange) => exchange,
-                Answer::Whole(response) => return response,
+                HandlerOutcome::Ours(exchange) => exchange,
+                HandlerOutcome::Whole(response) => return response,
             };
-        if answer.next.is_some() && rest.is_none() {
-            // A list that ends early must not look complete.
-            answer = Refusal::new(StatusCode::InternalServerError, "a listing has no end").into();
+        if reply.next.is_some() && rest.is_none() {
+            // A truncated list must not look complete.
+            reply = Refusal::new(
+                StatusCode::InternalServerError,
+                "the remaining pages of the listing are missing",
+            )
+            .into();
         }
-        let mut response = response::write(answer, rest, &context);
+        let mut response = response::write(reply, rest, &context);
         match on_sent {
             Some(on_sent) if response.status() == http::StatusCode::OK => {
                 response.body_mut().confirm(on_sent)

@@ -1,6 +1,5 @@
-//! Passes requests on to the application or SCL that they are for, and returns its answer
-//! (docs/standard/procedures.md 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL
-//! adds itself to `Via`.
+//! Forwards requests to the application or SCL that they are for, and returns the response (docs/standard/procedures.md
+//! 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL adds itself to `Via`.
 
 use crate::{
     Client, Response, SendError,
@@ -16,16 +15,16 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header, request::Pa
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-/// Passes requests on.
+/// Forwards requests.
 #[derive(Clone, Debug)]
 pub struct Relay {
     /// Sends the requests.
     pub client: Client,
     /// Identity of this SCL in the requests.
     pub caller: Caller,
-    /// Time limit for an answer.
+    /// Timeout for a response.
     pub timeout: Duration,
-    /// Limits the number of requests under way; further ones are answered with SERVICE_UNAVAILABLE.
+    /// Limits the number of in-flight requests; further requests are rejected with SERVICE_UNAVAILABLE.
     pub room: Arc<Semaphore>,
 }
 
@@ -36,11 +35,11 @@ pub struct Hop {
     pub uri: String,
     /// Authority for the Host header, if it differs from that of `uri` (a point of contact).
     pub host: Option<String>,
-    /// The communicationChannel through which the request travels to `uri`, if its SCL cannot be called.
+    /// The communicationChannel through which the request is sent to `uri`, if the SCL cannot be reached directly.
     pub channel: Option<Path>,
 }
 
-/// A request that may be passed on.
+/// A request to forward.
 pub(super) struct RelayRequest<'a> {
     pub(super) head: &'a Parts,
     pub(super) bytes: Bytes,
@@ -49,7 +48,7 @@ pub(super) struct RelayRequest<'a> {
 }
 
 /// Request headers that matter to the final recipient.
-const ONWARD: [HeaderName; 12] = [
+const FORWARDED_REQUEST_HEADERS: [HeaderName; 12] = [
     header::CONTENT_TYPE,
     header::ACCEPT,
     header::IF_MATCH,
@@ -65,7 +64,7 @@ const ONWARD: [HeaderName; 12] = [
 ];
 
 /// Response headers that matter to the requester.
-const BACK: [HeaderName; 11] = [
+const FORWARDED_RESPONSE_HEADERS: [HeaderName; 11] = [
     header::CONTENT_TYPE,
     header::CONTENT_ENCODING,
     header::CONTENT_LANGUAGE,
@@ -80,19 +79,22 @@ const BACK: [HeaderName; 11] = [
 ];
 
 impl Relay {
-    /// Passes a request on and returns the unchanged answer; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT if it was
-    /// not in time. `alternatives`: see [`Client::send_to_any`].
-    pub(super) async fn pass_on(
+    /// Forwards a request and returns the unchanged response; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT after a
+    /// timeout. `alternatives`: see [`Client::send_to_any`].
+    pub(super) async fn forward(
         &self,
         hop: &Hop,
         alternatives: &[String],
         original: RelayRequest<'_>,
     ) -> Result<Response, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
-            return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many requests are passed on"));
+            return Err(Refusal::new(
+                StatusCode::ServiceUnavailable,
+                "too many requests are being forwarded; retry later",
+            ));
         };
         let request = self.request(hop, original)?;
-        let answer =
+        let response =
             self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
                 let status = match &failure {
                     SendError::Timeout { .. } => StatusCode::GatewayTimeout,
@@ -100,11 +102,11 @@ impl Relay {
                 };
                 Refusal::new(status, failure.to_string())
             })?;
-        Ok(response_for_requester(answer))
+        Ok(response_for_requester(response))
     }
 
-    /// Returns the requestNotify for a request that travels through a channel. `answer_at` is the path to which the
-    /// answer is posted.
+    /// Returns the requestNotify for a request that is sent through a channel. `answer_at` is the path to which the
+    /// response is posted.
     pub(super) fn channel_request(
         &self,
         hop: &Hop,
@@ -135,13 +137,13 @@ impl Relay {
         let mut request = Request::new(original.bytes);
         *request.method_mut() = original.head.method.clone();
         *request.uri_mut() = uri.parse::<Uri>().map_err(|error| impossible(&error))?;
-        copy(&ONWARD, &original.head.headers, request.headers_mut());
+        copy(&FORWARDED_REQUEST_HEADERS, &original.head.headers, request.headers_mut());
         events::refuse(request.headers_mut());
-        // Some servers wait for a body, or refuse, if a POST does not declare that it has none.
+        // Some servers wait for a body, or reject the request, if a POST does not declare that it has none.
         if request.body().is_empty() && matches!(*request.method(), http::Method::POST | http::Method::PUT) {
             request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
-        self.caller.introduce(original.entity, original.via, request.headers_mut())?;
+        self.caller.add_from_and_via(original.entity, original.via, request.headers_mut())?;
         if let Some(host) = &hop.host {
             let host = HeaderValue::from_str(host).map_err(|error| impossible(&error))?;
             request.headers_mut().insert(header::HOST, host);
@@ -150,12 +152,12 @@ impl Relay {
     }
 }
 
-/// Returns an answer in the form for the requester.
-pub(super) fn response_for_requester(answer: http::Response<Bytes>) -> Response {
-    let (head, bytes) = answer.into_parts();
+/// Converts the next hop's response to the response for the requester.
+pub(super) fn response_for_requester(reply: http::Response<Bytes>) -> Response {
+    let (head, bytes) = reply.into_parts();
     let mut response = Response::new(bytes.into());
     *response.status_mut() = head.status;
-    copy(&BACK, &head.headers, response.headers_mut());
+    copy(&FORWARDED_RESPONSE_HEADERS, &head.headers, response.headers_mut());
     sandbox(response.headers_mut());
     if head.status == http::StatusCode::UNAUTHORIZED && !head.headers.contains_key(header::WWW_AUTHENTICATE) {
         challenge(None, response.headers_mut());

@@ -1,31 +1,32 @@
-//! The text of a message, in the character set that its device writes.
+//! Decodes a message from the character set that its device uses.
 //!
-//! Most devices write UTF-8. Older ones write ISO-8859-1 and name it in the content type, in the XML declaration, or nowhere.
+//! Most devices send UTF-8. Older ones send ISO-8859-1 and declare it in the content type, in the XML declaration, or
+//! not at all.
 
 use std::borrow::Cow;
 
-/// Characters of Windows-1252 at 0x80 to 0x9F, where ISO-8859-1 has controls that nobody writes.
+/// The Windows-1252 characters at 0x80 to 0x9F, where ISO-8859-1 has unused control characters.
 const WINDOWS: [char; 32] = [
     '\u{20ac}', '\u{81}', '\u{201a}', '\u{192}', '\u{201e}', '\u{2026}', '\u{2020}', '\u{2021}', '\u{2c6}',
     '\u{2030}', '\u{160}', '\u{2039}', '\u{152}', '\u{8d}', '\u{17d}', '\u{8f}', '\u{90}', '\u{2018}',
     '\u{2019}', '\u{201c}', '\u{201d}', '\u{2022}', '\u{2013}', '\u{2014}', '\u{2dc}', '\u{2122}', '\u{161}',
     '\u{203a}', '\u{153}', '\u{9d}', '\u{17e}', '\u{178}',
 ];
-/// Octets at the beginning of a document in which its declaration stands.
+/// Number of leading bytes that are searched for the XML declaration.
 const DECLARATION_MAX: usize = 200;
 
-/// Returns the text of a message. `content_type`: that of the request; it counts more than the message's own declaration.
-pub fn decoded<'a>(content_type: &str, octets: &'a [u8]) -> Cow<'a, str> {
-    let beginning = String::from_utf8_lossy(&octets[..octets.len().min(DECLARATION_MAX)]);
+/// Decodes a message. The charset in the request's `content_type` overrides the XML declaration.
+pub fn decoded<'a>(content_type: &str, bytes: &'a [u8]) -> Cow<'a, str> {
+    let beginning = String::from_utf8_lossy(&bytes[..bytes.len().min(DECLARATION_MAX)]);
     let declaration = beginning.trim_start().strip_prefix("<?xml").and_then(|rest| rest.split_once("?>"));
     let encoding = attribute_value(content_type, "charset")
         .or_else(|| declaration.and_then(|(declaration, _)| attribute_value(declaration, "encoding")));
-    match (encoding, std::str::from_utf8(octets)) {
-        (Some(name), _) if is_latin(&name) => latin(octets),
+    match (encoding, std::str::from_utf8(bytes)) {
+        (Some(name), _) if is_latin(&name) => latin(bytes),
         (_, Ok(text)) => Cow::Borrowed(text),
-        // A character that the device has cut off does not change the others.
-        (Some(_), Err(_)) => String::from_utf8_lossy(octets),
-        (None, Err(_)) => latin(octets),
+        // A truncated character must not change how the rest is decoded.
+        (Some(_), Err(_)) => String::from_utf8_lossy(bytes),
+        (None, Err(_)) => latin(bytes),
     }
 }
 
@@ -45,12 +46,12 @@ fn is_latin(name: &str) -> bool {
     )
 }
 
-fn latin(octets: &[u8]) -> Cow<'static, str> {
-    let character = |octet: &u8| match octet {
-        0x80..=0x9f => WINDOWS[usize::from(octet - 0x80)],
-        octet => char::from(*octet),
+fn latin(bytes: &[u8]) -> Cow<'static, str> {
+    let character = |byte: &u8| match byte {
+        0x80..=0x9f => WINDOWS[usize::from(byte - 0x80)],
+        byte => char::from(*byte),
     };
-    Cow::Owned(octets.iter().map(character).collect())
+    Cow::Owned(bytes.iter().map(character).collect())
 }
 
 #[cfg(test)]
@@ -62,7 +63,7 @@ mod tests {
         let latin = b"<a>Gr\xf6\xdfe</a>";
         let declared =
             |name: &str| [format!("<?xml version='1.0' encoding='{name}'?>").as_bytes(), latin].concat();
-        for (content_type, octets) in [
+        for (content_type, bytes) in [
             ("text/xml; charset=ISO-8859-1", latin.to_vec()),
             ("text/xml; charset=\"iso-8859-1\"", latin.to_vec()),
             ("text/xml", declared("ISO-8859-1")),
@@ -70,7 +71,7 @@ mod tests {
             ("text/xml; charset=utf-8", "<a>Größe</a>".as_bytes().to_vec()),
             ("", "<a>Größe</a>".as_bytes().to_vec()),
         ] {
-            let text = decoded(content_type, &octets);
+            let text = decoded(content_type, &bytes);
             assert!(text.ends_with("<a>Größe</a>"), "{content_type}: {text}");
         }
         assert_eq!(decoded("text/xml; charset=utf-8", b"\xc3\xb6\xc3"), "ö\u{fffd}", "one that was cut off");

@@ -1,15 +1,16 @@
-//! The resource tree as oneM2M has it, at the same port (docs/decisions/0077 and 0080).
+//! The oneM2M view of the resource tree, served on the same port as ETSI M2M (docs/decisions/0077 and 0080).
 //!
-//! A request becomes a [`Call`]. Most calls are one request to the cluster, whose answer `result` writes in the words of oneM2M.
+//! A request becomes a [`Call`]. Most calls make one request to the cluster, and `result` translates its response to
+//! oneM2M.
 
 mod address;
 mod answer;
 mod api;
 mod descendants;
 mod head;
-mod later;
 mod members;
 mod names;
+mod non_blocking;
 mod notify;
 mod originator;
 mod parameters;
@@ -23,7 +24,7 @@ pub use api::OneM2mApi;
 
 use crate::{config, metrics::OneM2mCounters};
 use address::Address;
-use answer::{Answer, Code};
+use answer::{Code, OneM2mResponse};
 use banyan_codec::onem2m::Dialect;
 use banyan_edge_core::{
     cluster::Forwarder,
@@ -42,24 +43,24 @@ use parameters::{Operation, Parameters};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Limit of requests that wait for the answer of a notification's target at once.
-const CALLING_MAX: usize = 1_024;
+/// Maximum number of concurrent requests that wait for a response from a notification target.
+const OUTBOUND_REQUESTS_MAX: usize = 1_024;
 
-/// The tree in the words of oneM2M.
+/// The CSE, which presents the resource tree in oneM2M terms.
 struct Cse {
     names: CseNames,
     /// The name of the service provider, without its slashes.
     provider: String,
     scl: Scl,
-    /// Scheme and authority at which others reach it.
+    /// Scheme and authority at which clients reach this CSE.
     public_uri: String,
     forwarder: Forwarder,
     counters: Arc<OneM2mCounters>,
-    /// Client for the targets of notifications.
+    /// HTTP client for notification targets.
     contacts: Client,
     calling: Arc<Semaphore>,
     root_names: RootNames,
-    /// True if originators have to prove who they are.
+    /// True if originators must authenticate.
     demands_proof: bool,
     /// True if an originator without any permission on a resource must not learn that it exists.
     hides_resources: bool,
@@ -69,7 +70,7 @@ struct Cse {
     is_without_rights: bool,
 }
 
-/// One request.
+/// A oneM2M request that is being processed.
 struct Call {
     cse: Arc<Cse>,
     parameters: Parameters,
@@ -88,7 +89,7 @@ impl Cse {
             counters,
             forwarder: cluster.forwarder().clone(),
             contacts: cluster.contacts.clone(),
-            calling: Arc::new(Semaphore::new(CALLING_MAX)),
+            calling: Arc::new(Semaphore::new(OUTBOUND_REQUESTS_MAX)),
             root_names: RootNames::default(),
             demands_proof,
             hides_resources: demands_proof && !settings.reveal_resources,
@@ -97,8 +98,9 @@ impl Cse {
         }
     }
 
-    /// Returns true for a request of oneM2M: by its headers, or by an address that ETSI M2M does not have.
-    fn is_meant<B>(&self, request: &Request<B>) -> bool {
+    /// Returns true for a oneM2M request, which is recognized by its headers or by an address that ETSI M2M does not
+    /// have.
+    fn is_onem2m_request<B>(&self, request: &Request<B>) -> bool {
         let path = request.uri().path();
         let is_below_scl_base =
             path.strip_prefix(&self.scl.base).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -110,7 +112,7 @@ impl Cse {
                 || ["~", "_", "-", self.names.name.as_str()].contains(&first))
     }
 
-    /// Answers a request, within the limits of the binding for ETSI M2M.
+    /// Handles a request, subject to the same limits as the ETSI M2M binding.
     async fn respond(
         self: &Arc<Cse>,
         binding: &EdgeBinding,
@@ -118,9 +120,9 @@ impl Cse {
         peer: &Peer,
     ) -> Response {
         let (parts, body) = request.into_parts();
-        let answer = self.answer(binding, &parts, body, peer).await.unwrap_or_else(|refusal| refusal);
-        self.counters.count(answer.code.number);
-        answer.into_response(&parts.headers)
+        let response = self.answer(binding, &parts, body, peer).await.unwrap_or_else(|refusal| refusal);
+        self.counters.count(response.code.number);
+        response.into_response(&parts.headers)
     }
 
     async fn answer(
@@ -129,13 +131,13 @@ impl Cse {
         parts: &Parts,
         body: RequestBody,
         peer: &Peer,
-    ) -> Result<Answer, Answer> {
-        binding.count_source(peer).map_err(|refusal| Answer::over_rate(*refusal))?;
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
+        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
         let mut parameters = Parameters::new(Head::read(parts, &self.names)?)?;
         let address = self.address(&parameters.head.to)?;
         if address.is_cse_base() && parameters.is_plain_retrieve() {
-            // Everybody may read it: clients look there first.
-            return Ok(Answer::ok(
+            // CSEBase is readable by everyone, because clients retrieve it first.
+            return Ok(OneM2mResponse::ok(
                 parameters.selected("m2m:cb".to_owned(), self.attributes(parameters.is_old)),
             ));
         }
@@ -143,27 +145,31 @@ impl Cse {
         parameters.head.from.clone_from(&originator.id);
         binding
             .count_entity(parts, peer, &originator.entity)
-            .map_err(|refusal| Answer::over_rate(*refusal))?;
+            .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
         self.check_feature()?;
-        // The body counts towards the limit of all bodies until the answer is there.
+        // The body counts toward the limit on all request bodies until the response is ready.
         let body = match parameters.head.operation {
             Operation::Retrieve | Operation::Delete => None,
-            _ => Some(binding.read_body(parts, body).await.map_err(|refusal| Answer::from(*refusal))?),
+            _ => {
+                Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?)
+            }
         };
         let bytes = body.as_ref().map(|body| body.bytes.clone()).unwrap_or_default();
         Call { cse: Arc::clone(self), parameters, originator, body: bytes }.answer(address).await
     }
 
-    /// Refuses requests while a node may not know oneM2M: it would take them for those of ETSI M2M.
-    fn check_feature(&self) -> Result<(), Answer> {
+    /// Rejects requests until every node supports oneM2M, because an older node would treat them as ETSI M2M requests.
+    fn check_feature(&self) -> Result<(), OneM2mResponse> {
         let map = self.forwarder.client.map();
         if map.borrow().as_ref().is_some_and(|map| Feature::OneM2m.is_in(&map.features)) {
             return Ok(());
         }
-        Err(Answer::busy("oneM2M begins when the upgrade of the cluster is finished (docs/upgrade.md)"))
+        Err(OneM2mResponse::busy(
+            "oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)",
+        ))
     }
 
-    fn address(&self, text: &str) -> Result<Address, Answer> {
+    fn address(&self, text: &str) -> Result<Address, OneM2mResponse> {
         Address::parse(&self.names, &self.provider, text)
     }
 
@@ -173,7 +179,7 @@ impl Cse {
 }
 
 impl Call {
-    async fn answer(self, address: Address) -> Result<Answer, Answer> {
+    async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
         if let Some(id) = &address.request {
             return self.state_of_request(id).await;
@@ -185,7 +191,7 @@ impl Call {
             Operation::Retrieve => self.retrieve(&address).await,
             Operation::Create => self.create(address).await,
             Operation::Update | Operation::Delete if address.is_cse_base() => {
-                Err(Answer::refusal(Code::NOT_ALLOWED, "CSEBase is neither changed nor deleted"))
+                Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, "CSEBase cannot be updated or deleted"))
             }
             Operation::Update => self.update(address).await,
             Operation::Delete => self.delete(&address).await,

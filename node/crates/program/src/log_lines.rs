@@ -1,4 +1,4 @@
-//! The log of a program: each event is one line, even if it contains text from a peer.
+//! Log output in which each event is one line, even if it contains text from a peer.
 //!
 //! The subscriber passes one event at a time, with a line feed at its end only. Control characters before it, including
 //! ESC, are written as Rust escapes, so that a peer can neither forge log lines nor send control sequences to an
@@ -25,8 +25,8 @@ pub fn stderr() -> Lines<io::Stderr> {
     Lines(io::stderr())
 }
 
-fn is_plain(octet: u8) -> bool {
-    !octet.is_ascii_control() || octet == b'\t'
+fn is_plain(byte: u8) -> bool {
+    !byte.is_ascii_control() || byte == b'\t'
 }
 
 impl<W: Write> Write for Lines<W> {
@@ -63,9 +63,9 @@ mod tests {
     struct Kept(Arc<Mutex<Vec<u8>>>);
 
     impl Write for Kept {
-        fn write(&mut self, octets: &[u8]) -> io::Result<usize> {
-            self.0.lock().extend_from_slice(octets);
-            Ok(octets.len())
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().extend_from_slice(bytes);
+            Ok(bytes.len())
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_peer_sent_begins_no_line() {
+    fn text_from_a_peer_cannot_forge_a_log_line() {
         let kept = Kept::default();
         let writer = kept.clone();
         let log =

@@ -50,7 +50,7 @@ impl Server {
             Body::Sleep(sleep) => {
                 let leader = connection.peer;
                 let hibernation = self.hibernation.clone();
-                // A WAKE that follows may overtake the task.
+                // Read the wake count now, because a later wake request may be handled before the spawned task runs.
                 let wakes = hibernation.wakes();
                 self.answer(connection, correlation, async move {
                     hibernation.applied(sleep.last).await;
@@ -66,7 +66,11 @@ impl Server {
             Body::Vote(vote) => {
                 self.hibernation.wake(WakeReason::Used);
                 if self.shared.is_silent() && !vote.transfer {
-                    self.refuse(connection, correlation, "just started: an older lease may hold");
+                    self.refuse(
+                        connection,
+                        correlation,
+                        "the replica has just started or woken, and an earlier lease may still be valid",
+                    );
                     return;
                 }
                 let last = self.raft.metrics().borrow_watched().last_log_index;
@@ -74,7 +78,7 @@ impl Server {
                     self.refuse(
                         connection,
                         correlation,
-                        "began anew: the log does not reach the last members",
+                        "the replica was re-created, and its log has not reached the last membership change",
                     );
                     return;
                 }
@@ -110,18 +114,18 @@ impl Server {
             | Body::VoteReply(_)
             | Body::SnapshotReply(_)
             | Body::TransferReply(_)
-            | Body::Refused(_) => self.refuse(connection, correlation, "an answer is not a request"),
-            Body::Sleeping(_) => self.refuse(connection, correlation, "a question to a node, not to a group"),
+            | Body::Refused(_) => self.refuse(connection, correlation, "expected a request, got a response"),
+            Body::Sleeping(_) => self.refuse(connection, correlation, "the query is for a node, not a group"),
         }
     }
 
-    /// Closes the streams of a link that has ended.
-    pub(crate) fn link_ended(&self, connection: u64) {
+    /// Closes the streams of a closed link.
+    pub(crate) fn link_closed(&self, connection: u64) {
         self.streams.lock().retain(|(link, _), _| *link != connection);
     }
 
     fn append(&self, connection: &Arc<Connection>, correlation: u64, append: v1::AppendRequest) {
-        self.shared.see_leader(Duration::ZERO);
+        self.shared.record_leader_contact(Duration::ZERO);
         let unary = append.unary;
         let stream = append.stream;
         let request = match wire::append_from(append) {
@@ -162,7 +166,7 @@ impl Server {
         self.raft.metrics().borrow_watched().current_term == request.vote.leader_id.term
     }
 
-    /// Starts a task that passes one append stream to openraft and sends the answers back in order.
+    /// Starts a task that passes one append stream to openraft and sends the responses back in order.
     fn open(&self, connection: &Arc<Connection>, stream: u64) -> mpsc::Sender<Append> {
         let (sender, receiver) = mpsc::channel::<Append>(2 * APPENDS_IN_FLIGHT);
         let raft = self.raft.clone();
@@ -180,8 +184,8 @@ impl Server {
                     Some((request, receiver))
                 }
             });
-            let mut answers = std::pin::pin!(raft.stream_append(input));
-            while let Some(answer) = answers.next().await {
+            let mut responses = std::pin::pin!(raft.stream_append(input));
+            while let Some(answer) = responses.next().await {
                 let correlation = correlations.lock().pop_front();
                 let Some(correlation) = correlation else { break };
                 let body = match answer {

@@ -1,5 +1,5 @@
-//! A store in memory for simulations. Its disk loses unsynced data in a power cut, and the work of its threads is done
-//! by [`StoreDriver`] when the simulation says so.
+//! An in-memory store for simulations. Its disk loses unsynced data in a power cut, and [`StoreDriver`] does the work
+//! of its threads when the simulation calls it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use parking_lot::Mutex;
 use crate::engine::StateEngine;
 pub use crate::engine::double::SimulatedDisk;
 use crate::header::Header;
-use crate::log::Writer;
+use crate::log::LogWriter;
 use crate::state;
 use crate::store::StoreContext;
 use crate::{Config, Fatal, OpenError, Store};
 
-/// Identity of every simulated folder.
+/// Identity of every simulated data directory.
 const IDENTITY: u64 = 1;
 
-/// Opens the data on `disk`, or creates a new store if there is none. `dir` is a real folder for snapshots that are
+/// Opens the data on `disk`, or creates a new store if there is none. `dir` is a real directory for snapshots that are
 /// being transferred.
 ///
-/// Nothing is written unless [`StoreDriver`] is told to; only [`crate::GroupState::make_durable`] writes by itself.
+/// Nothing is written until [`StoreDriver`] is called; only [`crate::GroupState::make_durable`] writes by itself.
 ///
 /// # Errors
 /// [`OpenError`].
@@ -28,14 +28,14 @@ pub fn open(dir: &Path, disk: &SimulatedDisk, config: Config) -> Result<(Store, 
     let engine = Arc::new(disk.clone());
     let header = Header { ready: !disk.is_new(), identity: IDENTITY };
     let shared = Store::load(dir, None, header, engine.clone(), engine, config)?;
-    let writer = Mutex::new(Writer::new(shared.config.log_cache_bytes_max));
+    let writer = Mutex::new(LogWriter::new(shared.config.log_cache_bytes_max));
     Ok((Store::without_threads(shared.clone()), StoreDriver { shared, writer }))
 }
 
 /// Does the work of a store's threads.
 pub struct StoreDriver {
     shared: Arc<StoreContext>,
-    writer: Mutex<Writer>,
+    writer: Mutex<LogWriter>,
 }
 
 impl StoreDriver {
@@ -52,7 +52,7 @@ impl StoreDriver {
         }
     }
 
-    /// Writes and syncs the present state.
+    /// Writes and syncs the current state.
     ///
     /// # Errors
     /// [`Fatal`].

@@ -21,7 +21,7 @@ use crate::engine::{Change, EngineError, StateEngine};
 use crate::state::{Capture, Overlay};
 use crate::store::StoreContext;
 use crate::{DiskReserve, Fatal, GroupState, KeyRange, ReadView, SnapshotError};
-use file::{Reader, Writer, failed};
+use file::{Reader, SnapshotFileWriter, failed};
 use marker::{Marker, file_path};
 
 /// Limits for reading in one view, so that commits do not wait long.
@@ -35,13 +35,13 @@ const PASSES: u32 = 3;
 /// Keys that an import removes in one write.
 const CLEAR_KEYS: usize = 1_024;
 
-/// A copy that is ready to be written.
+/// A prepared snapshot, ready to be written.
 pub struct Export {
     state: GroupState,
     ranges: Vec<KeyRange>,
 }
 
-/// The size of a copy.
+/// The size of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExportSize {
     /// Number of changes in the file; a key that changed during the copy occurs more than once.
@@ -55,9 +55,10 @@ impl Export {
         Export { state, ranges }
     }
 
-    /// Writes the copy to `file`, replacing it, while writes to the group continue; the copy is the state at the very
-    /// end. `at_end` gets a view of exactly that state: read the applied log id there. Blocks until the copy is
-    /// finished, and before that while other exports use all permits. The file is not synced.
+    /// Writes the snapshot to `file`, replacing it, while writes to the group continue. The snapshot reflects the state
+    /// at the end of the export. `at_end` gets a view of exactly that state, from which to read the applied log id.
+    /// Blocks until the export is finished, including the wait for a permit while other exports run. The file is not
+    /// synced.
     ///
     /// # Errors
     /// [`SnapshotError`]; the caller should remove the file then.
@@ -78,7 +79,7 @@ impl Export {
             dirty_max,
         };
         for _ in 0..PASSES {
-            let mut out = Writer::create(file)?;
+            let mut out = SnapshotFileWriter::create(file)?;
             if let Some(end) = copy.make(&mut out)? {
                 let result = at_end(&end);
                 drop(end);
@@ -105,7 +106,7 @@ struct Copy<'a> {
 
 impl<'a> Copy<'a> {
     /// Copies everything and returns the view that corresponds to the copy; `None` if writes were faster.
-    fn make(&mut self, out: &mut Writer) -> Result<Option<ReadView<'a>>, SnapshotError> {
+    fn make(&mut self, out: &mut SnapshotFileWriter) -> Result<Option<ReadView<'a>>, SnapshotError> {
         for (number, (from, to)) in self.capture.ranges().iter().enumerate() {
             let mut next = from.clone();
             loop {
@@ -158,7 +159,7 @@ impl<'a> Copy<'a> {
         Ok((rows, ended))
     }
 
-    fn catch_up(&mut self, out: &mut Writer) -> Result<Option<ReadView<'a>>, SnapshotError> {
+    fn catch_up(&mut self, out: &mut SnapshotFileWriter) -> Result<Option<ReadView<'a>>, SnapshotError> {
         let mut rounds = 0;
         loop {
             let view = self.state.view();
@@ -179,7 +180,11 @@ impl<'a> Copy<'a> {
         }
     }
 
-    fn copy_again(&self, dirty: BTreeSet<Vec<u8>>, out: &mut Writer) -> Result<(), SnapshotError> {
+    fn copy_again(
+        &self,
+        dirty: BTreeSet<Vec<u8>>,
+        out: &mut SnapshotFileWriter,
+    ) -> Result<(), SnapshotError> {
         let dirty: Vec<_> = dirty.into_iter().collect();
         for keys in dirty.chunks(STEP_KEYS) {
             let view = self.state.view();
@@ -193,14 +198,14 @@ impl<'a> Copy<'a> {
     }
 }
 
-fn write(out: &mut Writer, key: &[u8], value: Option<Bytes>) -> Result<(), SnapshotError> {
+fn write(out: &mut SnapshotFileWriter, key: &[u8], value: Option<Bytes>) -> Result<(), SnapshotError> {
     match value {
         Some(value) => out.put(key, &value),
         None => out.delete(key),
     }
 }
 
-/// A capture that is removed when the copy ends.
+/// Tracks the keys that change during a copy, and stops tracking when dropped.
 struct CaptureGuard<'a> {
     overlay: &'a Overlay,
     capture: Arc<Capture>,
@@ -230,7 +235,7 @@ impl Throttle {
         Throttle { begin: Instant::now(), bytes_per_second }
     }
 
-    /// Waits until `bytes` may have been written since the beginning.
+    /// Waits until the rate limit allows `bytes` to have been written since the start.
     fn wait(&mut self, bytes: u64) {
         let due = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         if let Some(early) = due.checked_sub(self.begin.elapsed()) {
@@ -280,7 +285,7 @@ pub(crate) fn import(
     check(file, &ranges)?;
     let _closed = overlay.close_for_import();
     // A copy in progress has read the old state, so it must start again.
-    overlay.outrun_captures();
+    overlay.invalidate_captures();
     // Changes in the overlay would otherwise be written over the imported state.
     shared.make_durable()?;
 
@@ -288,8 +293,8 @@ pub(crate) fn import(
     let marker = Marker { group: overlay.group(), ranges };
     let copy = file_path(dir, marker.group);
     keep(file, &copy).map_err(|source| failed("keep a copy of", file, source))?;
-    // Until the import is finished, the state is neither the old nor the new one, and it is unknown if the next open
-    // would install the file.
+    // Any failure from here on is fatal: until the import is finished, the state is neither the old nor the new one,
+    // and it is unknown whether the next open would install the file.
     let result = marker.write(dir).map_err(Into::into);
     let result = result.and_then(|()| finish(&*shared.state_engine, dir, &marker));
     result.map_err(|error| shared.failure.record("install a snapshot", error))?;
@@ -302,7 +307,7 @@ pub(crate) fn import(
 /// Finishes imports that a crash interrupted. Must run before anything else reads or writes the state.
 pub(crate) fn resume(engine: &dyn StateEngine, dir: &Path) -> Result<(), EngineError> {
     for marker in Marker::find(dir)? {
-        tracing::info!(group = marker.group.0, "an interrupted snapshot is installed again");
+        tracing::info!(group = marker.group.0, "restarting an interrupted snapshot installation");
         finish(engine, dir, &marker)?;
     }
     Ok(())
@@ -321,7 +326,7 @@ fn check(file: &Path, ranges: &[KeyRange]) -> Result<(), SnapshotError> {
         let inside =
             |key: &[u8]| ranges.iter().any(|(from, to)| from.as_slice() <= key && key < to.as_slice());
         if block.iter().any(|record| !inside(&record.key)) {
-            return Err(reader.malformed("it holds keys of other ranges"));
+            return Err(reader.malformed("it contains keys outside the expected ranges"));
         }
     }
     Ok(())

@@ -1,5 +1,6 @@
-//! The octets that the state writes for each create in containers that are full. The number hardly depends on the
-//! machine, so a change that makes writing dearer fails here. Alone in its file, because it counts for the process.
+//! The bytes that the state writes for each create in full containers. The number hardly depends on the machine, so a
+//! change that increases write amplification fails here. Alone in its file, because it counts the writes of the whole
+//! process.
 
 use std::fs;
 use std::time::Duration;
@@ -13,23 +14,23 @@ const CONTAINERS: u8 = 16;
 /// Instances that a container keeps, and new ones in each round of the writer.
 const KEPT: u64 = 100;
 const NEW: u64 = 4;
-/// Octets of an instance.
+/// Size of an instance in bytes.
 const INSTANCE: usize = 330;
 
-/// A tenth above the present number.
+/// 10 % above the measured value.
 const WRITTEN_MAX: u64 = 2_400;
 
 fn written() -> u64 {
     let counts = fs::read_to_string("/proc/self/io").expect("Linux counts what a process writes");
     let written = counts.lines().find_map(|line| line.strip_prefix("wchar: "));
-    written.and_then(|octets| octets.parse().ok()).expect("a number")
+    written.and_then(|bytes| bytes.parse().ok()).expect("a number")
 }
 
 #[test]
-fn a_create_writes_no_more_octets_than_before() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+fn a_create_writes_no_more_bytes_than_before() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let config = Config { write_behind: Duration::from_secs(60), ..Config::default() };
-    let store = Store::open(&folder.path().join("store"), config).expect("a store");
+    let store = Store::open(&dir.path().join("store"), config).expect("a store");
     let state = store.state(GroupId(1));
     let mut random = StdRng::seed_from_u64(1);
     let key = |container: u8, number: u64| {
@@ -59,6 +60,6 @@ fn a_create_writes_no_more_octets_than_before() {
     let before = written();
     (full..full + rounds * NEW).step_by(4).for_each(&mut round);
     let each = (written() - before) / (rounds * NEW * u64::from(CONTAINERS));
-    println!("{each} octets for a create");
-    assert!(each <= WRITTEN_MAX, "{each} octets for a create, {WRITTEN_MAX} before");
+    println!("{each} bytes per create");
+    assert!(each <= WRITTEN_MAX, "{each} bytes per create, the limit is {WRITTEN_MAX}");
 }

@@ -1,4 +1,5 @@
-//! The life of a service connection with a mock edge: a line with the identity replaces TLS, and the keys are given.
+//! Tests of the service connection lifecycle against a mock edge. TLS is replaced by a mock handshake that records the
+//! identity and returns a fixed key.
 
 use super::*;
 use banyan_codec::{Format, encode_message};
@@ -28,9 +29,9 @@ fn root() -> RootKey {
 }
 
 fn wrapped(kmc: u8) -> Bytes {
-    let kek = AesKek::new(&AES_256, root().key.expose()).expect("32 octets");
-    let mut out = [0; WRAPPED_OCTETS];
-    Bytes::copy_from_slice(kek.wrap(&[kmc; KEY_OCTETS], &mut out).expect("32 octets"))
+    let kek = AesKek::new(&AES_256, root().key.expose()).expect("32 bytes");
+    let mut out = [0; WRAPPED_KEY_BYTES];
+    Bytes::copy_from_slice(kek.wrap(&[kmc; KEY_OCTETS], &mut out).expect("32 bytes"))
 }
 
 fn params(connection: i64, kmc: u8, scl: &str, expires: Timestamp) -> Struct {
@@ -52,14 +53,14 @@ fn later() -> Timestamp {
     Timestamp(clock::now().0 + 60_000)
 }
 
-/// Prepared outcomes of handshakes: whether each succeeds, and the exported key.
+/// A mock handshake with scripted rejections, which records the identities that it is given.
 #[derive(Debug, Default)]
-struct Pretender {
+struct MockHandshake {
     refuse: Mutex<VecDeque<bool>>,
     shown: Mutex<Vec<String>>,
 }
 
-impl Handshake for Arc<Pretender> {
+impl Handshake for Arc<MockHandshake> {
     fn shake(&self, socket: TcpStream, identity: PskIdentity, _key: Key) -> HandshakeFuture<'_> {
         let refused = self.refuse.lock().pop_front().unwrap_or(false);
         self.shown.lock().push(identity.to_string());
@@ -73,16 +74,16 @@ impl Handshake for Arc<Pretender> {
     }
 }
 
-/// Starts an edge that answers each `POST` with the next of these connections; returns its address and the number of
-/// responses.
-async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
+/// Starts an edge that responds to each `POST` with the next of these parameter sets. Returns its address and the
+/// number of responses.
+async fn edge(responses: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let count = Arc::new(AtomicUsize::new(0));
     let answered = Arc::clone(&count);
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
-            let answers = answers.clone();
+            let responses = responses.clone();
             let answered = Arc::clone(&answered);
             tokio::spawn(async move {
                 let mut seen = vec![0; 4096];
@@ -91,7 +92,7 @@ async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
                     return;
                 }
                 let at = answered.fetch_add(1, Ordering::SeqCst);
-                let body = encode_message(Format::Xml, &answers[at]).expect("a message");
+                let body = encode_message(Format::Xml, &responses[at]).expect("a message");
                 let head = format!(
                     "HTTP/1.1 200 OK\r\ncontent-type: application/xml\r\ncontent-length: {}\r\n\r\n",
                     body.len()
@@ -104,7 +105,7 @@ async fn edge(answers: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
     (address, count)
 }
 
-fn connected(pretender: &Arc<Pretender>) -> ServiceConnector<Arc<Pretender>> {
+fn connected(pretender: &Arc<MockHandshake>) -> ServiceConnector<Arc<MockHandshake>> {
     ServiceConnector::new(Arc::clone(pretender), root(), SCL, "nscl.example.com")
 }
 
@@ -113,8 +114,8 @@ const KMC_255: &str = "kmc/00000000000000ff/1@nscl.example.com";
 const KMC_256: &str = "kmc/0000000000000100/1@nscl.example.com";
 
 #[tokio::test]
-async fn a_service_connection_is_set_up_once_and_its_key_makes_all_channels() {
-    let pretender = Arc::new(Pretender::default());
+async fn a_service_connection_is_set_up_once_and_its_key_secures_all_channels() {
+    let pretender = Arc::new(MockHandshake::default());
     let connected = connected(&pretender);
     let (edge, answered) = edge(vec![params(255, 9, SCL, later())]).await;
     let (one, other) = tokio::join!(connected.connect(&edge), connected.connect(&edge));
@@ -125,8 +126,8 @@ async fn a_service_connection_is_set_up_once_and_its_key_makes_all_channels() {
 }
 
 #[tokio::test]
-async fn a_refused_or_expired_connection_key_leads_back_to_the_root_key() {
-    let pretender = Arc::new(Pretender::default());
+async fn a_rejected_or_expired_connection_key_falls_back_to_the_root_key() {
+    let pretender = Arc::new(MockHandshake::default());
     let connected = connected(&pretender);
     let ended = Timestamp(clock::now().0 - 1);
     let (edge, _) =
@@ -142,8 +143,8 @@ async fn a_refused_or_expired_connection_key_leads_back_to_the_root_key() {
 }
 
 #[tokio::test]
-async fn a_refused_root_key_is_a_failure_and_leaves_nothing() {
-    let pretender = Arc::new(Pretender::default());
+async fn a_rejected_root_key_fails_and_leaves_no_connection_key() {
+    let pretender = Arc::new(MockHandshake::default());
     pretender.refuse.lock().push_back(true);
     let connected = connected(&pretender);
     let (edge, answered) = edge(vec![]).await;
@@ -153,7 +154,7 @@ async fn a_refused_root_key_is_a_failure_and_leaves_nothing() {
 }
 
 #[test]
-fn a_key_that_is_not_the_exporters_is_never_used() {
+fn a_key_that_differs_from_the_exported_key_is_never_used() {
     let exporter = Key::new([9; KEY_OCTETS]);
     let said = |params: &Struct| match confirmed(params, &root(), &exporter, SCL) {
         Ok(key) => key.name.to_string(),

@@ -11,9 +11,9 @@ pub(super) const XML: &str = "application/xml";
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
 
-/// Time limit for a response; the edge gives up earlier.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause before a request is repeated.
+/// Timeout for a response, which is longer than the edge's own timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Delay before a request is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A request of one of the parties.
@@ -56,20 +56,20 @@ impl Request {
 
 /// A response as received.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(super) struct ReceivedResponse {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
 }
 
-impl Answer {
+impl ReceivedResponse {
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
 /// Sends the requests of all parties to one SCL and prints them.
-pub(super) struct Player {
+pub(super) struct StepRunner {
     client: Client,
     /// `http://host:port`.
     origin: String,
@@ -78,12 +78,12 @@ pub(super) struct Player {
     printer: Printer,
     /// Title of the current step.
     step: String,
-    /// True from the beginning of a step to its first request.
+    /// True from the start of a step until its first request.
     is_new: bool,
 }
 
-impl Player {
-    pub(super) fn new(base_url: &str, printer: Printer) -> Result<Player, DemoError> {
+impl StepRunner {
+    pub(super) fn new(base_url: &str, printer: Printer) -> Result<StepRunner, DemoError> {
         let wrong = || DemoError::Address { given: base_url.to_owned() };
         let uri: Uri = base_url.trim_end_matches('/').parse().map_err(|_| wrong())?;
         let (Some("http"), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
@@ -94,7 +94,7 @@ impl Player {
         }
         let (origin, base) = (format!("http://{authority}"), uri.path().to_owned());
         let client = Client::new(ClientConfig::default());
-        Ok(Player { client, origin, base, printer, step: String::new(), is_new: false })
+        Ok(StepRunner { client, origin, base, printer, step: String::new(), is_new: false })
     }
 
     /// The path of sclBase.
@@ -119,7 +119,7 @@ impl Player {
         Ok(self.printer.step(step, why)?)
     }
 
-    /// Lets a reader at a terminal finish the explanation of a step before its first request.
+    /// Lets a user at a terminal read the explanation of a step before its first request is sent.
     async fn await_reader(&mut self) -> Result<(), DemoError> {
         if mem::take(&mut self.is_new) {
             self.printer.await_reader().await?;
@@ -133,13 +133,17 @@ impl Player {
     }
 
     /// Sends a request and checks that the response has one of these statuses.
-    pub(super) async fn expect(&mut self, statuses: &[u16], request: Request) -> Result<Answer, DemoError> {
+    pub(super) async fn expect(
+        &mut self,
+        statuses: &[u16],
+        request: Request,
+    ) -> Result<ReceivedResponse, DemoError> {
         self.await_reader().await?;
         self.printer.request(&request)?;
-        let answer = self.send(&request).await?;
-        let right = statuses.contains(&answer.status);
-        self.printer.answer(&answer, right)?;
-        if right { Ok(answer) } else { Err(self.unexpected(statuses, &answer)) }
+        let response = self.send(&request).await?;
+        let right = statuses.contains(&response.status);
+        self.printer.answer(&response, right)?;
+        if right { Ok(response) } else { Err(self.unexpected(statuses, &response)) }
     }
 
     /// Repeats a request until the response has this status; prints only the last response.
@@ -148,32 +152,32 @@ impl Player {
         status: u16,
         request: Request,
         within: Duration,
-    ) -> Result<Answer, DemoError> {
+    ) -> Result<ReceivedResponse, DemoError> {
         self.await_reader().await?;
         self.printer.request(&request)?;
         let began = Instant::now();
         let mut attempts = 1;
-        let answer = loop {
-            let answer = self.send(&request).await?;
-            if answer.status == status || began.elapsed() >= within {
-                break answer;
+        let response = loop {
+            let response = self.send(&request).await?;
+            if response.status == status || began.elapsed() >= within {
+                break response;
             }
             attempts += 1;
             sleep(PAUSE).await;
         };
-        let right = answer.status == status;
-        self.printer.answer(&answer, right)?;
+        let right = response.status == status;
+        self.printer.answer(&response, right)?;
         if !right {
-            return Err(self.unexpected(&[status], &answer));
+            return Err(self.unexpected(&[status], &response));
         }
         if attempts > 1 {
-            self.say(&format!("Asked {attempts} times in {} ms.", began.elapsed().as_millis()))?;
+            self.say(&format!("Succeeded after {attempts} attempts in {} ms.", began.elapsed().as_millis()))?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Checks that the body of a response equals `text`.
-    pub(super) fn compare(&mut self, answer: &Answer, text: &str) -> Result<(), DemoError> {
+    pub(super) fn compare(&mut self, answer: &ReceivedResponse, text: &str) -> Result<(), DemoError> {
         if answer.body == text.as_bytes() {
             return Ok(());
         }
@@ -182,22 +186,22 @@ impl Player {
         Err(DemoError::Unexpected { step, expected: format!("the content {text:?}"), answer })
     }
 
-    /// Checks that a response has this text.
-    pub(super) fn contains(&self, answer: &Answer, text: &str) -> Result<(), DemoError> {
+    /// Checks that the body of a response contains `text`.
+    pub(super) fn contains(&self, answer: &ReceivedResponse, text: &str) -> Result<(), DemoError> {
         if answer.text().contains(text) {
             return Ok(());
         }
         let step = self.step.clone();
         let answer = describe(answer);
-        Err(DemoError::Unexpected { step, expected: format!("{text:?} in the answer"), answer })
+        Err(DemoError::Unexpected { step, expected: format!("{text:?} in the response"), answer })
     }
 
-    /// Returns the failure of the current step that got no answer.
+    /// Returns the error for a current step that received no response.
     pub(super) fn no_answer(&self, source: SendError) -> DemoError {
         DemoError::NoAnswer { step: self.step.clone(), source }
     }
 
-    /// Returns the failure of the current step that has waited for a message in vain.
+    /// Returns the error for a current step that timed out waiting for a message.
     pub(super) fn not_notified(&self, expected: String, heard: String, waited: Duration) -> DemoError {
         DemoError::NotNotified { step: self.step.clone(), expected, heard, waited }
     }
@@ -229,7 +233,7 @@ impl Player {
         }
     }
 
-    async fn send(&self, request: &Request) -> Result<Answer, DemoError> {
+    async fn send(&self, request: &Request) -> Result<ReceivedResponse, DemoError> {
         let uri = format!("{}{}", self.origin, request.path);
         let mut builder = http::Request::builder()
             .method(request.method.clone())
@@ -238,28 +242,29 @@ impl Player {
             .header(header::USER_AGENT, "banyan-demo");
         builder = match request.content_type {
             Some(media_type) => builder.header(header::CONTENT_TYPE, media_type),
-            // Device content is returned in its original type: text if only the content is requested.
+            // Also accept other types: a request for only the content of an instance returns it in its original media
+            // type, which is text here.
             None => builder.header(header::ACCEPT, "application/xml, */*;q=0.5"),
         };
         let request = builder
             .body(Bytes::from(request.body.clone()))
             .map_err(|_| DemoError::Address { given: uri.clone() })?;
-        let answer: Response<Bytes> =
-            self.client.send(request, ANSWER_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
-        let (head, body) = answer.into_parts();
-        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+        let response: Response<Bytes> =
+            self.client.send(request, RESPONSE_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
+        let (head, body) = response.into_parts();
+        Ok(ReceivedResponse { status: head.status.as_u16(), headers: head.headers, body })
     }
 
-    fn unexpected(&self, statuses: &[u16], answer: &Answer) -> DemoError {
+    fn unexpected(&self, statuses: &[u16], response: &ReceivedResponse) -> DemoError {
         let statuses: Vec<String> = statuses.iter().map(u16::to_string).collect();
         DemoError::Unexpected {
             step: self.step.clone(),
             expected: statuses.join(" or "),
-            answer: describe(answer),
+            answer: describe(response),
         }
     }
 }
 
-fn describe(answer: &Answer) -> String {
-    format!("{} {}", answer.status, answer.text()).trim_end().to_owned()
+fn describe(response: &ReceivedResponse) -> String {
+    format!("{} {}", response.status, response.text()).trim_end().to_owned()
 }

@@ -1,8 +1,8 @@
-//! The scenario against a mock SCL that reads every body with the product's codec, stores instances, refuses entities
-//! that the accessRight does not name and notifies the contact, or misbehaves as the test demands.
+//! Runs the scenario against a mock SCL. The mock decodes every body with the product's codec, stores instances,
+//! rejects entities that the accessRight does not list, and notifies the contact, unless a test injects a fault.
 
 use super::{
-    DemoError, DevicePorts, TimeLimits, listener, perform,
+    DemoError, DevicePorts, Timeouts, listener, perform,
     print::{Printer, indent},
 };
 use banyan_codec::{Expect, Format, Limits, NotifyContent, decode_content, encode_representation, notify};
@@ -20,13 +20,13 @@ use parking_lot::Mutex;
 use std::{future, io, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, task::JoinHandle};
 
-/// Misbehaviour of the mock SCL.
+/// A fault to inject into the mock SCL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
     None,
-    /// Answers 200 to every entity.
+    /// Responds with 200 to every entity.
     LetsEverybodyRead,
-    /// Accepts subscriptions and forgets them.
+    /// Accepts subscriptions but sends no notifications.
     NeverNotifies,
     /// Notifies each instance twice.
     NotifiesTwice,
@@ -45,13 +45,13 @@ struct State {
     deleted: Vec<String>,
 }
 
-struct Pretender {
+struct MockScl {
     fault: Fault,
     client: Client,
     state: Mutex<State>,
 }
 
-impl Service for Pretender {
+impl Service for MockScl {
     async fn call(&self, request: Request<Incoming>, _peer: &Peer) -> Response {
         let (head, body) = request.into_parts();
         let body = body.collect().await.expect("a whole request").to_bytes();
@@ -67,7 +67,7 @@ impl Service for Pretender {
     }
 }
 
-impl Pretender {
+impl MockScl {
     async fn answer(
         &self,
         method: &Method,
@@ -142,8 +142,8 @@ impl Pretender {
         };
         for contact in contact.iter().cycle().take(contact.iter().len() * times) {
             let request = Request::post(contact).body(notify_of(&content)).expect("a contact");
-            let answer = self.client.send(request, Duration::from_secs(5)).await.expect("the demo listens");
-            assert_eq!(answer.status(), 204);
+            let response = self.client.send(request, Duration::from_secs(5)).await.expect("the demo listens");
+            assert_eq!(response.status(), 204);
         }
         (201, body)
     }
@@ -173,9 +173,9 @@ fn notify_of(content: &[u8]) -> Bytes {
 
 /// The printed text, shared by all clones.
 #[derive(Clone, Default)]
-struct Paper(Arc<Mutex<Vec<u8>>>);
+struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-impl io::Write for Paper {
+impl io::Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -196,14 +196,14 @@ async fn play(fault: Fault, colour: bool) -> Play {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let client = Client::new(ClientConfig::default());
-    let pretender = Arc::new(Pretender { fault, client, state: Mutex::default() });
+    let pretender = Arc::new(MockScl { fault, client, state: Mutex::default() });
     let server: JoinHandle<()> =
         tokio::spawn(Server::default().serve(listener, Arc::clone(&pretender), future::pending()));
-    let paper = Paper::default();
-    let patience = TimeLimits { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
+    let paper = CapturedOutput::default();
+    let timeout = Timeouts { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
     let printer = Printer::new(Box::new(paper.clone()), colour);
     let result =
-        perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, patience).await;
+        perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, timeout).await;
     server.abort();
     let printed = String::from_utf8(paper.0.lock().clone()).expect("text");
     let deleted = pretender.state.lock().deleted.clone();
@@ -211,9 +211,9 @@ async fn play(fault: Fault, colour: bool) -> Play {
 }
 
 #[tokio::test]
-async fn the_flow_plays_to_its_end_and_leaves_nothing() {
+async fn the_demo_completes_and_deletes_its_resources() {
     let Play { result, printed, deleted } = play(Fault::None, false).await;
-    result.expect("the flow is played against an obedient SCL");
+    result.expect("the demo succeeds against a conforming SCL");
     for shown in [
         "1. The energy supplier's network application registers",
         "> POST /m2m/applications",
@@ -222,7 +222,7 @@ async fn the_flow_plays_to_its_end_and_leaves_nothing() {
         "< 401 Unauthorized",
         "< notify STATUS_OK",
         "<m2m:textContent>12.9 kWh</m2m:textContent>",
-        "The flow is complete",
+        "The demo is complete",
     ] {
         assert!(printed.contains(shown), "{shown} is not in\n{printed}");
     }
@@ -232,17 +232,17 @@ async fn the_flow_plays_to_its_end_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_repeated_notify_and_a_late_grant_are_no_errors() {
-    play(Fault::NotifiesTwice, false).await.result.expect("at least once is what is promised");
+async fn a_duplicate_notification_and_a_late_grant_are_tolerated() {
+    play(Fault::NotifiesTwice, false).await.result.expect("delivery is at least once");
     let late = play(Fault::GrantsLate, true).await;
-    late.result.expect("a grant may take its second");
-    assert!(late.printed.contains("\x1b[1mAsked 3 times in "), "{}", late.printed);
+    late.result.expect("a grant may take up to a second");
+    assert!(late.printed.contains("\x1b[1mSucceeded after 3 attempts in "), "{}", late.printed);
 }
 
 #[tokio::test]
-async fn a_wrong_answer_ends_the_demo_with_step_expectation_and_answer() {
+async fn an_unexpected_response_fails_with_the_step_and_both_statuses() {
     let cases = [
-        (Fault::LetsEverybodyRead, "The manufacturer is refused: expected 404, got 200 "),
+        (Fault::LetsEverybodyRead, "The manufacturer is denied access: expected 404, got 200 "),
         (Fault::NeverGrants, "The manufacturer reads the latest measurement: expected 200, got 404"),
         (Fault::NeverNotifies, "The supplier is notified: expected [\"12.1 kWh\", "),
     ];
@@ -253,7 +253,7 @@ async fn a_wrong_answer_ends_the_demo_with_step_expectation_and_answer() {
 }
 
 #[tokio::test]
-async fn without_an_scl_there_is_no_answer() {
+async fn an_unreachable_scl_or_an_invalid_url_fails() {
     let unused = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = unused.local_addr().expect("bound");
     drop(unused);
@@ -263,20 +263,20 @@ async fn without_an_scl_there_is_no_answer() {
         None,
         DevicePorts::default(),
         printer(),
-        TimeLimits::default(),
+        Timeouts::default(),
     )
     .await;
     assert!(matches!(result, Err(DemoError::NoAnswer { .. })), "{result:?}");
     for wrong in
         ["", "127.0.0.1:8080/m2m", "ftp://host/m2m", "https://host/m2m", "http://host/", "http://host/m2m?x"]
     {
-        let result = perform(wrong, None, DevicePorts::default(), printer(), TimeLimits::default()).await;
+        let result = perform(wrong, None, DevicePorts::default(), printer(), Timeouts::default()).await;
         assert!(matches!(result, Err(DemoError::Address { .. })), "{wrong}: {result:?}");
     }
 }
 
 #[test]
-fn a_notify_is_read_and_anything_else_is_none() {
+fn a_notification_is_parsed_and_other_bodies_are_rejected() {
     let read = listener::read(&notify_of(b"a&b")).expect("a notify");
     assert_eq!((read.status_code.as_str(), read.contents), ("STATUS_OK", vec!["a&b".to_owned()]));
     assert!(read.subscription.ends_with("/subscriptions/watch"));
@@ -286,7 +286,7 @@ fn a_notify_is_read_and_anything_else_is_none() {
 }
 
 #[test]
-fn documents_are_indented_for_the_eye() {
+fn xml_documents_are_indented_for_display() {
     let cases = [
         ("{\"a\":1}", "{\"a\":1}"),
         (

@@ -1,7 +1,7 @@
 //! Keys for `banyan dev`: a key-encryption key for the nodes and a root key for the gateway, generated at random and
 //! kept with the data.
 
-use super::{DevError, GATEWAY, GATEWAY_NODE, KMR_INDEX, PERSON, POLL, READY_WITHIN};
+use super::{DevError, GATEWAY, GATEWAY_NODE, KMR_INDEX, PERSON, POLL, STARTUP_TIMEOUT};
 use crate::gateway::root_key;
 use banyan_member::security::{Keys, KeysError};
 use banyan_proto::v1::{self, keys_answer, keys_question};
@@ -24,11 +24,11 @@ pub(super) struct SecretFiles {
 
 impl SecretFiles {
     /// Creates the files that are missing.
-    pub(super) fn new(folder: &Path) -> Result<SecretFiles, DevError> {
-        Ok(SecretFiles { kek: secret(folder, "kek.hex")?, kmr: secret(folder, "gateway-kmr.hex")? })
+    pub(super) fn new(dir: &Path) -> Result<SecretFiles, DevError> {
+        Ok(SecretFiles { kek: secret(dir, "kek.hex")?, kmr: secret(dir, "gateway-kmr.hex")? })
     }
 
-    /// Imports the gateway's root key into the cluster; repeating it does no harm.
+    /// Imports the gateway's root key into the cluster. The import is idempotent.
     pub(super) async fn import(&self, keys: &[Keys]) -> Result<(), DevError> {
         let kmr = root_key::read_key(&self.kmr).map_err(|error| DevError::Keys(refused(error)))?;
         let key = v1::ProvisionedKey {
@@ -52,8 +52,8 @@ impl SecretFiles {
 }
 
 /// Writes the file of console users, with a new password at each start.
-pub(super) fn people(folder: &Path) -> Result<(PathBuf, String), DevError> {
-    let path = folder.join("people.toml");
+pub(super) fn people(dir: &Path) -> Result<(PathBuf, String), DevError> {
+    let path = dir.join("people.toml");
     let password = format!("{:016x}", rand::random::<u64>());
     let text = format!("[[people]]\nname = \"{PERSON}\"\npassword = \"{password}\"\n");
     let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
@@ -78,14 +78,14 @@ pub(super) async fn service_connection(keys: &[Keys]) -> Result<String, DevError
     }
 }
 
-/// Sends a question to the leader of the keys' group, and waits until there is one.
+/// Sends a query to the leader of the key group, waiting for a leader to be elected if necessary.
 async fn ask(keys: &[Keys], kind: keys_question::Kind) -> Result<Option<keys_answer::Kind>, DevError> {
-    let until = Instant::now() + READY_WITHIN;
+    let until = Instant::now() + STARTUP_TIMEOUT;
     loop {
         let mut last = KeysError::NotLeader { leader: None };
         for one in keys {
             match one.answer(v1::KeysQuestion { kind: Some(kind.clone()) }, until).await {
-                Ok(answer) => return Ok(answer.kind),
+                Ok(response) => return Ok(response.kind),
                 Err(error @ (KeysError::Refused(_) | KeysError::Unable(_))) => {
                     return Err(DevError::Keys(error));
                 }
@@ -103,17 +103,17 @@ fn refused(why: impl ToString) -> KeysError {
     KeysError::Refused(why.to_string())
 }
 
-/// Creates a file with 32 random octets in hexadecimal digits, readable only by its owner.
-fn secret(folder: &Path, name: &str) -> Result<PathBuf, DevError> {
-    let path = folder.join(name);
+/// Creates a file with 32 random bytes in hexadecimal, readable only by its owner.
+fn secret(dir: &Path, name: &str) -> Result<PathBuf, DevError> {
+    let path = dir.join(name);
     let failed = |source| DevError::Folder { action: "write", path: path.clone(), source };
     let mut file = match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(path),
         Err(error) => return Err(failed(error)),
     };
-    let octets: Zeroizing<[u8; 32]> = Zeroizing::new(rand::random());
-    let text = Zeroizing::new(HEXLOWER.encode(octets.as_ref()));
+    let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(rand::random());
+    let text = Zeroizing::new(HEXLOWER.encode(bytes.as_ref()));
     file.write_all(text.as_bytes()).map_err(failed)?;
     Ok(path)
 }

@@ -1,7 +1,7 @@
 //! Notification and communication channels.
 
 use super::{Client, RequestIdSource, response};
-use crate::{RequestError, target::QuestionTarget};
+use crate::{RequestError, target::RequestTarget};
 use banyan_model::{Path, RequestPrimitive, ResponsePrimitive, value::Struct};
 use banyan_proto::{
     convert,
@@ -12,9 +12,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl Client {
-    /// Polls the channel at `request.target`. Its leader holds the poll for at most `hold` until there is a message; if
-    /// none arrives, the answer is REQUEST_TIMEOUT. The second value is the message's number, to be confirmed by
-    /// [`Client::taken`]. Polls do not count towards `in_flight_max`: the caller limits them.
+    /// Polls the channel at `request.target`. The shard leader holds the poll until a message arrives, or responds with
+    /// REQUEST_TIMEOUT after `hold`. The second value is the message's sequence number, to be acknowledged with
+    /// [`Client::taken`]. Polls do not count toward `in_flight_max`; the caller limits them.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -24,7 +24,7 @@ impl Client {
         hold: Duration,
         deadline: Instant,
     ) -> Result<(ResponsePrimitive, Option<u64>), RequestError> {
-        let target = QuestionTarget::Slot(request.target.slot());
+        let target = RequestTarget::Slot(request.target.slot());
         let request = convert::request_to_bytes(request);
         let bytes = request.len();
         let hold_ms = u32::try_from(hold.as_millis()).unwrap_or(u32::MAX);
@@ -37,19 +37,19 @@ impl Client {
         }
     }
 
-    /// Confirms that the poller of `channel` has message `sequence`, which is then not handed out again.
+    /// Acknowledges that the poller of `channel` has received message `sequence`, so that it is not delivered again.
     ///
     /// # Errors
     /// [`RequestError`].
     pub async fn taken(&self, channel: &Path, sequence: u64, deadline: Instant) -> Result<(), RequestError> {
-        let target = QuestionTarget::Slot(channel.slot());
+        let target = RequestTarget::Slot(channel.slot());
         let confirmation = v1::Taken { channel: Some(channel.into()), sequence };
-        let answer = self.internal(target, v1::internal::Kind::Taken(confirmation), deadline).await?;
-        response(answer).map(drop)
+        let reply = self.internal(target, v1::internal::Kind::Taken(confirmation), deadline).await?;
+        response(reply).map(drop)
     }
 
-    /// Sends a requestNotify into a communicationChannel and waits for its owner's answer: a response whose body is a
-    /// responseNotify, or a refusal.
+    /// Sends a requestNotify through a communicationChannel and waits for the channel's owner. Returns a response whose
+    /// body is a responseNotify, or a rejection.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -68,9 +68,10 @@ impl Client {
         let bytes = through.encoded_len();
         let kind = v1::internal::Kind::Through(through);
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
-        // The request waits for a poll: only a broken stream sends it to the next leader.
-        let patience = deadline.saturating_duration_since(Instant::now());
-        let target = QuestionTarget::Slot(channel.slot());
-        response(self.ask_patiently(target, what, bytes, RequestIdSource::Own, deadline, patience).await?)
+        // The leader holds the request until the channel's owner polls and responds, so a slow response is no sign of
+        // failure. The attempt therefore gets all the remaining time, unless the stream breaks.
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let target = RequestTarget::Slot(channel.slot());
+        response(self.ask_with_timeout(target, what, bytes, RequestIdSource::Own, deadline, timeout).await?)
     }
 }

@@ -1,7 +1,7 @@
-//! Managed devices: the tree's part of their sessions.
+//! Managed devices: the part of their sessions that is stored in the resource tree.
 
 use super::{Client, response, unexpected};
-use crate::{RequestError, target::QuestionTarget};
+use crate::{RequestError, target::RequestTarget};
 use banyan_model::{Path, Representation, ResponsePrimitive, query::DeviceState};
 use banyan_proto::{
     convert,
@@ -10,19 +10,20 @@ use banyan_proto::{
 use tokio::time::Instant;
 
 impl Client {
-    /// Returns the tree's part of a session with the managed device that has this collection of management objects.
+    /// Returns the stored session state of the managed device that owns this mgmtObjs collection.
     ///
     /// # Errors
     /// [`RequestError`].
     pub async fn device(&self, mgmt_objs: &Path, deadline: Instant) -> Result<DeviceState, RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         match self.internal(target, v1::internal::Kind::Device(mgmt_objs.into()), deadline).await? {
             answer::What::Device(state) => DeviceState::try_from(*state).map_err(RequestError::Answer),
             other => Err(unexpected(&other)),
         }
     }
 
-    /// Asks a managed device to open a session; answers when it has. The body has the messages of the session if `is_traced`.
+    /// Requests a session from a managed device, and returns once the device has opened one. If `is_traced` is set, the
+    /// body contains the session's messages.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -32,13 +33,13 @@ impl Client {
         is_traced: bool,
         deadline: Instant,
     ) -> Result<ResponsePrimitive, RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         let question = v1::OpenSession { device: Some(mgmt_objs.into()), is_traced };
         response(self.internal(target, v1::internal::Kind::OpenSession(question), deadline).await?)
     }
 
-    /// Reports the outcome of a change of parameters that [`Client::device`] returned. `fault`: why the device refused it;
-    /// `messages`: those of the session, if they are wanted.
+    /// Reports the outcome of a parameter change that [`Client::device`] returned. `fault` is the reason why the device
+    /// rejected the change. `messages` contains the session's messages, if they were requested.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -50,13 +51,13 @@ impl Client {
         messages: String,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         let report = v1::ParametersChanged { device: Some(mgmt_objs.into()), number, fault, messages };
-        let answer = self.internal(target, v1::internal::Kind::ParametersChanged(report), deadline).await?;
-        response(answer).map(drop)
+        let reply = self.internal(target, v1::internal::Kind::ParametersChanged(report), deadline).await?;
+        response(reply).map(drop)
     }
 
-    /// Returns the resources with store-and-forward policies below a collection of management objects.
+    /// Returns the resources with store-and-forward policies below a mgmtObjs collection.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -65,7 +66,7 @@ impl Client {
         mgmt_objs: &Path,
         deadline: Instant,
     ) -> Result<Vec<(Path, Representation)>, RequestError> {
-        let target = QuestionTarget::Slot(mgmt_objs.slot());
+        let target = RequestTarget::Slot(mgmt_objs.slot());
         match self.internal(target, v1::internal::Kind::Policies(mgmt_objs.into()), deadline).await? {
             answer::What::Policies(policies) => convert::policies(policies).map_err(RequestError::Answer),
             other => Err(unexpected(&other)),

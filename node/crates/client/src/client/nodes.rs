@@ -1,8 +1,9 @@
-//! One question to many shards. Each node gets one message for the shards that it leads, and they stay asleep. A shard is
-//! asked by itself only if its leader is not found that way, or while the cluster has nodes of an older release.
+//! Fans out one query to many shards. Each node receives one message for the shards that it leads, which does not wake
+//! sleeping shards. A shard is queried individually only if its leader is not found that way, or while the cluster has
+//! nodes of an older release.
 
 use super::{BUSY_RETRY_AFTER, Client};
-use crate::{RequestError, link::Question, map::Map, request::PATIENCE, target::QuestionTarget};
+use crate::{RequestError, link::OutboundRequest, map::Map, request::ATTEMPT_TIMEOUT, target::RequestTarget};
 use banyan_model::placement::{Extent, NodeId};
 use banyan_proto::{
     release::Feature,
@@ -12,19 +13,19 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use tokio::{sync::SemaphorePermit, time::Instant};
 
-/// Maximum number of shards in one message, which limits the size of its answer.
+/// Maximum number of shards per message, which bounds the response size.
 const SHARDS_PER_MESSAGE: usize = 512;
-/// Maximum number of shards that one request asks by themselves at the same time.
-const SINGLE_SHARDS_AT_ONCE: usize = 256;
-/// The nodes that were thought to lead are asked, and then those that they name.
+/// Maximum number of shards that one request queries individually and concurrently.
+const SINGLE_SHARD_CONCURRENCY_MAX: usize = 256;
+/// Number of rounds: first the presumed leaders are queried, then the leaders that they redirect to.
 const ROUNDS: usize = 2;
 
-/// A shard, and the place at which a discovery continues in it.
+/// A shard and the position at which a discovery resumes in it.
 #[derive(Debug, Clone)]
 pub struct ShardPlace {
     /// The shard.
     pub shard: Extent,
-    /// The end of its previous answer.
+    /// The cursor from the shard's previous response.
     pub from: Option<v1::DiscoveryCursor>,
 }
 
@@ -41,11 +42,12 @@ impl From<&ShardPlace> for v1::ShardPlace {
 }
 
 impl Client {
-    /// Asks these shards, at most `nodes_at_once` nodes at a time, and returns their answers in any order. All answer,
-    /// unless it is a discovery: then each node stops at the question's limit, and the remaining shards must be asked again.
+    /// Queries these shards, at most `nodes_at_once` nodes concurrently, and returns their responses in any order.
+    /// Every shard responds, except in a discovery: there each node stops at the query's limit, and the caller must
+    /// query the remaining shards again.
     ///
     /// # Errors
-    /// [`RequestError`] of the first shard that cannot be asked.
+    /// The [`RequestError`] of the first shard that fails.
     pub async fn ask_shards(
         &self,
         question: &Kind,
@@ -53,7 +55,7 @@ impl Client {
         nodes_at_once: usize,
         deadline: Instant,
     ) -> Result<Vec<(Extent, What)>, RequestError> {
-        let mut answers = Vec::with_capacity(places.len());
+        let mut responses = Vec::with_capacity(places.len());
         for _ in 0..ROUNDS {
             let map = self.inner.shared.map().filter(|map| Feature::NodeQuestions.is_in(&map.features));
             let Some(map) = map else { break };
@@ -64,24 +66,24 @@ impl Client {
             while let Some(outcome) = outcomes.try_next().await? {
                 for (place, answer) in outcome {
                     match answer {
-                        Some(answer) => answers.push((place.shard, answer)),
+                        Some(answer) => responses.push((place.shard, answer)),
                         None => places.push(place),
                     }
                 }
             }
         }
         let singles = stream::iter(places).map(|place| self.ask_shard(question, place, deadline));
-        let singles: Vec<_> = singles.buffer_unordered(SINGLE_SHARDS_AT_ONCE).try_collect().await?;
-        answers.extend(singles);
-        Ok(answers)
+        let singles: Vec<_> = singles.buffer_unordered(SINGLE_SHARD_CONCURRENCY_MAX).try_collect().await?;
+        responses.extend(singles);
+        Ok(responses)
     }
 
-    /// Groups shards by the nodes that probably lead them. Those without a replica that can be reached stay in `places`.
+    /// Groups shards by their presumed leader. Shards without a reachable replica stay in `places`.
     fn messages(&self, map: &Map, places: &mut Vec<ShardPlace>) -> Vec<(NodeId, Vec<ShardPlace>)> {
         let shared = &self.inner.shared;
         let mut by_node = BTreeMap::<NodeId, Vec<ShardPlace>>::new();
         for place in std::mem::take(places) {
-            let replicas = QuestionTarget::Shard(place.shard).shard(map).map(|shard| &shard.replicas);
+            let replicas = RequestTarget::Shard(place.shard).shard(map).map(|shard| &shard.replicas);
             let mut nodes =
                 shared.leader(place.shard.id).into_iter().chain(replicas.into_iter().flatten().copied());
             match nodes.find(|node| shared.is_up(*node)) {
@@ -95,7 +97,8 @@ impl Client {
         by_node.iter().flat_map(messages_of).collect()
     }
 
-    /// Returns the shards that the node has dealt with, each with its answer unless another node must be asked.
+    /// Returns the shards that the node has processed, each with its response, or with `None` if the query must be
+    /// retried.
     async fn ask_node(
         &self,
         node: NodeId,
@@ -112,15 +115,17 @@ impl Client {
         let what =
             submission::What::Internal(v1::Internal { kind: Some(Kind::NodeQuestion(Box::new(question))) });
         let trace = banyan_trace::current();
-        let question = Question { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
+        let question =
+            OutboundRequest { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
         let answer = async { shared.link(node)?.send(question)?.await };
-        let answers = match tokio::time::timeout_at(deadline.min(Instant::now() + PATIENCE), answer).await {
-            Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
-            other => {
-                tracing::debug!(%node, answer = ?other, "a node does not answer for its shards");
-                return Ok(places.into_iter().map(|place| (place, None)).collect());
-            }
-        };
+        let answers =
+            match tokio::time::timeout_at(deadline.min(Instant::now() + ATTEMPT_TIMEOUT), answer).await {
+                Ok(Some(What::ShardAnswers(v1::ShardAnswers { answers }))) => answers,
+                other => {
+                    tracing::debug!(%node, answer = ?other, "batched shard query failed");
+                    return Ok(places.into_iter().map(|place| (place, None)).collect());
+                }
+            };
         let outcome_of = |(place, answer): (ShardPlace, v1::Answer)| match answer.what {
             Some(What::NotLeader(hint)) => {
                 match hint.leader {
@@ -129,7 +134,8 @@ impl Client {
                 }
                 (place, None)
             }
-            // Asked by itself, the shard gets time to recover, and its refusal becomes an error.
+            // `None` makes the caller query this shard individually, which gives a busy shard time to recover and
+            // reports a rejection as an error.
             Some(What::Busy(_) | What::Refused(_) | What::Response(_)) => (place, None),
             what => (place, what),
         };
@@ -147,7 +153,7 @@ impl Client {
         if let Kind::Discover(discover) = &mut question {
             discover.from = place.from;
         }
-        Ok((place.shard, self.internal(QuestionTarget::Shard(place.shard), question, deadline).await?))
+        Ok((place.shard, self.internal(RequestTarget::Shard(place.shard), question, deadline).await?))
     }
 
     async fn permit(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, RequestError> {

@@ -1,7 +1,7 @@
-//! Questions about resources that no request of the standard asks, and changes that none makes.
+//! Internal queries and operations on resources, which have no equivalent request in the standard.
 
 use super::{Client, RequestIdSource, response, unexpected};
-use crate::{RequestError, target::QuestionTarget, timeouts::RETRY_AFTER};
+use crate::{RequestError, target::RequestTarget, timeouts::RETRY_AFTER};
 use banyan_model::{
     Body, Entity, Operation, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode,
@@ -18,8 +18,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 impl Client {
-    /// Returns the members of a root collection that are in `shard`, in the order of names, after `after`, at most
-    /// `limit`.
+    /// Returns up to `limit` members of a root collection in `shard`, sorted by name and starting after `after`.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -34,7 +33,7 @@ impl Client {
         let after = after.map(str::to_owned);
         let list = v1::ListMembers { collection: collection.to_owned(), after, limit, r#type: None };
         match self
-            .internal(QuestionTarget::Shard(shard), v1::internal::Kind::ListMembers(list), deadline)
+            .internal(RequestTarget::Shard(shard), v1::internal::Kind::ListMembers(list), deadline)
             .await?
         {
             answer::What::Members(members) => Ok(convert::members(members)?),
@@ -42,8 +41,8 @@ impl Client {
         }
     }
 
-    /// Searches `shard` for resources that match and that `entity` may discover, from where the last answer ended.
-    /// Returns about `limit` addresses, and a cursor if there are more.
+    /// Searches `shard` for matching resources that `entity` may discover, resuming at the cursor `from`. Returns about
+    /// `limit` addresses, and a cursor if there are more.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -58,7 +57,7 @@ impl Client {
     ) -> Result<(Vec<String>, Option<Cursor>), RequestError> {
         let question = convert::discover_to_wire(entity, search, from, limit);
         match self
-            .internal(QuestionTarget::Shard(shard), v1::internal::Kind::Discover(question), deadline)
+            .internal(RequestTarget::Shard(shard), v1::internal::Kind::Discover(question), deadline)
             .await?
         {
             answer::What::Discovered(matches) => Ok(convert::discovered(matches)),
@@ -75,21 +74,21 @@ impl Client {
         path: &Path,
         deadline: Instant,
     ) -> Result<Option<Representation>, RequestError> {
-        let target = QuestionTarget::Slot(path.slot());
-        let answer = self.internal(target, v1::internal::Kind::AccessRight(path.into()), deadline).await?;
-        let response = response(answer)?;
+        let target = RequestTarget::Slot(path.slot());
+        let reply = self.internal(target, v1::internal::Kind::AccessRight(path.into()), deadline).await?;
+        let response = response(reply)?;
         match (response.status, response.body) {
             (StatusCode::Ok, Body::Representation(representation)) => Ok(Some(representation)),
             (StatusCode::NotFound, _) => Ok(None),
-            (status, _) => Err(RequestError::Refused(format!("accessRight: {status:?}"))),
+            (status, _) => Err(RequestError::Refused(format!("failed to read the accessRight: {status:?}"))),
         }
     }
 
-    /// Has a shard check the subscriptions on resources that an accessRight governs. Returns the start of the next page; `None`
-    /// when all were checked.
+    /// Makes a shard check the subscriptions to the resources that an accessRight governs. Returns the start of the
+    /// next page, or `None` when all subscriptions have been checked.
     ///
     /// # Errors
-    /// [`RequestError`]; some of the page may not have been checked.
+    /// [`RequestError`]; the page may have been checked only in part.
     pub async fn check_subscriptions(
         &self,
         shard: ShardId,
@@ -101,8 +100,8 @@ impl Client {
             let known = map.shards.shards.iter().find(|known| known.id == shard);
             known.map(Shard::extent)
         });
-        let why = RequestError::Unavailable { why: "the shard is not known", retry_after: RETRY_AFTER };
-        let target = QuestionTarget::Shard(extent.ok_or(why)?);
+        let why = RequestError::Unavailable { why: "unknown shard", retry_after: RETRY_AFTER };
+        let target = RequestTarget::Shard(extent.ok_or(why)?);
         let question = v1::CheckSubscriptions { right: Some(right.into()), after };
         match self.internal(target, v1::internal::Kind::CheckSubscriptions(question), deadline).await? {
             answer::What::CheckProgress(progress) => Ok(progress.next),
@@ -110,7 +109,7 @@ impl Client {
         }
     }
 
-    /// Returns whether a request would be allowed, and why, without carrying it out.
+    /// Returns whether a request would be allowed, and why, without executing it.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -119,7 +118,7 @@ impl Client {
         request: &RequestPrimitive,
         deadline: Instant,
     ) -> Result<v1::Explanation, RequestError> {
-        let target = QuestionTarget::Slot(request.target.slot());
+        let target = RequestTarget::Slot(request.target.slot());
         let kind = v1::internal::Kind::Explain(convert::request_to_bytes(request));
         match self.internal(target, kind, deadline).await? {
             answer::What::Explained(explanation) => Ok(explanation),
@@ -127,8 +126,8 @@ impl Client {
         }
     }
 
-    /// Applies an operation in the subtree `at`. Unless it is an update it must be idempotent by its content, because it may
-    /// be applied more than once.
+    /// Applies an operation in the subtree `at`. An operation other than an update must be inherently idempotent,
+    /// because it may be applied more than once.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -141,7 +140,7 @@ impl Client {
         let command = v1::Command { operation: Some(operation.into()), ..v1::Command::default() };
         let kind = v1::internal::Kind::Command(command);
         let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
-        let target = QuestionTarget::Slot(at.slot());
+        let target = RequestTarget::Slot(at.slot());
         response(self.ask(target, what, 0, RequestIdSource::Own, deadline).await?)
     }
 }

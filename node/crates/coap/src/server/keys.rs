@@ -1,4 +1,5 @@
-//! The pre-shared keys of DTLS: those of the settings, those of `banyan ctl device add`, and the connection keys of SCLs.
+//! The pre-shared keys for DTLS: keys from the settings, keys from `banyan ctl device add`, and the connection keys of
+//! SCLs.
 
 use crate::{
     config::Coap,
@@ -19,11 +20,11 @@ use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Keys {
     pub(super) settings: Coap,
-    /// The keys of the settings and of the credentials file, by their identities.
+    /// The keys from the settings and the credentials file, by identity.
     pub(super) listed: RwLock<HashMap<Vec<u8>, PskOwner>>,
     guard: Arc<Guard>,
     client: Client,
@@ -65,9 +66,9 @@ impl Keys {
             .borrow()
             .as_ref()
             .map(|map| map.scl.clone())
-            .ok_or("the cluster is not found yet")?;
+            .ok_or("the edge has not connected to the cluster yet")?;
         let record =
-            self.client.resolve_key(identity, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await;
+            self.client.resolve_key(identity, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await;
         let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };
         let secret = record.secret.as_slice();
         let key = match record.key {
@@ -92,14 +93,14 @@ impl PskLookup for Keys {
                 Some(owner) => Some(owner),
                 None => self.find_in_cluster(identity, peer).await?,
             };
-            self.metrics.strangers.remove(&stranger(identity), peer);
+            self.metrics.strangers.remove(&rejected_device_id(identity), peer);
             Ok(owner)
         })
     }
 
     fn refused(&self, identity: &[u8], peer: SocketAddr, why: &str) {
-        let id = stranger(identity);
-        warn!(identity = ?id.serial_number, source = %peer, why, "a handshake of DTLS was refused");
+        let id = rejected_device_id(identity);
+        warn!(identity = ?id.serial_number, source = %peer, why, "DTLS handshake rejected");
         self.metrics.handshakes_refused.inc();
         self.metrics.strangers.add(&id, &id.serial_number, peer, &format!("DTLS: {why}"));
     }
@@ -110,9 +111,9 @@ impl PskLookup for Keys {
         // The first use of a new key revokes the key that it replaces.
         tokio::spawn(async move {
             if let Err(error) =
-                client.confirm_key(&key, &peer.to_string(), Instant::now() + ANSWER_WITHIN).await
+                client.confirm_key(&key, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await
             {
-                warn!(source = %peer, %error, "the use of a key was not recorded; the next handshake tries again");
+                warn!(source = %peer, %error, "failed to record the use of a key; the next handshake retries");
             }
         });
     }
@@ -122,7 +123,7 @@ impl PskLookup for Keys {
     }
 }
 
-fn stranger(identity: &[u8]) -> DeviceId {
+fn rejected_device_id(identity: &[u8]) -> DeviceId {
     DeviceId {
         serial_number: String::from_utf8_lossy(identity).chars().take(128).collect(),
         ..DeviceId::default()

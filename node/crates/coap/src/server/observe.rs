@@ -1,8 +1,9 @@
-//! Observe (RFC 7641) as a subscription in the tree, so that nothing is lost with an edge.
+//! Observe (RFC 7641), stored as a subscription in the tree so that it survives the loss of an edge.
 //!
-//! The contact of the subscription says what is observed. Its notifies go to the edge that has the observer, which reads the
-//! resource in the observer's name and sends a confirmable message. If no edge has it, any edge can go on over plain UDP; after a
-//! DTLS session the notifies wait for some minutes, until the device observes again.
+//! The subscription's contact specifies the observed resource. A node sends each notification as a *delivery job* to
+//! the edge that holds the observer, which reads the resource on the observer's behalf and sends a confirmable message.
+//! If no edge holds the observer, any edge can resume the observation over plain UDP. After a DTLS session closes,
+//! notifications wait some minutes for the device to observe again.
 
 mod absences;
 mod contact;
@@ -32,13 +33,15 @@ use tokio::{sync::Semaphore, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Limit of observers that this edge has; beyond it the one that was notified least lately is left to any edge.
+/// Maximum number of observers on this edge. Above it, the least recently notified observer is evicted, and any edge
+/// can resume it.
 const OBSERVERS_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
-/// Max-Age of notifications: a device that has heard nothing for so long observes again.
+/// The Max-Age of notifications. A device that receives nothing for this long observes again.
 const FRESH_SECONDS: u32 = 300;
-/// An attribute is at most so many segments below its resource.
+/// Maximum number of path segments between a resource and its attribute.
 const ATTRIBUTE_DEPTH: usize = 3;
-/// One in this many egress slots may wait for the acknowledgement of an observer.
+/// The divisor of `egress.slots` that gives the maximum number of delivery jobs that may wait for an observer's
+/// acknowledgement.
 const WAITING_SHARE: usize = 4;
 /// Interval at which the observers of closed sessions and connections are removed.
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
@@ -46,7 +49,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct Observers {
     tree: Arc<Tree>,
     guard: Arc<Guard>,
-    /// Knows the addresses that may be called.
+    /// Decides which addresses the edge may send to.
     contacts: Client,
     block_bytes: usize,
     observations: Mutex<LruCache<ObservationKey, Arc<Observation>>>,
@@ -77,13 +80,14 @@ impl Observers {
         observers
     }
 
-    /// Returns true for a request that begins or ends an observation.
+    /// Returns true for a request that registers or cancels an observation.
     pub(super) fn is_meant(request: &Message) -> bool {
         let is_first_block = Block::of(request, option::BLOCK2).is_none_or(|block| block.offset == 0);
         request.code == Code::GET && request.value(option::OBSERVE).is_some() && is_first_block
     }
 
-    /// Answers a GET, and begins or ends its observation. What cannot be observed gets the answer without Observe.
+    /// Handles a GET, and registers or cancels its observation. If the target cannot be observed, the response has no
+    /// Observe option.
     pub(super) async fn answer(
         self: &Arc<Self>,
         request: Message,
@@ -108,18 +112,19 @@ impl Observers {
                 }
                 Err(excess) => return too_many_requests(*excess).into(),
             };
-        // The owner of the resource can read the contact, and could guess a password from its reference.
+        // The owner of the resource can read the contact, and could guess a password from a credential reference stored
+        // there.
         let contact = contact.of(&entity, (!has_password).then_some(&credential));
         let instances = instances_of(&target);
-        // Before the answer is read, so that no instance falls between it and the subscription.
+        // Read before the response, so that no instance is missed between the response and the subscription.
         let newest = match &instances {
             Some(instances) => {
                 self.ask(Method::Retrieve, instances.child("latest"), &entity, Body::None).await.body
             }
             None => Body::None,
         };
-        let mut answer = self.tree.answer_unmetered(request.clone(), link, proved.as_ref()).await;
-        let response = &mut answer.message;
+        let mut reply = self.tree.handle_unmetered(request.clone(), link, proved.as_ref()).await;
+        let response = &mut reply.message;
         if request.number(option::OBSERVE) != Some(0) {
             let cancelled = self.observations.lock().pop(&(entity.clone(), contact.name()));
             cancelled.into_iter().for_each(|observation| observation.stop.cancel());
@@ -127,11 +132,11 @@ impl Observers {
                 self.ask(Method::Delete, collection.child(contact.name()), &entity, Body::None)
             })
             .await;
-            return answer;
+            return reply;
         }
         let is_empty = instances.is_some() && response.code == Code::NOT_FOUND;
         let link = link.proved().await.ok().filter(|_| response.code.is_success() || is_empty);
-        let Some(link) = link else { return answer };
+        let Some(link) = link else { return reply };
         let responded = CancellationToken::new();
         let responding = responded.clone().drop_guard();
         let observation = self.insert(Observation {
@@ -152,12 +157,12 @@ impl Observers {
         } else {
             self.remove(&observation);
         }
-        let on_sent = answer.on_sent.take();
-        answer.on_sent = Some(Box::new(move || {
+        let on_sent = reply.on_sent.take();
+        reply.on_sent = Some(Box::new(move || {
             drop(responding);
             on_sent.into_iter().for_each(|on_sent| on_sent());
         }));
-        answer
+        reply
     }
 
     /// Identifies the sender of a request, and counts the request before it causes any work in the cluster.
@@ -206,7 +211,7 @@ impl Observers {
         let observation = Arc::new(observation);
         let displaced = self.observations.lock().push(observation.key(), Arc::clone(&observation));
         displaced.into_iter().for_each(|(_, older)| older.stop.cancel());
-        // The key of a DTLS session ends the whole session instead.
+        // For DTLS, an invalid key closes the whole session instead.
         if observation.contact.transport != Transport::Dtls {
             let following = Arc::clone(self).follow_credential(Arc::clone(&observation));
             tokio::spawn(self.stop.clone().run_until_cancelled_owned(following));
@@ -220,7 +225,7 @@ impl Observers {
         }
     }
 
-    /// Stops an observation and forgets it. Returns false if it had already been replaced or removed.
+    /// Stops and removes an observation. Returns false if it had already been replaced or removed.
     fn remove(&self, observation: &Arc<Observation>) -> bool {
         observation.stop.cancel();
         let key = observation.key();
@@ -229,13 +234,14 @@ impl Observers {
         is_current && observations.pop(&key).is_some()
     }
 
-    /// Stops an observation and deletes its subscription. If that fails, the entry stays, and the next job ends the subscription.
+    /// Stops an observation and deletes its subscription. If the deletion fails, the observation stays in the table,
+    /// and the next delivery job ends the subscription.
     async fn end(&self, observation: &Arc<Observation>) {
         observation.stop.cancel();
         let Some(subscription) = observation.subscription.lock().clone() else { return };
         let status =
             self.ask(Method::Delete, subscription.clone(), &observation.entity, Body::None).await.status;
-        debug!(%subscription, ?status, "an observation has ended");
+        debug!(%subscription, ?status, "CoAP observation ended");
         if matches!(status, StatusCode::Ok | StatusCode::NotFound) {
             self.remove(observation);
         }
@@ -254,8 +260,8 @@ impl Observers {
         }
     }
 
-    /// Sends a request to the subscriptions of the resource that a target is, or is a part of. Returns that collection and the
-    /// status of its response.
+    /// Sends a request to the subscriptions collection of the target, or of the resource that contains it. Returns that
+    /// collection and the response status.
     async fn at_subscriptions<F: Future<Output = ResponsePrimitive>>(
         &self,
         target: &Path,
@@ -267,9 +273,9 @@ impl Observers {
             std::iter::successors(Some(instances.unwrap_or_else(|| target.clone())), Path::parent);
         for resource in resources.take(1 + depth) {
             let collection = resource.child("subscriptions");
-            let answer = ask(collection.clone()).await;
-            let status = answer.status;
-            debug!(%resource, ?status, answer.info, "the subscription of an observer was asked for");
+            let response = ask(collection.clone()).await;
+            let status = response.status;
+            debug!(%resource, ?status, response.info, "sent a subscription request for a CoAP observer");
             if !matches!(status, StatusCode::NotFound | StatusCode::MethodNotAllowed | StatusCode::BadRequest)
             {
                 return Some((collection, status));
@@ -286,7 +292,7 @@ impl Observers {
     }
 }
 
-/// Returns the contentInstances of a target that is the latest of them, or a part of it.
+/// Returns the contentInstances collection if the target is its latest instance or a part of that instance.
 fn instances_of(target: &Path) -> Option<Path> {
     let end = target
         .segments()
@@ -295,7 +301,7 @@ fn instances_of(target: &Path) -> Option<Path> {
     Some(Path::from_segments(target.segments()[..=end].to_vec()))
 }
 
-/// Returns the subscription of an observer. It leaves out the instances up to `newest`.
+/// Returns the subscription for an observer, which excludes the instances up to `newest`.
 fn subscription(contact: &Contact, newest: &Body) -> Representation {
     let mut subscription = Representation::new(ResourceType::Subscription);
     subscription.set("id", Value::Text(contact.name()));
@@ -331,7 +337,8 @@ fn state_of(response: &Message) -> Bytes {
     )
 }
 
-/// Makes a response one of an observation. Its number follows the clock, so that any edge can send the next one.
+/// Adds the Observe and Max-Age options. The sequence number is derived from the clock, so that any edge can send the
+/// next notification.
 fn mark(response: &mut Message) {
     let ticks = clock::since_1970().as_micros() / 64 % (1 << 24);
     response.set_number(option::OBSERVE, u32::try_from(ticks).expect("24 bits"));

@@ -1,4 +1,4 @@
-//! Requests to the resource tree: each is translated into one of HTTP, and answered like that one.
+//! Requests to the resource tree. Each is translated to HTTP and handled like an HTTP request.
 
 use super::identity::{LinkIdentity, PROVED};
 use crate::{
@@ -29,10 +29,10 @@ pub(super) struct Tree {
     pub(super) forwarder: Forwarder,
     pub(super) removals: Arc<Removals>,
     identity: Arc<dyn Identity>,
-    /// The entities that are known by their address.
+    /// The entities that are identified by source address.
     sources: HashMap<IpAddr, Entity>,
     for_applications: Arc<CountingService<WebService>>,
-    /// For SCLs, whose requests are those of mId.
+    /// For SCLs, whose requests use the mId reference point.
     for_scls: Arc<CountingService<WebService>>,
 }
 
@@ -70,7 +70,7 @@ impl Tree {
         }
     }
 
-    /// Returns the entity that the key of a session proves, or that is known by the address of a plain peer.
+    /// Returns the entity that the session's key authenticates, or that a plain peer's address identifies.
     pub(super) fn proved_entity(&self, link: &Link) -> Option<Entity> {
         match link.owner() {
             Some(owner) => Some(self.scl.entity(&owner.entity)),
@@ -78,7 +78,8 @@ impl Tree {
         }
     }
 
-    /// Returns true if the settings identify the peer as a device that has been removed. The cluster revokes its own keys.
+    /// Returns true if the peer's key or address in the settings belongs to a device that has been removed. Keys stored
+    /// in the cluster are not checked, because the cluster revokes them.
     pub(super) async fn is_removed(&self, link: &Link) -> Result<bool, RequestError> {
         let is_listed = link.owner().is_none_or(|owner| owner.origin.is_none());
         let entity = is_listed.then(|| self.proved_entity(link)).flatten();
@@ -88,7 +89,8 @@ impl Tree {
         }
     }
 
-    /// Returns true if a plain peer may act as an entity without a credential: the edge is open, or knows the address.
+    /// Returns true if a plain peer may act as an entity without a credential: the edge is in open mode, or maps the
+    /// peer's address to the entity.
     pub(super) fn needs_no_credential(&self, link: &Link, entity: &Entity) -> bool {
         !self.identity.is_proved() || self.proved_entity(link).as_ref() == Some(entity)
     }
@@ -120,13 +122,14 @@ impl Tree {
 
     pub(super) async fn answer(&self, request: Request, link: &Link, proved: Option<&Entity>) -> Answer {
         match mapping::to_http(&request.message) {
-            Ok(translation) => self.answer_translation(request, translation, link, proved).await,
+            Ok(translation) => self.handle_translation(request, translation, link, proved).await,
             Err(refusal) => refusal.into(),
         }
     }
 
-    /// Answers a GET that does not count against the rate limits: it reads a notification, or has been counted already.
-    pub(super) async fn answer_unmetered(
+    /// Handles a GET that does not count against the rate limits, because it reads for a notification or was already
+    /// counted.
+    pub(super) async fn handle_unmetered(
         &self,
         message: Message,
         link: &Link,
@@ -135,13 +138,13 @@ impl Tree {
         match mapping::to_http(&message) {
             Ok(mut translation) => {
                 translation.extensions_mut().insert(Unmetered);
-                self.answer_translation(Request { message, number: None }, translation, link, proved).await
+                self.handle_translation(Request { message, number: None }, translation, link, proved).await
             }
             Err(refusal) => refusal.into(),
         }
     }
 
-    async fn answer_translation(
+    async fn handle_translation(
         &self,
         request: Request,
         mut translation: http::Request<Bytes>,
@@ -156,8 +159,8 @@ impl Tree {
             }
         }
         let response = banyan_client::as_one_request(number, self.respond(translation, link, proved)).await;
-        let mut answer = mapping::from_http(&message, response).await;
-        let response = &mut answer.message;
+        let mut reply = mapping::from_http(&message, response).await;
+        let response = &mut reply.message;
         if response.code == Code::CONTENT
             && message.values(option::ETAG).any(|tag| Some(tag) == response.value(option::ETAG))
         {
@@ -172,10 +175,11 @@ impl Tree {
         {
             response.code = Code::PROXYING_NOT_SUPPORTED;
         }
-        answer
+        reply
     }
 
-    /// Returns the present ETag of the target, if the request has its hash in If-Match. The write then has it as its condition.
+    /// Returns the target's current HTTP ETag if If-Match contains its hash. That ETag becomes the write's
+    /// precondition.
     async fn matching_tag(
         &self,
         message: &Message,
@@ -186,7 +190,7 @@ impl Tree {
         if message.values(option::IF_MATCH).any(Bytes::is_empty) {
             return Ok(HeaderValue::from_static("*"));
         }
-        // Each format has an ETag of its own.
+        // Each format has its own ETag.
         for accept in ["application/xml, */*;q=0.1", "application/json, */*;q=0.1"] {
             let mut read = write.clone().map(|_| Bytes::new());
             *read.method_mut() = Method::GET;
@@ -202,7 +206,8 @@ impl Tree {
                 return Ok(tag.clone());
             }
         }
-        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: the resource has another ETag").into())
+        Err(Message::diagnostic(Code::PRECONDITION_FAILED, "If-Match: does not match the resource's ETag")
+            .into())
     }
 
     async fn respond(

@@ -1,4 +1,4 @@
-//! Checks of the fuzz targets: everything that was read can be written in all formats and read back unchanged.
+//! Properties that the fuzz targets check: anything that decodes can be encoded in every format and decoded unchanged.
 
 pub mod onem2m;
 
@@ -8,22 +8,22 @@ use banyan_codec::{
 };
 use banyan_model::{Body, Timestamp};
 
-/// Reads octets as a body of `format`. Panics if the result does not survive writing and reading.
-pub fn read(format: Format, octets: &[u8]) {
+/// Decodes the input as a body in `format`. Panics if the result does not survive a round trip.
+pub fn read(format: Format, bytes: &[u8]) {
     let limits = Limits::default();
-    let body = decode(format, octets, &limits, Expect::Any);
+    let body = decode(format, bytes, &limits, Expect::Any);
     if matches!(body, Body::None | Body::Malformed(_)) {
         return;
     }
     for format in [Format::Xml, Format::Json] {
         let Some(written) = encode_body(format, &body) else { continue };
         let again = decode(format, &written, &limits, Expect::Any);
-        // The written form may be longer or deeper and exceed a limit; everything else must come back.
+        // The encoded form may be longer or deeper and exceed a limit. Anything else must round-trip.
         if matches!(again, Body::Malformed(_)) && exceeds(&limits, &written) {
             continue;
         }
-        // XML has fewer characters than JSON, and fewer forms of content; after one conversion nothing may change any
-        // more.
+        // XML allows fewer characters and content forms than JSON, so the first conversion may be lossy. Later ones
+        // must not be.
         let settled = encode_body(format, &again).map(|written| decode(format, &written, &limits, Expect::Any));
         assert_eq!(settled.as_ref(), Some(&again), "{}", String::from_utf8_lossy(&written));
         let _ = encode_body(Style { format, edition: Edition::V1 }, &body);
@@ -31,13 +31,13 @@ pub fn read(format: Format, octets: &[u8]) {
 }
 
 fn exceeds(limits: &Limits, written: &[u8]) -> bool {
-    let opened = written.iter().filter(|octet| matches!(octet, b'<' | b'{' | b'[' | b',')).count();
+    let opened = written.iter().filter(|byte| matches!(byte, b'<' | b'{' | b'[' | b',')).count();
     written.len() > limits.bytes_max || opened > limits.depth_max
 }
 
-/// Reads octets as a batch of readings; the first one chooses the media type. Panics if the stored batch differs, or if its
-/// readings do not survive writing and reading.
-pub fn readings(octets: &[u8]) {
+/// Parses the input as a batch of readings; the first byte selects the media type. Panics if the stored batch differs,
+/// or if its readings do not survive a round trip.
+pub fn readings(bytes: &[u8]) {
     const MEDIA_TYPES: [Option<&str>; 6] = [
         None,
         Some("text/plain"),
@@ -46,7 +46,7 @@ pub fn readings(octets: &[u8]) {
         Some("application/x-ndjson"),
         Some("text/csv"),
     ];
-    let Some((choice, content)) = octets.split_first() else { return };
+    let Some((choice, content)) = bytes.split_first() else { return };
     let media_type = MEDIA_TYPES[usize::from(*choice) % MEDIA_TYPES.len()];
     let arrival = Arrival { at: Timestamp(1_798_027_200_000), time: None, zone: None };
     let Ok(batch) = NewBatch::read(media_type, content, arrival) else { return };
@@ -56,7 +56,7 @@ pub fn readings(octets: &[u8]) {
         assert_eq!(readings.first().map(|reading| reading.time), Some(span.first));
         assert_eq!(readings.last().map(|reading| reading.time), Some(span.last));
     }
-    // Earlier times cannot be written in all formats.
+    // Some formats cannot represent earlier times.
     if readings.first().is_none_or(|oldest| oldest.time < Timestamp(300_000_000_000)) {
         return;
     }

@@ -1,4 +1,4 @@
-//! JSON as devices write it: numbers keep their digits, and `nan` is a value that is missing.
+//! Lenient JSON parser for device output: numbers keep their digits, and `nan` is a missing value.
 
 use super::READINGS_MAX;
 use crate::json::reader::Name;
@@ -6,7 +6,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 use serde_json::value::RawValue;
 use std::{borrow::Cow, fmt};
 
-/// One level of a JSON value. What is below is opened when it is needed.
+/// One level of a JSON value. Nested values are parsed on demand.
 pub(super) enum Json<'a> {
     Null,
     Bool(bool),
@@ -18,7 +18,7 @@ pub(super) enum Json<'a> {
 
 pub(super) type Member<'a> = (Cow<'a, str>, &'a RawValue);
 
-/// Reads a JSON text and passes its value on.
+/// Parses JSON and passes the value to `read`.
 pub(super) fn with_value<T>(text: &str, read: impl FnOnce(&RawValue) -> T) -> Result<T, serde_json::Error> {
     match serde_json::from_str(text) {
         Ok(value) => Ok(read(value)),
@@ -26,12 +26,12 @@ pub(super) fn with_value<T>(text: &str, read: impl FnOnce(&RawValue) -> T) -> Re
     }
 }
 
-/// Returns true if a text is JSON.
+/// Returns true if `text` is one complete JSON value.
 pub(super) fn is_whole(text: &str) -> bool {
     with_value(text, |_| ()).is_ok()
 }
 
-/// Opens a value. `Err` if a text in it has an escape that stands for no character.
+/// Parses the top level of a value. Fails if a string has an invalid escape or there are more than `ITEMS_MAX` items.
 pub(super) fn open(value: &RawValue) -> Result<Json<'_>, serde_json::Error> {
     let text = value.get();
     Ok(match text.as_bytes() {
@@ -45,17 +45,17 @@ pub(super) fn open(value: &RawValue) -> Result<Json<'_>, serde_json::Error> {
     })
 }
 
-/// Returns true for an object, without opening it.
+/// Returns true for an object, without parsing it.
 pub(super) fn is_object(value: &RawValue) -> bool {
     value.get().starts_with('{')
 }
 
-/// Returns true for an object or a list, without opening it.
+/// Returns true for an object or array, without parsing it.
 pub(super) fn has_members(value: &RawValue) -> bool {
     value.get().starts_with(['{', '['])
 }
 
-/// Most items of a list or members of an object: more than a batch can need, and few enough to hold.
+/// Maximum number of array items or object members: more than any batch needs, but small enough to bound memory.
 const ITEMS_MAX: usize = 2 * READINGS_MAX;
 
 fn check_length<E: de::Error>(length: usize) -> Result<(), E> {
@@ -100,10 +100,11 @@ impl<'a> Visitor<'a> for Members {
     }
 }
 
-/// Replaces `nan`, `-inf` and similar words outside of strings, which C's printf and Python write and JSON does not have.
+/// Replaces `nan`, `-inf` and similar words outside strings with `null`. C's printf and Python emit them, but they are
+/// not valid JSON.
 fn with_null_for_nan(text: &str) -> String {
     let mut repaired = String::with_capacity(text.len());
-    for (at, part) in strings_apart(text).enumerate() {
+    for (at, part) in split_at_strings(text).enumerate() {
         if at % 2 == 1 {
             repaired.push_str(part);
             continue;
@@ -124,8 +125,8 @@ fn with_null_for_nan(text: &str) -> String {
     repaired
 }
 
-/// Splits a JSON text into what is outside and what is inside of strings, by turns. A string has both its quotes.
-fn strings_apart(text: &str) -> impl Iterator<Item = &str> {
+/// Splits JSON into alternating segments outside and inside strings. String segments include their quotes.
+fn split_at_strings(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     let mut is_string = false;
     std::iter::from_fn(move || {
@@ -134,9 +135,9 @@ fn strings_apart(text: &str) -> impl Iterator<Item = &str> {
         }
         let length = if is_string {
             let mut is_escaped = false;
-            let end = rest.bytes().skip(1).position(|octet| {
-                let is_end = octet == b'"' && !is_escaped;
-                is_escaped = octet == b'\\' && !is_escaped;
+            let end = rest.bytes().skip(1).position(|byte| {
+                let is_end = byte == b'"' && !is_escaped;
+                is_escaped = byte == b'\\' && !is_escaped;
                 is_end
             });
             end.map_or(rest.len(), |end| end + 2)

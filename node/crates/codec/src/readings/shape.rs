@@ -1,25 +1,25 @@
-//! Decides by media type and first characters which form content has.
+//! Detects the content format from the media type and the first characters.
 
 use super::{
     Value,
-    builder::{Builder, Stop},
+    builder::{Builder, StopReason},
     json,
-    members::{Dialect, Members},
-    number::{Comma, NumberText},
-    place::Place,
+    members::{JsonDialect, Members},
+    number::{CommaMeaning, NumberText},
+    place::ErrorLocation,
     table,
     time::ON_ARRIVAL,
 };
 use banyan_model::Refusal;
 
-/// Longest text that is a reading, in octets. A longer one is a document.
+/// Maximum length of a text reading, in bytes. Longer text is treated as a document.
 const TEXT_MAX: usize = 256;
 
 const JSON: &str = "application/json";
 const JSON_LINES: &str = "application/x-ndjson";
 const CSV: &str = "text/csv";
 const TEXT: &str = "text/plain";
-const OCTETS: &str = "application/octet-stream";
+const OCTET_STREAM: &str = "application/octet-stream";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
@@ -27,47 +27,43 @@ enum Shape {
     SenMl,
     JsonLines,
     Csv,
-    /// The content tells.
+    /// Plain text. The format is detected from the content.
     Text,
-    /// The content tells, and its media type will be the one of its form.
+    /// No useful media type. Both the format and the media type are detected from the content.
     Unknown,
     Other,
 }
 
 /// Adds the readings of content and returns its media type.
-pub(super) fn read(
-    media_type: Option<&str>,
-    octets: &[u8],
-    builder: &mut Builder,
-) -> Result<String, Refusal> {
+pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder) -> Result<String, Refusal> {
     let shape = media_type.map_or(Shape::Unknown, Shape::of);
     let as_sent = media_type.filter(|_| shape != Shape::Unknown);
     let type_for = |form: &str| as_sent.unwrap_or(form).to_owned();
     if shape == Shape::Other {
-        return Ok(type_for(OCTETS));
+        return Ok(type_for(OCTET_STREAM));
     }
-    let octets = octets.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(octets);
-    let text = match std::str::from_utf8(octets) {
+    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
+    let text = match std::str::from_utf8(bytes) {
         Ok(text) => text,
-        Err(_) if shape == Shape::Csv && table::is_nearly_one(octets) => {
-            return Err(Place::Top.refuse("not UTF-8; save the table as \"CSV UTF-8\""));
+        Err(_) if shape == Shape::Csv && table::is_non_utf8_csv(bytes) => {
+            return Err(ErrorLocation::Top.reject("not valid UTF-8; save the file as \"CSV UTF-8\""));
         }
-        Err(_) => return Ok(type_for(OCTETS)),
+        Err(_) => return Ok(type_for(OCTET_STREAM)),
     };
     let form = match shape {
-        Shape::Json => json(text, Dialect::Any, builder).map(|()| JSON),
-        Shape::SenMl => json(text, Dialect::SenMl, builder).map(|()| JSON),
+        Shape::Json => json(text, JsonDialect::Any, builder).map(|()| JSON),
+        Shape::SenMl => json(text, JsonDialect::SenMl, builder).map(|()| JSON),
         Shape::JsonLines => json_lines(text, builder).map(|()| JSON_LINES),
         Shape::Csv => table::read(text, builder).map(|()| CSV),
         _ => any(text, shape, builder),
     };
     match form {
         Ok(form) => Ok(type_for(form)),
-        Err(Stop::NoReadings) => {
+        Err(StopReason::NoReadings) => {
             builder.clear();
             Ok(type_for(if text.trim_start().starts_with(['{', '[']) { JSON } else { TEXT }))
         }
-        Err(Stop::Refused(refusal)) => Err(refusal),
+        Err(StopReason::Refused(refusal)) => Err(refusal),
     }
 }
 
@@ -75,7 +71,7 @@ impl Shape {
     fn of(media_type: &str) -> Shape {
         let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
-            // The type of `curl -d`, whatever it sends.
+            // `curl -d` sends this type regardless of the content.
             "" | "application/x-www-form-urlencoded" => Shape::Unknown,
             "text/plain" => Shape::Text,
             "application/json" | "text/json" => Shape::Json,
@@ -84,7 +80,7 @@ impl Shape {
             | "application/ndjson"
             | "application/jsonl"
             | "application/x-jsonlines" => Shape::JsonLines,
-            // Browsers on Windows call a table the last one.
+            // Browsers on Windows send CSV files as `application/vnd.ms-excel`.
             "text/csv" | "application/csv" | "text/tab-separated-values" | "application/vnd.ms-excel" => {
                 Shape::Csv
             }
@@ -93,8 +89,8 @@ impl Shape {
     }
 }
 
-/// Reads text whose form nobody has named.
-fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, Stop> {
+/// Parses text whose format is not declared.
+fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, StopReason> {
     let trimmed = text.trim();
     if trimmed.starts_with(['{', '[']) {
         let mut lines = trimmed.lines();
@@ -102,9 +98,9 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
         if is_lines {
             return json_lines(text, builder).map(|()| JSON_LINES);
         }
-        // Text may begin with a bracket, too.
+        // Plain text may also start with a bracket.
         if shape == Shape::Unknown || json::is_whole(text) {
-            return json(text, Dialect::Any, builder).map(|()| JSON);
+            return json(text, JsonDialect::Any, builder).map(|()| JSON);
         }
     }
     if table::has_times(text) {
@@ -113,34 +109,36 @@ fn any(text: &str, shape: Shape, builder: &mut Builder) -> Result<&'static str, 
     value(trimmed, builder).map(|()| TEXT)
 }
 
-/// Reads a value that stands alone.
-fn value(text: &str, builder: &mut Builder) -> Result<(), Stop> {
-    let value = match NumberText::read(text, Comma::Unclear) {
+/// Parses a bare value.
+fn value(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
+    let value = match NumberText::read(text, CommaMeaning::Unclear) {
         NumberText::Number(number) => Value::Number(number),
-        NumberText::TooLarge => return Err(Place::Top.refuse(format_args!("{text} is too large")).into()),
-        NumberText::NoValue => return Err(Stop::NoReadings),
+        NumberText::TooLarge => {
+            return Err(ErrorLocation::Top.reject(format_args!("{text} is too large")).into());
+        }
+        NumberText::NoValue => return Err(StopReason::NoReadings),
         NumberText::Other if text == "true" => Value::Bool(true),
         NumberText::Other if text == "false" => Value::Bool(false),
         NumberText::Other if text.is_empty() || text.len() > TEXT_MAX || text.contains(char::is_control) => {
-            return Err(Stop::NoReadings);
+            return Err(StopReason::NoReadings);
         }
         NumberText::Other => Value::Text(text.into()),
     };
-    Ok(builder.add(&Place::Top, ON_ARRIVAL, None, value, None)?)
+    Ok(builder.add(&ErrorLocation::Top, ON_ARRIVAL, None, value, None)?)
 }
 
-fn json(text: &str, dialect: Dialect, builder: &mut Builder) -> Result<(), Stop> {
-    document(text, &mut Members::new(dialect, builder), &Place::Top)
+fn json(text: &str, dialect: JsonDialect, builder: &mut Builder) -> Result<(), StopReason> {
+    document(text, &mut Members::new(dialect, builder), &ErrorLocation::Top)
 }
 
-/// Reads a document in each line.
-fn json_lines(text: &str, builder: &mut Builder) -> Result<(), Stop> {
-    let mut members = Members::new(Dialect::Any, builder);
+/// Parses one JSON document per line.
+fn json_lines(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
+    let mut members = Members::new(JsonDialect::Any, builder);
     let mut lines = (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty());
-    lines.try_for_each(|(line, text)| document(text, &mut members, &Place::Line(line)))
+    lines.try_for_each(|(line, text)| document(text, &mut members, &ErrorLocation::Line(line)))
 }
 
-fn document(text: &str, members: &mut Members<'_>, place: &Place<'_>) -> Result<(), Stop> {
+fn document(text: &str, members: &mut Members<'_>, place: &ErrorLocation<'_>) -> Result<(), StopReason> {
     json::with_value(text, |value| members.document(value, place))
-        .map_err(|broken| place.refuse(format_args!("not JSON: {broken}")))?
+        .map_err(|broken| place.reject(format_args!("invalid JSON: {broken}")))?
 }

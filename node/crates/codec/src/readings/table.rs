@@ -1,47 +1,48 @@
-//! Tables with a header and a column `time`, as spreadsheets and programs save them. Each other column is a quantity,
-//! unless the columns are those that [`super::Writer`] writes: name, value and unit.
+//! Parses CSV with a header and a `time` column, as spreadsheets and other tools export it. Every other column is a
+//! quantity, unless the columns are the ones that [`super::Writer`] writes: name, value and unit.
 
 use super::{
     Value,
-    builder::{Builder, Stop},
-    number::{Comma, NumberText},
-    place::Place,
+    builder::{Builder, StopReason},
+    number::{CommaMeaning, NumberText},
+    place::ErrorLocation,
     time::{self, MeasurementTime, ON_ARRIVAL},
 };
 use banyan_model::Refusal;
 use csv::{Position, ReaderBuilder, StringRecord};
 use std::sync::Arc;
 
-/// Addition to the name of the column with the times, if they are UTC without saying so: spreadsheets know no zones.
+/// Suffix of the time column's name when its values are UTC without a zone, because spreadsheets do not support time
+/// zones.
 pub(super) const IN_UTC: &str = " (UTC)";
 
-/// First characters with which spreadsheets let a formula begin.
+/// Leading characters that make a spreadsheet treat a cell as a formula.
 const FORMULA: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
 
-/// Use of a column.
+/// Role of a column.
 #[derive(Clone)]
 enum Column {
-    /// True if it is in UTC.
+    /// The time column. The flag is true if its values are in UTC.
     Time(bool),
     Name,
     Value,
     Unit,
     /// Values of the quantity with this name.
     Quantity(Arc<str>),
-    /// A column without a name, which has to be empty.
+    /// An unnamed column, which must be empty.
     Empty,
 }
 
-/// Header of a table, with its separator.
+/// A CSV header and its separator.
 struct Header {
     separator: u8,
     cells: Vec<String>,
-    /// Octets before the header.
+    /// Byte offset of the header.
     begins_at: usize,
 }
 
 impl Header {
-    /// Finds the header: the first line, after an empty one or Excel's `sep=;`.
+    /// Finds the header: the first line that is neither empty nor Excel's `sep=;`.
     fn find(text: &str) -> Option<Header> {
         let mut begins_at = 0;
         let mut named = None;
@@ -52,7 +53,7 @@ impl Header {
             begins_at += if is_header { 0 } else { line.len() };
             is_header
         })?;
-        // To make a reader for a separator takes longer than to read a value.
+        // Creating a CSV reader costs more than parsing a value, so only try separators that occur in the line.
         let is_in_line = |separator: &u8| line.as_bytes().contains(separator);
         let separators: Vec<u8> = match named {
             Some(named) => vec![named],
@@ -70,9 +71,9 @@ impl Header {
         self.cells.iter().position(|cell| time::is_name(cell.strip_suffix(IN_UTC).unwrap_or(cell)))
     }
 
-    fn comma(&self) -> Comma {
-        // Where a comma separates decimals, it cannot separate cells.
-        if self.separator == b';' { Comma::Decimal } else { Comma::Unclear }
+    fn comma(&self) -> CommaMeaning {
+        // Semicolons are used as separators in locales with a decimal comma.
+        if self.separator == b';' { CommaMeaning::Decimal } else { CommaMeaning::Unclear }
     }
 
     fn columns(&self, builder: &mut Builder) -> Result<Vec<Column>, Refusal> {
@@ -86,55 +87,59 @@ impl Header {
                 "name" if is_list => Column::Name,
                 "value" if is_list => Column::Value,
                 "unit" if is_list => Column::Unit,
-                name => builder.name(&Place::Top, [name, ""])?.map_or(Column::Empty, Column::Quantity),
+                name => {
+                    builder.name(&ErrorLocation::Top, [name, ""])?.map_or(Column::Empty, Column::Quantity)
+                }
             })
         };
         self.cells.iter().enumerate().map(&mut column).collect()
     }
 }
 
-/// Returns true if text is a table with a column `time` and at least one row.
+/// Returns true if `text` is CSV with a `time` column and at least one row.
 pub(super) fn has_times(text: &str) -> bool {
-    // Most contents are a single value.
+    // Fast path: most content is a single value.
     text.trim().contains('\n')
         && Header::find(text)
             .is_some_and(|header| header.cells.len() > 1 && text[header.begins_at..].trim().contains('\n'))
 }
 
-/// Returns true if octets are a table apart from letters such as `ä` and `°`, which older programs save in their own way.
-pub(super) fn is_nearly_one(octets: &[u8]) -> bool {
-    Header::find(&String::from_utf8_lossy(octets)).is_some()
+/// Returns true if the input is CSV except for characters such as `ä` and `°`, which older software saves in legacy
+/// encodings.
+pub(super) fn is_non_utf8_csv(bytes: &[u8]) -> bool {
+    Header::find(&String::from_utf8_lossy(bytes)).is_some()
 }
 
-/// Adds the readings of a table.
-pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), Stop> {
-    let header = Header::find(text).ok_or(Stop::NoReadings)?;
+/// Adds the readings in a CSV document.
+pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), StopReason> {
+    let header = Header::find(text).ok_or(StopReason::NoReadings)?;
     let columns = header.columns(builder)?;
     let (before, table) = text.split_at(header.begins_at);
     let lines_before = before.matches('\n').count() as u64;
     let mut rows =
         ReaderBuilder::new().delimiter(header.separator).flexible(true).from_reader(table.as_bytes());
     let mut row = StringRecord::new();
-    while rows.read_record(&mut row).map_err(|broken| Place::Top.refuse(broken))? {
-        let line = Place::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
-        // Spreadsheets save rows that were emptied.
+    while rows.read_record(&mut row).map_err(|broken| ErrorLocation::Top.reject(broken))? {
+        let line =
+            ErrorLocation::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
+        // Spreadsheets also export rows that were cleared.
         if row.iter().all(|cell| cell.trim().is_empty()) {
             continue;
         }
         if row.len() < columns.len() {
             let reason = format!("{} fields, but the header has {}", row.len(), columns.len());
-            return Err(line.refuse(reason).into());
+            return Err(line.reject(reason).into());
         }
         add_row(&row, &header, &columns, &line, builder)?;
     }
     Ok(())
 }
 
-/// Returns the line of a row, whose begin includes the empty lines before it.
+/// Returns the line number of a row. The position from the CSV reader is before any preceding empty lines.
 fn line_of(begin: &Position, table: &str) -> u64 {
     let from = usize::try_from(begin.byte()).unwrap_or_default();
-    let octets = table.as_bytes().iter().skip(from);
-    let ends = octets.take_while(|octet| matches!(octet, b'\r' | b'\n')).filter(|octet| **octet == b'\n');
+    let bytes = table.as_bytes().iter().skip(from);
+    let ends = bytes.take_while(|byte| matches!(byte, b'\r' | b'\n')).filter(|byte| **byte == b'\n');
     begin.line() + ends.count() as u64
 }
 
@@ -142,7 +147,7 @@ fn add_row(
     row: &StringRecord,
     header: &Header,
     columns: &[Column],
-    line: &Place<'_>,
+    line: &ErrorLocation<'_>,
     builder: &mut Builder,
 ) -> Result<(), Refusal> {
     let mut time = ON_ARRIVAL;
@@ -150,10 +155,10 @@ fn add_row(
     let mut unit = None;
     let mut values = Vec::new();
     for (at, cell) in row.iter().enumerate() {
-        let place = Place::Member(line, header.cells.get(at).map_or("", String::as_str));
+        let place = ErrorLocation::Member(line, header.cells.get(at).map_or("", String::as_str));
         match columns.get(at) {
             Some(Column::Time(is_utc)) => {
-                time = time_of(cell, *is_utc).map_err(|reason| place.refuse(reason))?
+                time = time_of(cell, *is_utc).map_err(|reason| place.reject(reason))?
             }
             Some(Column::Name) => name = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
             Some(Column::Unit) => unit = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
@@ -161,15 +166,15 @@ fn add_row(
             Some(Column::Quantity(name)) => values.push((Some(Arc::clone(name)), cell)),
             Some(Column::Empty) | None if cell.trim().is_empty() => {}
             Some(Column::Empty) | None => {
-                return Err(line.refuse(format_args!("field {} has no name in the header", at + 1)));
+                return Err(line.reject(format_args!("field {} has no name in the header", at + 1)));
             }
         }
     }
     for (quantity, cell) in values {
-        let place = Place::Member(line, quantity.as_deref().unwrap_or("value"));
-        if let Some(value) = value(cell, header.comma()).map_err(|reason| place.refuse(reason))? {
+        let place = ErrorLocation::Member(line, quantity.as_deref().unwrap_or("value"));
+        if let Some(value) = value(cell, header.comma()).map_err(|reason| place.reject(reason))? {
             builder.add(
-                &Place::Member(line, "time"),
+                &ErrorLocation::Member(line, "time"),
                 time,
                 quantity.or_else(|| name.clone()),
                 value,
@@ -182,7 +187,7 @@ fn add_row(
 
 fn time_of(cell: &str, is_utc: bool) -> Result<MeasurementTime, String> {
     if cell.trim().is_empty() {
-        return Err("empty".to_owned());
+        return Err("must not be empty".to_owned());
     }
     Ok(match time::read(cell)? {
         MeasurementTime::Local(clock) if is_utc => MeasurementTime::At(banyan_model::Timestamp(clock)),
@@ -191,7 +196,7 @@ fn time_of(cell: &str, is_utc: bool) -> Result<MeasurementTime, String> {
 }
 
 /// Reads the value in a cell; `None` for an empty one.
-fn value(cell: &str, comma: Comma) -> Result<Option<Value>, String> {
+fn value(cell: &str, comma: CommaMeaning) -> Result<Option<Value>, String> {
     let text = unmarked(cell, |text| is_plain_text(text, comma));
     if text.len() < cell.len() {
         return Ok(Some(Value::Text(text.into())).filter(|_| !text.is_empty()));
@@ -209,8 +214,8 @@ enum Plain {
     TooLarge,
 }
 
-/// Reads a cell without a mark.
-fn plain(cell: &str, comma: Comma) -> Plain {
+/// Parses a cell that has no escape prefix.
+fn plain(cell: &str, comma: CommaMeaning) -> Plain {
     let text = cell.trim();
     match NumberText::read(text, comma) {
         NumberText::Number(number) => Plain::Value(Value::Number(number)),
@@ -223,28 +228,28 @@ fn plain(cell: &str, comma: Comma) -> Plain {
     }
 }
 
-/// First character of a text that would be taken for something else: a number, or a formula.
+/// Escape prefix for text that would otherwise be interpreted as a number or formula.
 const MARK: char = '\'';
 
-/// Returns true if a value is read as the text that it is.
-pub(super) fn is_plain_text(text: &str, comma: Comma) -> bool {
+/// Returns true if a text value is parsed back unchanged without escaping.
+pub(super) fn is_plain_text(text: &str, comma: CommaMeaning) -> bool {
     !text.starts_with(FORMULA)
         && matches!(plain(text, comma), Plain::Value(Value::Text(read)) if *read == *text)
 }
 
-/// Returns true if a name or unit is read as what it is.
+/// Returns true if a name or unit needs no escaping.
 pub(super) fn is_plain_name(text: &str) -> bool {
     !text.starts_with(FORMULA)
 }
 
-/// Returns a text with a mark, if it needs one.
+/// Adds the escape prefix to `text` if needed.
 pub(super) fn marked(text: &str, is_plain: impl Fn(&str) -> bool) -> String {
-    // The mark of a text that begins like a marked one is doubled.
+    // Text that already looks escaped gets a second prefix.
     let is_clear = is_plain(text.trim_start_matches(MARK)) && is_plain(text);
     if is_clear { text.to_owned() } else { format!("{MARK}{text}") }
 }
 
-/// Returns the text without the mark that [`marked`] gave it.
+/// Removes the escape prefix that [`marked`] added.
 fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
     match cell.strip_prefix(MARK) {
         Some(text) if !(is_plain(text.trim_start_matches(MARK)) && is_plain(text)) => text,

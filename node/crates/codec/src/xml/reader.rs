@@ -1,5 +1,5 @@
-//! Reads tokens with quick-xml: well-formed, with resolved namespaces and within the limits. Hostile input is refused
-//! here.
+//! Tokenizes XML with quick-xml, checking well-formedness and limits and resolving namespaces. Malicious input is
+//! rejected here.
 
 use crate::{
     Limits,
@@ -14,12 +14,12 @@ use quick_xml::{
 };
 use std::{borrow::Cow, sync::Arc};
 
-/// Limit of namespace declarations in scope, which every look-up searches.
+/// Maximum number of namespace declarations in scope. Every prefix lookup scans them.
 const DECLARATIONS_MAX: usize = 64;
 
 /// A namespace; the known ones have their own variants.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Space {
+pub(super) enum XmlNamespace {
     None,
     M2m,
     Xmime,
@@ -27,24 +27,24 @@ pub(super) enum Space {
     Foreign(Arc<str>),
 }
 
-impl Space {
-    fn of(uri: &str) -> Space {
+impl XmlNamespace {
+    fn of(uri: &str) -> XmlNamespace {
         match uri {
-            "" => Space::None,
-            M2M => Space::M2m,
-            XMIME => Space::Xmime,
-            XSI => Space::Xsi,
-            other => Space::Foreign(other.into()),
+            "" => XmlNamespace::None,
+            M2M => XmlNamespace::M2m,
+            XMIME => XmlNamespace::Xmime,
+            XSI => XmlNamespace::Xsi,
+            other => XmlNamespace::Foreign(other.into()),
         }
     }
 
     pub(super) fn uri(&self) -> &str {
         match self {
-            Space::None => "",
-            Space::M2m => M2M,
-            Space::Xmime => XMIME,
-            Space::Xsi => XSI,
-            Space::Foreign(uri) => uri,
+            XmlNamespace::None => "",
+            XmlNamespace::M2m => M2M,
+            XmlNamespace::Xmime => XMIME,
+            XmlNamespace::Xsi => XSI,
+            XmlNamespace::Foreign(uri) => uri,
         }
     }
 }
@@ -52,8 +52,8 @@ impl Space {
 /// A start tag. [`Reader::attributes`] reads its attributes.
 pub(super) struct Tag<'a> {
     start: BytesStart<'a>,
-    pub(super) space: Space,
-    /// True if it has attributes other than namespace declarations.
+    pub(super) space: XmlNamespace,
+    /// True if the tag has attributes other than namespace declarations.
     has_others: bool,
 }
 
@@ -66,7 +66,7 @@ impl Tag<'_> {
 
 /// An attribute other than a namespace declaration.
 pub(super) struct Attr<'t> {
-    pub(super) space: Space,
+    pub(super) space: XmlNamespace,
     pub(super) name: &'t str,
     pub(super) value: Cow<'t, str>,
 }
@@ -84,7 +84,7 @@ pub(super) struct Reader<'a> {
     started: bool,
     elements: usize,
     /// Prefixes ("" for the default) and their namespaces, the innermost last.
-    scope: Vec<(Box<str>, Space)>,
+    scope: Vec<(Box<str>, XmlNamespace)>,
     /// Length of `scope` before each open element.
     open: Vec<usize>,
 }
@@ -117,9 +117,11 @@ impl<'a> Reader<'a> {
                 }
                 Event::Comment(_) => {}
                 Event::Decl(declaration) if first => self.declaration(&declaration)?,
-                Event::Decl(_) => return Err(self.ill_formed("an XML declaration inside the document")),
-                Event::PI(_) => return Err(self.ill_formed("processing instructions are not accepted")),
-                Event::DocType(_) => return Err(self.ill_formed("DOCTYPE is not accepted")),
+                Event::Decl(_) => {
+                    return Err(self.ill_formed("the XML declaration must be at the start of the document"));
+                }
+                Event::PI(_) => return Err(self.ill_formed("processing instructions are not allowed")),
+                Event::DocType(_) => return Err(self.ill_formed("DOCTYPE is not allowed")),
                 Event::Eof if self.open.is_empty() => return Ok(Token::Eof),
                 Event::Eof => return Err(self.ill_formed("the document ends inside an element")),
                 // Never occurs: expand_empty_elements turns it into Start and End.
@@ -128,7 +130,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Visits the attributes of a tag, except for namespace declarations. Values are normalised, and references
+    /// Visits the attributes of a tag, except for namespace declarations. Values are normalized and references are
     /// resolved.
     pub(super) fn attributes<'t>(
         &self,
@@ -146,7 +148,7 @@ impl<'a> Reader<'a> {
             let (local, prefix) = attribute.key.decompose();
             let space = match prefix {
                 // The default namespace does not apply to attributes.
-                None => Space::None,
+                None => XmlNamespace::None,
                 Some(prefix) => self.resolve(prefix.into_inner())?,
             };
             visit(Attr { space, name: local.into_inner(), value: self.attribute_value(&attribute)? })?;
@@ -170,7 +172,8 @@ impl<'a> Reader<'a> {
         Ok(Tag { start, space, has_others })
     }
 
-    /// Adds the namespace declarations of a tag to the scope, and counts its attributes. Returns true if it has others.
+    /// Adds a tag's namespace declarations to the scope and checks its attribute count. Returns true if the tag has
+    /// other attributes.
     fn declare(&mut self, start: &BytesStart<'_>) -> Result<bool, Refusal> {
         let mut has_others = false;
         if is_blank(start.attributes_raw()) {
@@ -202,34 +205,34 @@ impl<'a> Reader<'a> {
             if self.scope.len() >= DECLARATIONS_MAX {
                 return Err(self.ill_formed(format_args!("more than {DECLARATIONS_MAX} namespaces in scope")));
             }
-            self.scope.push((prefix.into(), Space::of(&uri)));
+            self.scope.push((prefix.into(), XmlNamespace::of(&uri)));
         }
         Ok(has_others)
     }
 
-    fn resolve(&self, prefix: &str) -> Result<Space, Refusal> {
+    fn resolve(&self, prefix: &str) -> Result<XmlNamespace, Refusal> {
         match self.scope.iter().rev().find(|(declared, _)| **declared == *prefix) {
             Some((_, space)) => Ok(space.clone()),
-            None if prefix.is_empty() => Ok(Space::None),
-            None if prefix == "xml" => Ok(Space::of(XML)),
+            None if prefix.is_empty() => Ok(XmlNamespace::None),
+            None if prefix == "xml" => Ok(XmlNamespace::of(XML)),
             None => Err(self.ill_formed(format_args!("prefix '{prefix}' is not declared"))),
         }
     }
 
     fn attribute_value<'t>(&self, attribute: &Attribute<'t>) -> Result<Cow<'t, str>, Refusal> {
         if attribute.value.contains('<') {
-            return Err(self.ill_formed("'<' in an attribute's value"));
+            return Err(self.ill_formed("unescaped '<' in an attribute value"));
         }
         let value = attribute.normalized_value(XmlVersion::Implicit1_0).map_err(|e| self.ill_formed(e))?;
         if !is_xml_text(&value) {
-            return Err(self.ill_formed("a character that XML does not allow"));
+            return Err(self.ill_formed("found a character that XML does not allow"));
         }
         Ok(value)
     }
 
     fn text(&self, text: Cow<'a, str>) -> Result<Token<'a>, Refusal> {
         if !is_xml_text(&text) {
-            return Err(self.ill_formed("a character that XML does not allow"));
+            return Err(self.ill_formed("found a character that XML does not allow"));
         }
         if self.open.is_empty() && !is_blank(&text) {
             return Err(self.ill_formed("text outside of the root element"));
@@ -247,7 +250,11 @@ impl<'a> Reader<'a> {
             "gt" => ">",
             "quot" => "\"",
             "apos" => "'",
-            other => return Err(self.ill_formed(format_args!("entity '{other}' is not accepted"))),
+            other => {
+                return Err(self.ill_formed(format_args!(
+                    "entity '{other}' is not allowed; only the five predefined entities are supported"
+                )));
+            }
         };
         Ok(text.into())
     }
@@ -255,18 +262,22 @@ impl<'a> Reader<'a> {
     fn declaration(&self, declaration: &BytesDecl<'_>) -> Result<(), Refusal> {
         let version = declaration.version().map_err(|e| self.ill_formed(e))?;
         if version != "1.0" {
-            return Err(self.ill_formed(format_args!("XML version {version}: only 1.0 is accepted")));
+            return Err(
+                self.ill_formed(format_args!("unsupported XML version {version}; only 1.0 is supported"))
+            );
         }
         if let Some(encoding) = declaration.encoding() {
             let encoding = encoding.map_err(|e| self.ill_formed(e))?;
             if !is_utf8(&encoding) {
-                return Err(self.ill_formed(format_args!("encoding {encoding}: only UTF-8 is accepted")));
+                return Err(
+                    self.ill_formed(format_args!("unsupported encoding {encoding}; only UTF-8 is supported"))
+                );
             }
         }
         Ok(())
     }
 
-    /// Returns the refusal of a body that is no acceptable XML.
+    /// Creates the error for a body that is not acceptable XML.
     pub(super) fn ill_formed(&self, why: impl std::fmt::Display) -> Refusal {
         let at = self.inner.buffer_position();
         Refusal::new(StatusCode::BadRequest, format!("not well-formed XML at byte {at}: {why}"))

@@ -9,9 +9,9 @@ const XMIME: &str = " xmlns:xmime=\"http://www.w3.org/2005/05/xmlmime\"";
 
 #[test]
 fn samples_are_read_and_written_again() {
-    let Some(folder) = shared("etsi/samples/written") else { return };
+    let Some(dir) = shared("etsi/samples/written") else { return };
     let mut documents = Vec::new();
-    for entry in fs::read_dir(folder).expect("readable") {
+    for entry in fs::read_dir(dir).expect("readable") {
         let path = entry.expect("readable").path();
         let name = path.file_stem().expect("a file").to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).expect("UTF-8");
@@ -36,18 +36,20 @@ fn samples_are_read_and_written_again() {
     schema::assert_all_valid(schema::V2, documents.iter().map(|(name, text)| (name.clone(), text.as_ref())));
 }
 
-/// Joins the lines, except for the one after the XML declaration, and adds milliseconds to the times of the SCL.
+/// Joins all lines except the XML declaration, and adds milliseconds to the timestamps that the SCL sets.
 fn without_layout(text: &str) -> String {
     let (declaration, rest) = text.split_once('\n').expect("the declaration has its line");
     let rest: String = rest.lines().map(str::trim_start).collect();
     let in_full = |part: &str| match part.strip_suffix("Z<") {
-        Some(time) if is_of_scl(time) && time.as_bytes()[time.len() - 3] == b':' => format!("{time}.000Z<"),
+        Some(time) if is_set_by_scl(time) && time.as_bytes()[time.len() - 3] == b':' => {
+            format!("{time}.000Z<")
+        }
         _ => part.to_owned(),
     };
     format!("{declaration}\n{}", rest.split_inclusive('<').map(in_full).collect::<String>())
 }
 
 /// True for the text after a start tag's `<` if the element is a time that the SCL sets.
-fn is_of_scl(part: &str) -> bool {
+fn is_set_by_scl(part: &str) -> bool {
     ["creationTime>", "lastModifiedTime>"].iter().any(|name| part.contains(name))
 }

@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, env, fs, path::Path, time::Duration};
 use zeroize::Zeroizing;
 
-/// Folder of the service account in each pod.
+/// The service account directory in every pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Content of a Secret: texts by their keys.
+/// Content of a Secret: text values by key.
 pub(crate) type Entries = BTreeMap<String, String>;
 
-/// Type of a Secret, by which Kubernetes checks its content.
+/// Type of a Secret, which determines how Kubernetes validates its content.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     /// Has at least `tls.crt` and `tls.key`.
@@ -71,16 +71,17 @@ impl Api {
 
     /// Returns the content of a Secret; `None` if it does not exist.
     pub(super) async fn get(&self, name: &str) -> Result<Option<Entries>, SecretsError> {
-        let (status, answer) = self.ask("get", name, Method::GET, &format!("/{name}"), Bytes::new()).await?;
+        let (status, response) =
+            self.ask("get", name, Method::GET, &format!("/{name}"), Bytes::new()).await?;
         if status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        let data = answer["data"].as_object().into_iter().flatten();
+        let data = response["data"].as_object().into_iter().flatten();
         let entry = |(key, value): (&String, &Value)| {
-            let octets = BASE64_STANDARD.decode(value.as_str()?).ok()?;
-            Some((key.clone(), String::from_utf8(octets).ok()?))
+            let bytes = BASE64_STANDARD.decode(value.as_str()?).ok()?;
+            Some((key.clone(), String::from_utf8(bytes).ok()?))
         };
-        // Entries that are not text were not created here.
+        // Skip entries that are not UTF-8; this command writes only text.
         Ok(Some(data.filter_map(entry).collect()))
     }
 
@@ -107,7 +108,8 @@ impl Api {
         Ok(status != StatusCode::CONFLICT)
     }
 
-    /// Returns the server's answer, also a refusal that says whether the Secret exists.
+    /// Sends a request and returns the response. A 404 for GET or a 409 for POST is not an error, because it indicates
+    /// whether the Secret exists.
     async fn ask(
         &self,
         verb: &'static str,
@@ -128,15 +130,16 @@ impl Api {
             .header(header::USER_AGENT, "banyan")
             .body(body)
             .map_err(|_| unreachable(SendError::Address { uri: address.clone() }))?;
-        let (head, body) = self.client.send(request, ANSWER_WITHIN).await.map_err(unreachable)?.into_parts();
-        // The answer may come from a proxy; it is shown as it is.
-        let answer = serde_json::from_slice(&body).unwrap_or(Value::Null);
+        let (head, body) =
+            self.client.send(request, RESPONSE_TIMEOUT).await.map_err(unreachable)?.into_parts();
+        // The response may come from a proxy and not be JSON, in which case it is shown verbatim.
+        let response = serde_json::from_slice(&body).unwrap_or(Value::Null);
         let status = head.status;
         let tells = if expects_none { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
         if status.is_success() || status == tells {
-            return Ok((status, answer));
+            return Ok((status, response));
         }
-        let message = match answer["message"].as_str() {
+        let message = match response["message"].as_str() {
             Some(message) => message.to_owned(),
             None => String::from_utf8_lossy(&body).into_owned(),
         };

@@ -1,7 +1,7 @@
-//! Writes what devices have said into the tree, for a limited number of devices at once. When a whole region starts, the
-//! others wait for their turn, and further devices are told to come later.
+//! Writes device reports to the tree with limited concurrency. When a whole region powers up, the remaining reports are
+//! queued, and further devices are told to retry later.
 
-use super::{sessions::Sessions, stored::Tree};
+use super::{sessions::Sessions, stored::TreeClient};
 use crate::metrics::DeviceMetrics;
 use banyan_client::Client;
 use banyan_management::{
@@ -25,102 +25,114 @@ use tokio::{
 };
 use tracing::warn;
 
-/// Most devices that are written at once.
+/// Maximum number of reports that are written concurrently.
 const WRITING_MAX: usize = 32;
-/// Most devices that wait for that, before no further sessions begin.
+/// Number of devices with a pending report at which new sessions are rejected.
 const WAITING_MAX: usize = 2_000;
-/// Time limit for a device whose turn has come.
-const WITHIN: Duration = Duration::from_secs(300);
+/// Timeout for writing one report, excluding the time in the queue.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The news of a device from one session.
-pub(crate) struct Statement {
+/// The data that a device reported in one session.
+pub(crate) struct DeviceReport {
     pub(crate) device: Path,
-    /// The new address at which it can be asked for a session.
+    /// The new connection request address.
     pub(crate) trigger_address: Option<String>,
     pub(crate) objects: Vec<Object>,
     pub(crate) position: Option<Position>,
-    /// Parameters for management objects that applications have made.
+    /// Parameters for the management objects that applications created.
     pub(crate) parameters: Vec<(WantedObject, Vec<(String, String)>)>,
-    /// The version of its software, if the device was asked what it is.
+    /// The software version, if the session queried the device's description.
     pub(crate) described_software: Option<String>,
 }
 
-/// A statement with objects that the device was asked for, or the reasons why it does not show them.
-pub(crate) struct News {
-    pub(crate) statement: Statement,
-    pub(crate) objects: Vec<ObjectNews>,
+/// A `DeviceReport` together with the objects that were read from the device, or the faults that prevented reading them.
+pub(crate) struct SessionReport {
+    pub(crate) statement: DeviceReport,
+    pub(crate) objects: Vec<ObjectUpdate>,
     /// Tables that the device has listed.
     pub(crate) tables: Vec<TableReport>,
 }
 
-/// A management object that applications have made, with what the device says of it.
-pub(crate) struct ObjectNews {
+/// A management object that an application created, with the device's report for it.
+pub(crate) struct ObjectUpdate {
     pub(crate) object: WantedObject,
     pub(crate) report: ObjectReport,
-    /// Parameters that a request writes at the same moment. It comes first, because it would take the others away.
+    /// Parameters that an application's request is writing to the tree concurrently. That write must precede the
+    /// report, because it would otherwise remove the other reported parameters.
     pub(crate) changed_values: Vec<(String, String)>,
 }
 
-impl From<Statement> for News {
-    fn from(statement: Statement) -> News {
-        News { statement, objects: Vec::new(), tables: Vec::new() }
+impl From<DeviceReport> for SessionReport {
+    fn from(statement: DeviceReport) -> SessionReport {
+        SessionReport { statement, objects: Vec::new(), tables: Vec::new() }
     }
 }
 
-/// Writes the statements of devices.
-pub(crate) struct Writer {
+/// Queues device reports and writes them to the tree.
+pub(crate) struct ReportWriter {
     client: Client,
     sessions: Arc<Sessions>,
     metrics: Arc<DeviceMetrics>,
     permits: Semaphore,
-    /// Number of the newest unwritten statement of each device.
+    /// Sequence number of each device's newest unwritten report.
     newest: Mutex<HashMap<Path, u64>>,
     count: AtomicU64,
 }
 
-impl Writer {
-    pub(crate) fn new(client: Client, sessions: Arc<Sessions>, metrics: Arc<DeviceMetrics>) -> Arc<Writer> {
+impl ReportWriter {
+    pub(crate) fn new(
+        client: Client,
+        sessions: Arc<Sessions>,
+        metrics: Arc<DeviceMetrics>,
+    ) -> Arc<ReportWriter> {
         let permits = Semaphore::new(WRITING_MAX);
         let newest = Mutex::default();
         let count = AtomicU64::default();
-        Arc::new(Writer { client, sessions, metrics, permits, newest, count })
+        Arc::new(ReportWriter { client, sessions, metrics, permits, newest, count })
     }
 
-    /// Returns true if no further session should begin now.
+    /// Returns true if new sessions should be rejected.
     pub(crate) fn is_full(&self) -> bool {
         self.newest.lock().len() >= WAITING_MAX
     }
 
-    /// Writes a statement. Returns when that is done, or after `wait_max`; then it goes on alone, even if the device hangs up.
-    pub(crate) async fn write(self: &Arc<Writer>, scl: Scl, news: impl Into<News>, wait_max: Duration) {
+    /// Writes a report. Returns on completion or after `wait_max`; the write then continues in the background, even if
+    /// the device disconnects.
+    pub(crate) async fn write(
+        self: &Arc<ReportWriter>,
+        scl: Scl,
+        news: impl Into<SessionReport>,
+        wait_max: Duration,
+    ) {
         let news = news.into();
         let statement = &news.statement;
         if news.is_empty() {
             return self.record_stored(statement);
         }
         if statement.described_software.is_some() {
-            // The next session may replace this statement before its turn, so it has to describe the device as well.
+            // The next session may replace this report while it is queued, so that session must describe the device
+            // too.
             self.sessions.forget_description(&statement.device);
         }
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         self.newest.lock().insert(statement.device.clone(), number);
         let writer = Arc::clone(self);
         let task = tokio::spawn(async move { writer.write_in_turn(&scl, &news, number).await });
-        // It has logged how it ended.
+        // The task logs its own result.
         let _ = timeout(wait_max, task).await;
     }
 
-    async fn write_in_turn(&self, scl: &Scl, news: &News, number: u64) {
-        // Nobody closes it.
+    async fn write_in_turn(&self, scl: &Scl, news: &SessionReport, number: u64) {
+        // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let statement = &news.statement;
         let device = &statement.device;
         let is_newest = || self.newest.lock().get(device) == Some(&number);
         if !is_newest() {
-            // The device has said it all again meanwhile.
+            // A newer report has superseded this one.
             return;
         }
-        let tree = Tree { client: &self.client, scl, deadline: Instant::now() + WITHIN };
+        let tree = TreeClient { client: &self.client, scl, deadline: Instant::now() + WRITE_TIMEOUT };
         let result = tree.write_all(news).await;
         if is_newest() {
             self.newest.lock().remove(device);
@@ -129,12 +141,12 @@ impl Writer {
             Ok(()) => self.record_stored(statement),
             Err(why) => {
                 self.metrics.sessions.unstored.inc();
-                warn!(%device, why, "what a device says of itself was not stored");
+                warn!(%device, why, "failed to store a device report");
             }
         }
     }
 
-    fn record_stored(&self, statement: &Statement) {
+    fn record_stored(&self, statement: &DeviceReport) {
         self.metrics.sessions.done.inc();
         if let Some(software) = &statement.described_software {
             self.sessions.record_description(&statement.device, software);
@@ -142,9 +154,9 @@ impl Writer {
     }
 }
 
-impl News {
+impl SessionReport {
     fn is_empty(&self) -> bool {
-        let Statement { trigger_address, objects, position, parameters, .. } = &self.statement;
+        let DeviceReport { trigger_address, objects, position, parameters, .. } = &self.statement;
         trigger_address.is_none()
             && objects.is_empty()
             && position.is_none()
@@ -153,10 +165,13 @@ impl News {
     }
 }
 
-impl Tree<'_> {
-    async fn write_all(&self, News { statement, objects, tables }: &News) -> Result<(), String> {
+impl TreeClient<'_> {
+    async fn write_all(
+        &self,
+        SessionReport { statement, objects, tables }: &SessionReport,
+    ) -> Result<(), String> {
         let device = &statement.device;
-        // First its address, so that whoever finds the device in the tree can wake it.
+        // Write the address first, so that the device can be woken as soon as it appears in the tree.
         if let Some(address) = &statement.trigger_address {
             self.write_trigger_address(device, address).await?;
         }
@@ -168,7 +183,7 @@ impl Tree<'_> {
             let report = ObjectReport { parameters: values.clone(), fault: None };
             self.write_parameters(object, &report).await?;
         }
-        for ObjectNews { object, report, changed_values } in objects {
+        for ObjectUpdate { object, report, changed_values } in objects {
             self.wait_for(&object.path, changed_values).await?;
             self.write_parameters(object, report).await?;
         }
@@ -181,13 +196,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_device_whose_description_waits_is_asked_again_what_it_is() {
+    async fn a_device_is_described_again_while_its_description_is_queued() {
         let silent_node = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let nodes = vec![silent_node.local_addr().expect("bound").to_string()];
         let client =
             Client::new(banyan_client::Config { nodes, ..Default::default() }).expect("a valid address");
         let sessions = Arc::new(Sessions::new(false));
-        let writer = Writer::new(client, Arc::clone(&sessions), Arc::default());
+        let writer = ReportWriter::new(client, Arc::clone(&sessions), Arc::default());
         let device = Path::scl_base().child("scls").child("a");
         let is_known = || sessions.supersede(&device).1.expect("remembered").is_fresh(None);
         let scl = Scl {
@@ -200,7 +215,7 @@ mod tests {
         let all_permits = writer.permits.acquire_many(WRITING_MAX as u32).await.expect("open");
 
         for (described_software, known_after) in [(None, true), (Some("1.1".to_owned()), false)] {
-            let statement = Statement {
+            let statement = DeviceReport {
                 device: device.clone(),
                 trigger_address: Some("http://device.example/".to_owned()),
                 objects: Vec::new(),

@@ -1,8 +1,8 @@
-//! The commands of a device: those that execute a resource, and the update of its firmware.
+//! LwM2M commands: executing a resource, and updating the firmware.
 //!
-//! An update has no state at the edge. Each session looks at the device's object 5, and does what that asks for.
+//! The edge keeps no state for an update. Each session reads the device's object 5 and takes the next step based on it.
 
-use super::session::{Reply, Session, SessionError, invalid};
+use super::session::{Lwm2mSession, Reply, SessionError, invalid};
 use crate::common::{commands, now};
 use banyan_coap::protocol::{Code, Message, TEXT, option};
 use banyan_management::{
@@ -20,29 +20,29 @@ use bytes::Bytes;
 use std::time::Duration;
 use tracing::warn;
 
-/// Limit for a package that goes through the edge.
+/// Maximum size of a package that the edge relays.
 const PACKAGE_BYTES_MAX: usize = 16 << 20;
-const FETCHED_WITHIN: Duration = Duration::from_secs(60);
-/// The time for a command that was sent, unless its argument `minutes` says it.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout in minutes for a sent command, unless its `minutes` argument overrides it.
 const MINUTES: u64 = 60;
 
-/// The end of a command; `None` while it runs.
-type End = Option<Result<(), Fault>>;
+/// The result of a command; `None` while it is running.
+type CommandResult = Option<Result<(), Fault>>;
 
-impl Session<'_> {
-    /// Sends the commands that wait, and looks at those that run. `has_registered`: the device has just started.
+impl Lwm2mSession<'_> {
+    /// Sends the pending commands and checks the running ones. `has_registered` means that the device has just started.
     pub(super) async fn run_commands(&mut self, has_registered: bool) -> Result<(), SessionError> {
         let mut is_updating = false;
         for command in commands::of_session(&self.state.commands) {
             let is_download = command.kind == CommandKind::Download;
             let end = match &command.send_record {
                 None if command.is_cancelled => Some(Err(invalid("cancelled before it was sent".to_owned()))),
-                // A restart would end the update, and so would another one.
+                // A reboot or a second update would abort the running update.
                 None if is_updating => None,
                 None if is_download => self.begin_update(&command).await?,
                 None => self.execute(&command).await?,
                 Some(_) if is_download => self.follow_update(&command).await?,
-                // Its answer was lost, or the device restarted before it had sent one.
+                // The response was lost, or the device rebooted before sending it.
                 Some(_) if has_registered && argument(&command, "resource").is_none() => Some(Ok(())),
                 Some(_) => None,
             };
@@ -57,16 +57,16 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn execute(&mut self, command: &Command) -> Result<End, SessionError> {
+    async fn execute(&mut self, command: &Command) -> Result<CommandResult, SessionError> {
         let usual = match command.kind {
             CommandKind::Reboot => "/3/0/4",
             CommandKind::Reset => "/3/0/5",
             CommandKind::ScheduleInform => "/1/0/8",
-            _ => return Ok(Some(Err(invalid("LwM2M has no such command".to_owned())))),
+            _ => return Ok(Some(Err(invalid("this command is not supported for LwM2M devices".to_owned())))),
         };
         let resource = argument(command, "resource").unwrap_or(usual);
         let Some(path) = ResourcePath::parse(resource).filter(|path| path.ids().len() == 3) else {
-            return Ok(Some(Err(invalid(format!("resource: {resource:?} is none, such as {usual}")))));
+            return Ok(Some(Err(invalid(format!("resource: {resource:?} is not a path like {usual}")))));
         };
         if !self.record_start(&command.key, "").await? {
             return Ok(None);
@@ -79,7 +79,7 @@ impl Session<'_> {
         Ok(Some(self.request(request, &path).await?.map(drop)))
     }
 
-    async fn begin_update(&mut self, command: &Command) -> Result<End, SessionError> {
+    async fn begin_update(&mut self, command: &Command) -> Result<CommandResult, SessionError> {
         let Some(url) = argument(command, "url") else {
             return Ok(Some(Err(invalid("url: missing".to_owned()))));
         };
@@ -87,7 +87,7 @@ impl Session<'_> {
             Ok(entries) => entries,
             Err(fault) => return Ok(Some(Err(fault))),
         };
-        // Keeps the package's share of the edge's memory.
+        // Holds the package's reservation in the edge's memory budget.
         let mut share = Share::default();
         let (resource, value) = if firmware::needs_push(&entries, url) {
             match self.fetch(url, &mut share).await? {
@@ -98,13 +98,13 @@ impl Session<'_> {
             (1, Value::Text(url.to_owned()))
         };
         let version = self.firmware_version().await?;
-        // The blocks and the result of an earlier attempt would be taken for those of this one.
+        // Blocks and results of an earlier attempt would be mistaken for those of this one.
         if [3, 5].iter().any(|resource| objects::integer(&entries, *resource).is_some_and(|value| value != 0))
             && let Err(Fault { code, text }) = self.clear_update().await?
         {
             return Ok(Some(Err(Fault {
                 code,
-                text: format!("an earlier update cannot be cleared: {text}"),
+                text: format!("failed to clear the previous firmware update: {text}"),
             })));
         }
         self.observe(&update(&[3]), None).await?;
@@ -117,7 +117,8 @@ impl Session<'_> {
         self.advance_update(command, false).await
     }
 
-    /// Reads the object; resource by resource if the device refuses the whole.
+    /// Reads the Firmware Update object, falling back to single resources if the device rejects reading the whole
+    /// instance.
     async fn read_update(&mut self) -> Reply<Vec<Entry>> {
         if let Ok(entries) = self.read(&update(&[])).await? {
             return Ok(Ok(entries));
@@ -133,7 +134,7 @@ impl Session<'_> {
         Ok(Ok(entries))
     }
 
-    /// Ends an update by an empty URI, or by an empty package if the device takes no URI.
+    /// Resets an update by writing an empty URI, or an empty package if the device rejects the URI.
     async fn clear_update(&mut self) -> Reply<Message> {
         match self.write(&update(&[1]), &Value::Text(String::new())).await? {
             Ok(response) => Ok(Ok(response)),
@@ -141,7 +142,7 @@ impl Session<'_> {
         }
     }
 
-    async fn follow_update(&mut self, command: &Command) -> Result<End, SessionError> {
+    async fn follow_update(&mut self, command: &Command) -> Result<CommandResult, SessionError> {
         if command.is_cancelled {
             let result = self.clear_update().await?;
             return Ok(Some(result.and_then(|_| Err(invalid("cancelled".to_owned())))));
@@ -155,13 +156,13 @@ impl Session<'_> {
         &mut self,
         command: &Command,
         has_new_version: bool,
-    ) -> Result<End, SessionError> {
+    ) -> Result<CommandResult, SessionError> {
         let entries = match self.read_update().await? {
             Ok(entries) => entries,
             Err(_) if has_new_version => return Ok(Some(Ok(()))),
-            // A device that installs may refuse for a while.
+            // A device may reject reads while it is installing.
             Err(Fault { code, text }) => {
-                warn!(device = %self.device.path, code, why = text, "the state of a firmware update cannot be read");
+                warn!(device = %self.device.path, code, why = text, "failed to read the state of a firmware update");
                 return Ok(is_overdue(command)
                     .then(|| Err(Fault { code, text: format!("outcome unknown: {text}") })));
             }
@@ -183,12 +184,12 @@ impl Session<'_> {
         Ok(objects::text(&entries, 3).unwrap_or_default())
     }
 
-    /// Fetches a package for a device. While the edge has no memory for it, the command waits.
+    /// Downloads a package for a device. The command stays pending while the edge's memory budget is exhausted.
     async fn fetch(&self, url: &str, share: &mut Share) -> Reply<Vec<u8>> {
         let fetch = async {
             let request = http::Request::get(url).body(Bytes::new()).map_err(|error| error.to_string())?;
             let response =
-                self.server.files.open(request, FETCHED_WITHIN).await.map_err(|error| with_causes(&error))?;
+                self.server.files.open(request, FETCH_TIMEOUT).await.map_err(|error| with_causes(&error))?;
             if !response.status().is_success() {
                 return Err(format!("HTTP status {}", response.status()));
             }
@@ -196,9 +197,9 @@ impl Session<'_> {
             let mut package = Vec::new();
             while let Some(part) = body.next().await.map_err(|error| with_causes(&error))? {
                 if package.len() + part.len() > PACKAGE_BYTES_MAX {
-                    return Err(format!("more than {PACKAGE_BYTES_MAX} octets"));
+                    return Err(format!("the package is larger than {PACKAGE_BYTES_MAX} bytes"));
                 }
-                // It is copied once more when it is sent.
+                // Reserve twice the size, because the package is copied when it is sent.
                 if let Err(refusal) = self.server.budget.grow(share, 2 * (package.len() + part.len())) {
                     return Ok(Err(SessionError::Tree(refusal.info)));
                 }
@@ -206,17 +207,15 @@ impl Session<'_> {
             }
             Ok(Ok(package))
         };
-        match tokio::time::timeout(FETCHED_WITHIN, fetch)
-            .await
-            .unwrap_or_else(|_| Err("it takes too long".to_owned()))
+        match tokio::time::timeout(FETCH_TIMEOUT, fetch).await.unwrap_or_else(|_| Err("timed out".to_owned()))
         {
             Ok(package) => package.map(Ok),
-            Err(why) => Ok(Err(invalid(format!("url: the edge cannot fetch it: {why}")))),
+            Err(why) => Ok(Err(invalid(format!("url: the edge failed to download the package: {why}")))),
         }
     }
 }
 
-/// Returns a path in the object Firmware Update.
+/// Returns a path within the Firmware Update object.
 pub(super) fn update(below: &[u16]) -> ResourcePath {
     ResourcePath::of(&[&[5, 0], below].concat())
 }
@@ -232,7 +231,7 @@ fn is_overdue(command: &Command) -> bool {
     command.send_record.as_ref().is_some_and(|record| now().saturating_sub(record.at) / 60 >= minutes)
 }
 
-fn overdue(command: &Command) -> End {
+fn overdue(command: &Command) -> CommandResult {
     let text = "outcome unknown: the device did not report it in time".to_owned();
     is_overdue(command).then(|| Err(Fault { code: "9002".to_owned(), text }))
 }

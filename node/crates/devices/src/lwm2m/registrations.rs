@@ -1,6 +1,7 @@
-//! Register, Update and De-register. The management object `registration` holds what a device has said, and expires with it.
+//! Register, Update and De-register. The management object `registration` stores a device's registration and expires
+//! with it.
 
-use super::{LwM2m, session::Needs};
+use super::{LwM2m, session::PendingWork};
 use crate::common::{
     login::is_device,
     stored::{PARAMETERS, check_status},
@@ -16,11 +17,11 @@ use tracing::info;
 
 const NAME: &str = "registration";
 const NAMESPACE: &str = "urn:banyan:lwm2m";
-/// Zephyr takes no longer id of a registration.
+/// Maximum length of a registration id that Zephyr accepts.
 const ID_CHARACTERS_MAX: usize = 32;
-/// Time beyond its lifetime for which a registration stays: the repetitions of an update may take so long.
+/// Grace period after a registration's lifetime, which covers the retransmissions of an update.
 const GRACE_SECONDS: i64 = 93;
-/// Stands for a lifetime of 0, which has no end.
+/// Replaces a lifetime of 0, which means unlimited.
 const LIFETIME_MAX: u32 = 365 * 86_400;
 
 impl LwM2m {
@@ -40,7 +41,7 @@ impl LwM2m {
         };
         if self.permits.available_permits() == 0 || self.writer.is_full() {
             self.metrics.sessions.full.inc();
-            return Err("too many devices at once".to_owned());
+            return Err("too many concurrent device sessions".to_owned());
         }
         if !self.store_registration(&path, &registration, link).await? {
             if path.segments().len() > 2 {
@@ -48,20 +49,20 @@ impl LwM2m {
                     &registration.endpoint,
                     link,
                     Code::FORBIDDEN,
-                    "its attachedDevice does not exist",
+                    "the device's attachedDevice does not exist",
                 ));
             }
             self.create_scl(&path).await?;
             self.store_registration(&path, &registration, link).await?;
         }
-        info!(device = %path, endpoint = registration.endpoint, source = %link.address(), "a device has registered by LwM2M");
+        info!(device = %path, endpoint = registration.endpoint, source = %link.address(), "LwM2M device registered");
         self.metrics.lwm2m.registered.inc();
         self.metrics.strangers.remove(&stranger(&registration.endpoint), link.address());
         let mut response = Message::new(Code::CREATED);
         response.add(option::LOCATION_PATH, "rd");
         response.add(option::LOCATION_PATH, short_name(path.name().unwrap_or_default()));
-        let device = self.hear(path, link, registration);
-        device.contact.lock().needs = Needs::ALL;
+        let device = self.record_contact(path, link, registration);
+        device.contact.lock().needs = PendingWork::ALL;
         Ok(self.then_session(response, device))
     }
 
@@ -83,7 +84,7 @@ impl LwM2m {
             return Ok(not_registered());
         }
         self.metrics.lwm2m.updated.inc();
-        Ok(self.then_session(Message::new(Code::CHANGED), self.hear(path, link, registration)))
+        Ok(self.then_session(Message::new(Code::CHANGED), self.record_contact(path, link, registration)))
     }
 
     pub(super) async fn deregister(
@@ -93,30 +94,35 @@ impl LwM2m {
         entity: Option<Entity>,
     ) -> Result<Answer, String> {
         let Ok(path) = self.device_of(id, entity) else { return Ok(not_registered()) };
-        let answer = self.tree().ask(Method::Delete, &resource(&path), Body::None).await?;
-        if answer.status == StatusCode::NotFound {
+        let response = self.tree().send_request(Method::Delete, &resource(&path), Body::None).await?;
+        if response.status == StatusCode::NotFound {
             return Ok(not_registered());
         }
-        check_status(&answer)?;
-        info!(device = %path, source = %link.address(), "a device has deregistered");
+        check_status(&response)?;
+        info!(device = %path, source = %link.address(), "LwM2M device deregistered");
         self.metrics.lwm2m.deregistered.inc();
         self.memory.lock().devices.pop(&path);
         Ok(Message::new(Code::DELETED).into())
     }
 
-    /// Returns the scl or attachedDevice that a key or an address has proved; in open mode the scl of this name.
+    /// Returns the scl or attachedDevice that a key or address authenticated. In open mode, falls back to the scl with
+    /// this name.
     pub(super) fn device_of(&self, name: &str, entity: Option<Entity>) -> Result<Path, &'static str> {
         match entity {
-            Some(entity) => self.scl.local_path(&entity.0).filter(is_device).ok_or("its key is for no scl"),
-            None if !self.is_open => Err("it has no key, and its address is not in [[coap.plain]]"),
+            Some(entity) => self
+                .scl
+                .local_path(&entity.0)
+                .filter(is_device)
+                .ok_or("the device's key does not belong to an scl"),
+            None if !self.is_open => Err("the device has no key, and its address is not in [[coap.plain]]"),
             None if name.is_empty() || short_name(name) != name => {
-                Err("ep: a device without a key needs a name")
+                Err("ep: a device without a key needs an endpoint name")
             }
             None => Ok(Path::scl_base().child("scls").child(name)),
         }
     }
 
-    /// Refuses a device for good, and tells the operator.
+    /// Rejects a device with an error response, and adds it to the list of rejected devices.
     pub(crate) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
         self.metrics.lwm2m.refused.inc();
         self.metrics.strangers.add(&stranger(endpoint), endpoint, link.address(), &format!("LwM2M: {why}"));
@@ -124,8 +130,8 @@ impl LwM2m {
     }
 
     pub(super) async fn stored_registration(&self, device: &Path) -> Result<Option<Registration>, String> {
-        let answer = self.tree().ask(Method::Retrieve, &resource(device), Body::None).await?;
-        match &answer.body {
+        let response = self.tree().send_request(Method::Retrieve, &resource(device), Body::None).await?;
+        match &response.body {
             Body::Representation(stored) => Ok(Some(Registration::of_parameters(|name| {
                 stored
                     .elements()
@@ -133,13 +139,13 @@ impl LwM2m {
                     .find(|element| element.name == name)
                     .map_or("", |element| &element.text)
             }))),
-            _ if answer.status == StatusCode::NotFound => Ok(None),
-            _ => check_status(&answer).map(|()| None),
+            _ if response.status == StatusCode::NotFound => Ok(None),
+            _ => check_status(&response).map(|()| None),
         }
     }
 
-    /// Writes a registration with the present contact. It has no accessRightID, so it follows that of the device. Returns false if
-    /// the tree does not have the device.
+    /// Stores a registration with the current contact details. It has no accessRightID, so it inherits that of the
+    /// device. Returns false if the device is not in the tree.
     pub(super) async fn store_registration(
         &self,
         device: &Path,
@@ -164,19 +170,25 @@ impl LwM2m {
             Value::Datetime(Timestamp(now + 1_000 * (i64::from(lifetime) + GRACE_SECONDS))),
         );
         object.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
-        let update =
-            tree.ask(Method::Update, &resource(device), Body::Representation(object.clone())).await?;
+        let update = tree
+            .send_request(Method::Update, &resource(device), Body::Representation(object.clone()))
+            .await?;
         if update.status != StatusCode::NotFound {
             return check_status(&update).map(|()| true);
         }
-        if !matches!(tree.ask(Method::Retrieve, device, Body::None).await?.body, Body::Representation(_)) {
+        if !matches!(
+            tree.send_request(Method::Retrieve, device, Body::None).await?.body,
+            Body::Representation(_)
+        ) {
             return Ok(false);
         }
         for (name, text) in [("id", NAME), ("moID", NAMESPACE), ("originalMO", "/rd")] {
             object.set(name, Value::Text(text.to_owned()));
         }
         check_status(
-            &tree.ask(Method::Create, &device.child("mgmtObjs"), Body::Representation(object)).await?,
+            &tree
+                .send_request(Method::Create, &device.child("mgmtObjs"), Body::Representation(object))
+                .await?,
         )
         .map(|()| true)
     }
@@ -184,22 +196,23 @@ impl LwM2m {
     async fn create_scl(&self, path: &Path) -> Result<(), String> {
         let id = path.name().unwrap_or_default();
         let mut scl = Representation::new(ResourceType::Scl);
-        // The device has no resources of its own, and ETSI M2M does not know LwM2M.
+        // The link and protocol type are placeholders: the device hosts no resources, and ETSI M2M does not define
+        // LwM2M.
         let link = format!("http://{}.invalid/m2m", hash(id));
         for (name, text) in
             [("sclId", id), ("link", &link), ("mgmtProtocolType", "OMA_DM"), ("sclType", "GSCL")]
         {
             scl.set(name, Value::Text(text.to_owned()));
         }
-        let answer = self
+        let response = self
             .tree()
-            .ask(Method::Create, &Path::scl_base().child("scls"), Body::Representation(scl))
+            .send_request(Method::Create, &Path::scl_base().child("scls"), Body::Representation(scl))
             .await?;
-        if answer.status == StatusCode::Conflict { Ok(()) } else { check_status(&answer) }
+        if response.status == StatusCode::Conflict { Ok(()) } else { check_status(&response) }
     }
 }
 
-/// Returns a name that an scl and the id of a registration can have: the text itself, if it can.
+/// Returns a name that is valid both for an scl and as a registration id: the text itself if possible, or else a hash.
 pub(super) fn short_name(text: &str) -> String {
     let is_plain = text.len() <= ID_CHARACTERS_MAX
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())

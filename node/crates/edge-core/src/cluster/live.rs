@@ -1,8 +1,9 @@
 //! Live streams: the new instances of a container, for clients that wait for them (docs/decisions/0071).
 //!
-//! A stream costs no requests while nothing arrives. It reads on when the connection has taken the instance before, so a slow
-//! client holds one window of HTTP/2 and nothing else. What it has sent is known by the id of the last event, from which any
-//! edge goes on: ids ascend in the order of arrival, also in a container that was deleted and made again.
+//! An idle stream costs no requests. A stream reads the next instance only after the connection has consumed the
+//! previous one, so a slow client holds one HTTP/2 window and nothing else. The id of the last event records the
+//! progress, and any edge can resume from it: ids ascend in arrival order, even if the container was deleted and
+//! recreated.
 
 use super::{Forwarder, text_content};
 use crate::metrics::GaugeGuard;
@@ -29,10 +30,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Time for which a client waits for the container's leader before its stream begins all the same.
-const LEADER_WITHIN: Duration = Duration::from_secs(2);
-/// Pause before a container is observed again.
-const PAUSE: Duration = Duration::from_secs(1);
+/// How long a client waits for the container's leader before its stream starts without one.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay before a watch on the container is reopened.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The live streams of this edge.
 #[derive(Clone)]
@@ -49,24 +50,25 @@ struct Watch {
     names: Vec<String>,
     /// `None` while the container has no leader.
     observer: Option<Observer>,
-    /// Where the next observer begins.
+    /// Start position of the next watch.
     beginning: Position,
-    /// The last instance that the client has. `None`: it may get any.
+    /// The last instance that the client has received. With `None`, no instance is skipped.
     last: Option<EventId>,
-    /// Said first, so that a client whose connection breaks before the first event misses nothing.
+    /// An event that contains only the start position. It is sent first, so that a client whose connection breaks
+    /// before the first instance can resume without missing any.
     first: Option<LiveEvent>,
     _permit: FairPermit,
     _open: GaugeGuard<Gauge>,
 }
 
 impl LiveStreams {
-    /// Creates the state of streams, which end at `stop`. `open` has their number.
+    /// Creates the shared state of the streams, which close when `stop` is cancelled. `open` counts them.
     pub fn new(stop: CancellationToken, open: Gauge) -> LiveStreams {
         LiveStreams { stop, open }
     }
 }
 
-/// Opens a stream. An error is the answer that the same request gets without one.
+/// Opens a stream. An error is the response that the same request would get without streaming.
 pub(super) async fn watch(
     forwarder: &Forwarder,
     request: RequestPrimitive,
@@ -97,10 +99,10 @@ pub(super) async fn watch(
         _permit: permit,
         _open: open,
     };
-    match watch.observe(LEADER_WITHIN).await {
+    match watch.observe(LEADER_TIMEOUT).await {
         // The node has reached `request.observers_max`, and waiting would look like a container without new values.
         Err(full @ RequestError::Busy { .. }) => {
-            let info = "too many watches at the container's node (request.observers_max)".to_owned();
+            let info = "too many watches on the container's node (request.observers_max)".to_owned();
             return Err(ResponsePrimitive { info, ..full.response() });
         }
         opened => watch.wait_or_fail(opened)?,
@@ -121,14 +123,15 @@ async fn newest(
         let mut latest = request.clone();
         latest.target = container.child("contentInstances").child("latest");
         latest.filter = Ok(FilterCriteria { meta_data_only: true, ..filter.clone() });
-        let answer = forwarder.handle(latest).await;
-        if let Some(id) = answer.etag.and_then(|etag| etag.parse::<EventId>().ok()) {
-            // A watch orders a forwarded instance by its arrival, not by the creationTime in its eTag.
-            let arrival = answer.last_modified.unwrap_or(id.creation_time).max(id.creation_time);
+        let response = forwarder.handle(latest).await;
+        if let Some(id) = response.etag.and_then(|etag| etag.parse::<EventId>().ok()) {
+            // A forwarded instance arrives later than the creationTime in its eTag. Watches order instances by arrival,
+            // so use the arrival time.
+            let arrival = response.last_modified.unwrap_or(id.creation_time).max(id.creation_time);
             return Ok(Some(EventId { creation_time: arrival, ..id }));
         }
     }
-    // The container is empty, or the client gets the answer that it gets without a stream.
+    // Either the container is empty, or the client gets the same response as without streaming.
     let mut ordinary = request.clone();
     if request.target.name() == Some(READINGS) {
         let query = ReadingsQuery { instances_max: 1, ..ReadingsQuery::default() };
@@ -136,32 +139,32 @@ async fn newest(
     } else {
         ordinary.listing = Listing::First;
     }
-    let answer = forwarder.handle(ordinary).await;
-    let is_empty = answer.status == StatusCode::Ok && answer.retarget.is_none();
-    if is_empty { Ok(None) } else { Err(answer) }
+    let response = forwarder.handle(ordinary).await;
+    let is_empty = response.status == StatusCode::Ok && response.retarget.is_none();
+    if is_empty { Ok(None) } else { Err(response) }
 }
 
 impl Watch {
-    /// Opens an observer, if the container has a leader within this time.
-    async fn observe(&mut self, patience: Duration) -> Result<(), RequestError> {
+    /// Opens a watch, if the container has a leader within the given time.
+    async fn observe(&mut self, timeout: Duration) -> Result<(), RequestError> {
         let observation = Observation {
             scope: self.container.clone(),
             entity: self.request.requesting_entity.clone(),
             since: Some(self.beginning.clone()),
         };
-        self.observer = Some(self.forwarder.client.observe(observation, Instant::now() + patience).await?);
+        self.observer = Some(self.forwarder.client.observe(observation, Instant::now() + timeout).await?);
         Ok(())
     }
 
-    /// Returns the response for a failure to open an observer, unless a later attempt may succeed.
+    /// Returns the response for a failure to open a watch, unless a retry may succeed.
     #[allow(clippy::result_large_err, reason = "the response is passed on by value")]
     fn wait_or_fail(&self, opened: Result<(), RequestError>) -> Result<(), ResponsePrimitive> {
         match opened {
             Ok(()) => {}
             Err(failure) if failure.retry_after().is_some() => {
-                debug!(container = %self.container, %failure, "a live stream waits");
+                debug!(container = %self.container, %failure, "failed to open the watch for a live stream; retrying");
             }
-            // Clients that know older releases ask again and again instead.
+            // Clients that support older releases fall back to polling.
             Err(RequestError::Refused(why)) => {
                 let status = ResponsePrimitive::status(StatusCode::NotAcceptable);
                 return Err(ResponsePrimitive { info: why, ..status });
@@ -181,10 +184,11 @@ impl Watch {
     }
 
     async fn next_event(&mut self) -> Result<LiveEvent, LiveEnd> {
-        let refused = |answer: ResponsePrimitive| LiveEnd::Refused(Refusal::new(answer.status, answer.info));
+        let refused =
+            |response: ResponsePrimitive| LiveEnd::Refused(Refusal::new(response.status, response.info));
         loop {
             let Some(observer) = &mut self.observer else {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
                 let opened = self.observe(self.forwarder.timeout).await;
                 self.wait_or_fail(opened).map_err(refused)?;
                 continue;
@@ -195,9 +199,10 @@ impl Watch {
                         return Ok(event);
                     }
                 }
-                // An instance of a container in this one.
+                // An instance of a nested container.
                 Ok(News::Arrival(_) | News::Position) => {}
-                // If it can be read after all, the stream goes on where it was.
+                // Check with a RETRIEVE, and close the stream if it fails. If the container is readable after all,
+                // reopen the watch from the last position.
                 Ok(News::Unreadable) => {
                     newest(&self.forwarder, &self.request).await.map_err(refused)?;
                     self.observer = None;
@@ -206,14 +211,14 @@ impl Watch {
                     }
                 }
                 Err(failure) => {
-                    debug!(container = %self.container, %failure, "a live stream broke off");
+                    debug!(container = %self.container, %failure, "live stream aborted");
                     return Err(LiveEnd::Broken(failure.to_string()));
                 }
             }
         }
     }
 
-    /// Returns the event for an instance; `None` if the client has it.
+    /// Returns the event for an instance; `None` if the client already has it.
     fn event(&mut self, instance: MeasuredInstance) -> Option<LiveEvent> {
         let id = EventId { creation_time: instance.creation_time, sequence: instance.sequence };
         let last = self.last.replace(id).unwrap_or(EventId::START);
@@ -221,13 +226,13 @@ impl Watch {
             self.last = Some(last);
             return None;
         }
-        // A container that was made again counts from 1.
+        // The gap is unknown if the container was recreated, because its sequence numbers restart at 1.
         let is_known = last.sequence > 0 && id.sequence > last.sequence;
         let missed = if is_known { id.sequence - last.sequence - 1 } else { 0 };
         Some(LiveEvent { id, missed, content: self.content(instance) })
     }
 
-    /// Returns what the client has selected of an instance.
+    /// Returns the part of an instance that the client selected.
     fn content(&self, instance: MeasuredInstance) -> Option<LiveContent> {
         let is_instance = self.request.target.name() != Some(READINGS);
         if is_instance && self.names.is_empty() {
@@ -246,7 +251,7 @@ impl Watch {
         }
     }
 
-    /// Returns an instance as a RETRIEVE of it does, without the attributes that nobody waits for.
+    /// Returns an instance as a RETRIEVE would, without the attributes that a stream's client does not need.
     fn representation(&self, instance: MeasuredInstance) -> Representation {
         let MeasuredInstance { id, creation_time, content, .. } = instance;
         let address = self.container.child("contentInstances").child(id.as_str());

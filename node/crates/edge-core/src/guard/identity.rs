@@ -1,4 +1,4 @@
-//! Identifies clients by the current credentials, and tells whether a credential that was accepted earlier is still valid.
+//! Identifies clients by the current credentials, and checks whether a previously accepted credential is still valid.
 
 use super::{CredentialWatch, Guard, token_watches::TokenWatches};
 use crate::config::{ConfigError, SharedConfig};
@@ -11,10 +11,12 @@ use banyan_net::Peer;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The listed credentials, which change with their file, and the cluster's tokens.
+/// The listed credentials (those in the settings and in the `--credentials` file, which can change), and the cluster's
+/// tokens.
 pub(super) struct CurrentCredentials {
     pub(super) listed: watch::Sender<Arc<Credentials>>,
-    /// An empty list that resolves the cluster's tokens, so that a lookup does not borrow from `listed`.
+    /// An authenticator with an empty list, used to resolve the cluster's tokens, so that a lookup does not borrow from
+    /// `listed`.
     resolver: Credentials,
     tokens: Option<Arc<TokenWatches>>,
 }
@@ -48,7 +50,10 @@ impl Guard {
             return Ok(());
         }
         let Some(identity) = self.identity.get() else {
-            return Err(Refusal::new(StatusCode::ServiceUnavailable, "the cluster is not found yet"));
+            return Err(Refusal::new(
+                StatusCode::ServiceUnavailable,
+                "the edge has not connected to the cluster yet",
+            ));
         };
         let is_token_valid = match (credential.token(), &self.tokens) {
             (None, _) => true,

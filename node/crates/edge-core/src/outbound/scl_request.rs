@@ -1,4 +1,5 @@
-//! Requests of nodes to other SCLs and applications, whose answers go back as they are (docs/standard/procedures.md 12, 13).
+//! Requests from nodes to other SCLs and applications, whose responses are returned unchanged
+//! (docs/standard/procedures.md 12, 13).
 
 use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
@@ -11,8 +12,8 @@ use http::header;
 use std::time::Duration;
 
 impl Sender {
-    /// Sends a node's request. A failure is an answer, too: BAD_GATEWAY if there was no answer, GATEWAY_TIMEOUT if it
-    /// was not in time.
+    /// Sends a node's request. A failure also produces a response: GATEWAY_TIMEOUT after a timeout, and BAD_GATEWAY for
+    /// any other transport error.
     pub(super) async fn exchange(
         &self,
         contact: &str,
@@ -36,7 +37,7 @@ impl Sender {
                 .send_through_channel(cluster, &request, hop, channel, format(media)?, limit)
                 .await
             {
-                Ok(answer) => Ok((binding::response(answer, &Limits::default()), "confirmed")),
+                Ok(response) => Ok((binding::response(response, &Limits::default()), "confirmed")),
                 Err(refusal) => Ok((refusal.into(), "undeliverable")),
             };
         }
@@ -52,9 +53,9 @@ impl Sender {
             Err(refusal) => return Ok((refusal.into(), "undeliverable")),
         };
         Ok(match self.requests.send_to_any(request, &alternatives.unwrap_or_default(), limit).await {
-            Ok(answer) => {
-                let label = label(answer.status());
-                (binding::response(answer, &Limits::default()), label)
+            Ok(response) => {
+                let label = label(response.status());
+                (binding::response(response, &Limits::default()), label)
             }
             Err(failure) => {
                 let (status, label) = match &failure {
@@ -78,7 +79,7 @@ impl Sender {
         limit: Duration,
     ) -> Result<http::Response<Bytes>, Refusal> {
         let http_request = self.caller.request(request, &hop.uri, format)?;
-        // The correlationID distinguishes a second attempt of a stored request from another request.
+        // The correlationID distinguishes a retry of a stored request from a new request.
         let id = request.correlation.as_ref().map(|correlation| correlation.id.clone());
         let id = id.unwrap_or_else(channel_requests::correlation_id);
         let message = binding::request_notify(binding::OutgoingChannelRequest {
@@ -91,7 +92,7 @@ impl Sender {
             contact: &format!("{}{}", self.from, channel.child(channel::ANSWER)),
             correlation_id: &id,
         })?;
-        let answer = channel_requests::through(cluster, channel, &message, &id, limit).await?;
-        Ok(binding::channel_response(&answer))
+        let response = channel_requests::through(cluster, channel, &message, &id, limit).await?;
+        Ok(binding::channel_response(&response))
     }
 }

@@ -1,5 +1,5 @@
-//! Requests from scripts of web pages (CORS, the Fetch standard). Browsers ask first whether a page of another origin may
-//! send them, and hide the answers of a server that does not allow it.
+//! Requests from scripts on web pages (CORS, the Fetch standard). Browsers send a preflight request to check whether a
+//! page of another origin may send them, and hide the responses of a server that does not allow it.
 
 use crate::config::covers_origin;
 use banyan_http::Response;
@@ -7,16 +7,16 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
 /// Methods of the resource tree.
 const METHODS: &str = "GET, HEAD, POST, PUT, DELETE";
-/// Headers that scripts may read, besides the few that they always may.
+/// Headers that scripts may read, in addition to the CORS-safelisted ones.
 const EXPOSED: &str = "Location, Link, ETag, Retry-After, WWW-Authenticate, Allow, X-Banyan-Members-Failed, Content-Location, X-M2M-RI, X-M2M-RSC, X-M2M-RVI, X-M2M-CTS, X-M2M-CTO";
-/// Seconds for which a browser remembers a permission.
-const REMEMBERED: &str = "600";
+/// Seconds for which a browser caches a preflight response.
+const PREFLIGHT_MAX_AGE: &str = "600";
 /// Origins whose pages may send requests: `https://app.example.com`, `http://localhost:*`, or `*` for all.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cors(pub(crate) Vec<String>);
 
 impl Cors {
-    /// Returns the answer to a browser that asks for permission; `None` for any other request.
+    /// Returns the response to a preflight request from an allowed origin; `None` for any other request.
     pub(crate) fn permission(&self, method: &Method, headers: &HeaderMap) -> Option<Response> {
         let is_question =
             method == Method::OPTIONS && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
@@ -24,11 +24,11 @@ impl Cors {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NO_CONTENT;
         Cors::expose(origin, &mut response);
-        let answer = response.headers_mut();
-        answer.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS));
-        answer.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(REMEMBERED));
+        let reply = response.headers_mut();
+        reply.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS));
+        reply.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(PREFLIGHT_MAX_AGE));
         if let Some(names) = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
-            answer.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
+            reply.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
         }
         Some(response)
     }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_browser_gets_a_permission_for_allowed_pages_only() {
+    fn a_preflight_request_succeeds_only_for_allowed_origins() {
         let cors = Cors(vec!["http://localhost:*".to_owned()]);
         let question = |origin: &'static str| {
             HeaderMap::from_iter([
@@ -63,9 +63,9 @@ mod tests {
                 (header::ACCESS_CONTROL_REQUEST_HEADERS, HeaderValue::from_static("from,content-type")),
             ])
         };
-        let answer = cors.permission(&Method::OPTIONS, &question("http://localhost:5173")).unwrap();
-        assert_eq!(answer.headers()[header::ACCESS_CONTROL_ALLOW_ORIGIN], "http://localhost:5173");
-        assert_eq!(answer.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS], "from,content-type");
+        let response = cors.permission(&Method::OPTIONS, &question("http://localhost:5173")).unwrap();
+        assert_eq!(response.headers()[header::ACCESS_CONTROL_ALLOW_ORIGIN], "http://localhost:5173");
+        assert_eq!(response.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS], "from,content-type");
         assert!(cors.permission(&Method::OPTIONS, &question("http://evil.org")).is_none());
         assert!(cors.permission(&Method::PUT, &question("http://localhost:5173")).is_none());
     }

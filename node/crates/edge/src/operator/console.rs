@@ -1,4 +1,4 @@
-//! The console's own way to the tree, which accepts the entity in `From` without proof.
+//! The console's own access to the tree, which accepts the entity in `From` without authentication.
 
 use banyan_console::SclAccess;
 use banyan_edge_core::{
@@ -10,9 +10,9 @@ use banyan_net::Peer;
 use http::Request;
 use hyper::body::Incoming;
 
-/// Opens when the cluster is found; used by the console only.
+/// The handler for the console's requests to the tree. It opens once the cluster is known.
 #[derive(Default)]
-pub(crate) struct OperatorDoor(OnceOpen<OperatorBinding>);
+pub(crate) struct OperatorHandler(OnceOpen<OperatorBinding>);
 
 pub(super) struct OperatorBinding {
     pub(super) binding: EdgeBinding,
@@ -22,13 +22,13 @@ pub(super) struct OperatorBinding {
     pub(super) open: bool,
 }
 
-impl OperatorDoor {
+impl OperatorHandler {
     pub(super) fn open(&self, operator: OperatorBinding) {
         self.0.open(operator);
     }
 }
 
-impl banyan_console::Door for OperatorDoor {
+impl banyan_console::SclHandler for OperatorHandler {
     fn reached(&self) -> Option<SclAccess<'_>> {
         self.0.get().map(|OperatorBinding { binding, uri, open }| SclAccess {
             scl: Binding::scl(binding),

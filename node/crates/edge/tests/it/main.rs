@@ -1,4 +1,4 @@
-//! An edge from outside: HTTP clients in front, a fake node behind, and a subscriber.
+//! Black-box tests of an edge: HTTP clients in front, a fake node behind, and a subscriber.
 
 mod console;
 mod guard;
@@ -57,27 +57,27 @@ async fn start_with(node: &Node, change: impl FnOnce(&mut Config)) -> Running {
         let shutdown = async move {
             let _ = stopped.await;
         };
-        edge.serve(shutdown).await.expect("sound settings");
+        edge.serve(shutdown).await.expect("valid settings");
     });
     let bound = |address: Option<SocketAddr>| address.expect("bound");
     Running { addresses, mqtt, http: bound(addresses.http), admin: bound(addresses.admin), stop, task }
 }
 
-/// Sends a request with these header lines and returns the whole answer.
+/// Sends a request with these header lines and returns the whole response.
 async fn ask(address: SocketAddr, lines: &str, body: &str) -> String {
     let mut socket = TcpStream::connect(address).await.expect("a listener");
     let length = body.len();
     let head = lines.replace('\n', "\r\n");
     let request = format!("{head}\r\nHost: h\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
     socket.write_all(request.as_bytes()).await.expect("a reader");
-    let mut answer = Vec::new();
-    socket.read_to_end(&mut answer).await.expect("an answer");
-    response(&answer)
+    let mut reply = Vec::new();
+    socket.read_to_end(&mut reply).await.expect("a response");
+    response(&reply)
 }
 
 /// Returns a response as text, with the names of its headers in lower case.
-fn response(octets: &[u8]) -> String {
-    let text = String::from_utf8_lossy(octets).into_owned();
+fn response(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes).into_owned();
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return text };
     let lines = head.split("\r\n").map(|line| match line.split_once(": ") {
         Some((name, value)) => format!("{}: {value}", name.to_ascii_lowercase()),
@@ -106,7 +106,7 @@ async fn ready(admin: SocketAddr) -> (Option<i32>, bool) {
 const CREATE: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\nContent-Type: text/plain";
 
 #[tokio::test]
-async fn requests_go_in_once_the_cluster_is_found() {
+async fn requests_are_accepted_once_the_cluster_is_known() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let early = ask(edge.http, &format!("{CREATE}\nFrom: a"), "21.5").await;
@@ -114,20 +114,23 @@ async fn requests_go_in_once_the_cluster_is_found() {
     assert!(early.contains("STATUS_SERVICE_UNAVAILABLE"), "{early}");
     assert!(get(edge.admin, "/healthz").await.starts_with("HTTP/1.1 200"));
     assert!(ask(edge.admin, "HEAD /healthz HTTP/1.1", "").await.starts_with("HTTP/1.1 200"));
-    let answer = ask(edge.admin, "POST /healthz HTTP/1.1", "").await;
-    assert!(answer.starts_with("HTTP/1.1 405") && answer.contains("\r\nallow: GET, HEAD\r\n"), "{answer}");
+    let response = ask(edge.admin, "POST /healthz HTTP/1.1", "").await;
+    assert!(
+        response.starts_with("HTTP/1.1 405") && response.contains("\r\nallow: GET, HEAD\r\n"),
+        "{response}"
+    );
     assert!(get(edge.admin, "/readyz").await.starts_with("HTTP/1.1 503"));
     assert_eq!(ready(edge.admin).await, (Some(1), true));
 
     node.publish_map();
     until_ready(&edge).await;
     assert_eq!(ready(edge.admin).await, (Some(0), false));
-    let answer = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
-    assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
-    assert!(answer.contains("location: http://h/m2m/containers/c/contentInstances/ci-1\r\n"), "{answer}");
+    let response = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
+    assert!(response.contains("location: http://h/m2m/containers/c/contentInstances/ci-1\r\n"), "{response}");
     assert_eq!(node.requests(), ["Create /containers/c/contentInstances by /m2m/applications/a"]);
-    let answer = ask(edge.http, CREATE, "21.5").await;
-    assert!(answer.starts_with("HTTP/1.1 402") && answer.contains("requestingEntity"), "{answer}");
+    let response = ask(edge.http, CREATE, "21.5").await;
+    assert!(response.starts_with("HTTP/1.1 402") && response.contains("requestingEntity"), "{response}");
 
     let metrics = get(edge.admin, "/metrics").await;
     for line in [
@@ -146,7 +149,7 @@ async fn requests_go_in_once_the_cluster_is_found() {
 }
 
 #[tokio::test]
-async fn idle_connections_to_the_operators_port_leave_room_for_others() {
+async fn idle_connections_to_the_admin_port_leave_capacity_for_others() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let mut idle = Vec::new();
@@ -159,23 +162,27 @@ async fn idle_connections_to_the_operators_port_leave_room_for_others() {
         let result = timeout(Duration::from_millis(20), connection.read(&mut [0])).await;
         open += usize::from(result.is_err());
     }
-    assert_eq!(open, 64, "of one source");
+    assert_eq!(open, 64, "the limit per source");
     drop(idle);
     let retries = async {
         loop {
             tokio::time::sleep(Duration::from_millis(10)).await;
             let Ok(socket) = TcpStream::connect(edge.admin).await else { continue };
             let request = b"GET /healthz HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
-            if Connection::over(socket).send(request, false).await.is_ok_and(|answer| answer.status == 200) {
+            if Connection::over(socket)
+                .send(request, false)
+                .await
+                .is_ok_and(|response| response.status == 200)
+            {
                 return;
             }
         }
     };
-    timeout(Duration::from_secs(10), retries).await.expect("there is room again");
+    timeout(Duration::from_secs(10), retries).await.expect("connections are accepted again");
 }
 
 #[tokio::test]
-async fn a_request_that_is_early_waits_for_the_cluster() {
+async fn an_early_request_waits_for_the_cluster() {
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let create = format!("{CREATE}\nFrom: /m2m/applications/a");
@@ -189,7 +196,7 @@ async fn a_request_that_is_early_waits_for_the_cluster() {
 }
 
 #[tokio::test]
-async fn a_notification_goes_out_and_its_answer_comes_back() {
+async fn a_notification_is_delivered_and_its_result_reaches_the_node() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -203,7 +210,7 @@ async fn a_notification_goes_out_and_its_answer_comes_back() {
     while !request.contains("</m2m:notify>") {
         let mut chunk = [0; 4_096];
         let length = socket.read(&mut chunk).await.expect("a request");
-        assert!(length > 0, "broke off: {request}");
+        assert!(length > 0, "truncated: {request}");
         request.push_str(&String::from_utf8_lossy(&chunk[..length]));
     }
     assert!(request.starts_with("POST /notify HTTP/1.1"), "{request}");
@@ -215,7 +222,7 @@ async fn a_notification_goes_out_and_its_answer_comes_back() {
     ] {
         assert!(request.contains(text), "{text} is not in\n{request}");
     }
-    // The edge is told to stop while the subscriber has not answered: the result still reaches the node.
+    // The edge is stopped before the subscriber responds, and the result still reaches the node.
     edge.stop.send(()).expect("running");
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!edge.task.is_finished(), "a delivery is in flight");
@@ -225,7 +232,7 @@ async fn a_notification_goes_out_and_its_answer_comes_back() {
 }
 
 #[tokio::test]
-async fn an_edge_that_is_dropped_ends_its_streams() {
+async fn an_edge_that_is_dropped_closes_its_streams() {
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;
@@ -243,7 +250,7 @@ async fn an_edge_that_is_dropped_ends_its_streams() {
 }
 
 #[test]
-fn check_says_whether_the_settings_are_sound() {
+fn check_reports_whether_the_settings_are_valid() {
     let check = |arguments: &[&str]| {
         let edge = Command::new(env!("CARGO_BIN_EXE_banyan-edge"))
             .args(["--check", "--listen", "127.0.0.1:0", "--plaintext"])
@@ -255,7 +262,7 @@ fn check_says_whether_the_settings_are_sound() {
         (edge.status.code(), String::from_utf8_lossy(&text).into_owned())
     };
     let (code, said) = check(&["--node", "127.0.0.1:1", "--open"]);
-    assert_eq!((code, said.trim()), (Some(0), "settings are sound"));
+    assert_eq!((code, said.trim()), (Some(0), "settings are valid"));
     for (arguments, expected) in [
         (&["--open"][..], "nodes"),
         (&["--node", "127.0.0.1:1"], "credentials"),

@@ -1,60 +1,62 @@
 //! Finds the boundaries of requests on an HTTP/1 connection, more strictly than hyper does.
 //!
-//! hyper accepts what RFC 9112 lets a recipient repair: a Content-Length beside Transfer-Encoding, a repeated
-//! Content-Length, lines that end with a bare LF. A proxy between the client and this server may repair it differently,
-//! and then one client's body becomes another's request. The scanner refuses everything ambiguous, octet by octet and
-//! before hyper has seen the end of the head. It stores no more of a head than one short value.
+//! hyper accepts what RFC 9112 lets a recipient repair: Content-Length together with Transfer-Encoding, a repeated
+//! Content-Length, lines that end with a bare LF. A proxy between the client and this server may repair these
+//! differently, which allows request smuggling: one client's body becomes another's request. The scanner rejects
+//! everything ambiguous, byte by byte and before hyper has seen the end of the head. It stores at most one short value
+//! of a head.
 //!
-//! One repair is allowed, because the sketches of whole courses need it: an empty line that ends a header may be a bare
-//! LF (`\r\n\n`). A proxy that does not end the header there sees a longer request than this server. So such a request is
-//! the last of its connection: whatever follows it is never read as another client's request, and the answer says that
-//! the connection closes. This server then sees a beginning of the header that the proxy has checked, never a line that
-//! the proxy has not seen as one; that is why a bare LF after any other line is refused.
+//! One repair is allowed, because device sketches that are widely used in courses need it: the empty line that ends a
+//! header may be a bare LF (`\r\n\n`). A proxy that does not end the header there sees a longer request than this
+//! server. Such a request is therefore the last on its connection: the following bytes are never read as another
+//! client's request, and the response announces that the connection closes. This server then sees a prefix of the
+//! header that the proxy has checked, never a line that the proxy has not seen as a line. That is why a bare LF after
+//! any other line is rejected.
 //!
-//! Invariants: the verdict depends on the octets alone, not on how they were split into reads; accepted requests have
-//! one framing, the same as hyper's. hyper limits the length of lines and heads.
-//! Standard: RFC 9112 2.2, 5, 6 and 7.1. HTTP/2 is recognised by its preface and passes.
+//! Invariants: the verdict depends only on the bytes, not on how they were split into reads; accepted requests have
+//! exactly one framing, the same as hyper's. hyper limits the length of lines and heads.
+//! Standard: RFC 9112 2.2, 5, 6 and 7.1. HTTP/2 is recognized by its preface and passed through.
 
 /// An ambiguity in a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Fault {
-    #[error("request line: not method SP target SP HTTP/1.x")]
+    #[error("request line: expected method SP target SP HTTP/1.x")]
     RequestLine,
     #[error("header: a line does not end with CR LF (nc -C sends both)")]
     LineEnd,
-    #[error("header: folded over lines")]
+    #[error("header: line folding is not supported")]
     Fold,
-    #[error("header: its name is no token followed by a colon")]
+    #[error("header: invalid name; expected a token followed by a colon")]
     Name,
-    #[error("header: control characters")]
+    #[error("header: the value contains control characters")]
     Control,
-    #[error("Content-Length: no number")]
+    #[error("Content-Length: not a valid number")]
     Length,
     #[error("Content-Length: given twice")]
     LengthTwice,
-    #[error("Content-Length: beside Transfer-Encoding")]
+    #[error("Content-Length: not allowed together with Transfer-Encoding")]
     LengthAndCoding,
-    #[error("Transfer-Encoding: not chunked alone, once, with HTTP/1.1")]
+    #[error("Transfer-Encoding: only a single chunked coding is supported, and only with HTTP/1.1")]
     Coding,
-    #[error("chunk: no size")]
+    #[error("chunk: invalid size line")]
     ChunkSize,
-    #[error("chunk: longer or shorter than its size")]
+    #[error("chunk: the data does not match the declared size")]
     ChunkEnd,
-    #[error("trailer: says how long the body is")]
+    #[error("trailer: must not contain Content-Length or Transfer-Encoding")]
     Trailer,
-    /// No fault of the requests before it: the connection ends after their answers.
-    #[error("octets after the last request")]
+    /// Not a fault of the preceding requests: the connection closes after their responses.
+    #[error("unexpected data after the last request")]
     AfterLast,
 }
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const VERSION: &[u8] = b"HTTP/1.";
-/// Limit for the line that begins a chunk; its extensions are not used.
+/// Maximum length of a chunk size line. Chunk extensions are ignored.
 const CHUNK_LINE_MAX: u16 = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ScanState {
-    /// The number of octets that match HTTP/2's preface; nothing else was read yet.
+    /// The number of bytes that match the HTTP/2 preface; nothing else has been read yet.
     Preface(u8),
     /// HTTP/2.
     Opaque,
@@ -91,7 +93,7 @@ enum Field {
     Coding,
 }
 
-/// The first octets of a name or value; longer ones match nothing that the scanner looks for.
+/// The first bytes of a name or value. Longer texts match nothing that the scanner looks for.
 #[derive(Clone, Copy, Debug)]
 struct TextPrefix {
     octets: [u8; 24],
@@ -101,12 +103,12 @@ struct TextPrefix {
 impl TextPrefix {
     const EMPTY: TextPrefix = TextPrefix { octets: [0; 24], length: 0 };
 
-    /// Returns false if the octet does not fit.
-    fn push(&mut self, octet: u8) -> bool {
+    /// Returns false if the byte does not fit.
+    fn push(&mut self, byte: u8) -> bool {
         let at = usize::from(self.length);
         let fits = at < self.octets.len();
         if fits {
-            self.octets[at] = octet;
+            self.octets[at] = byte;
             self.length += 1;
         }
         fits
@@ -159,7 +161,7 @@ impl Scanner {
         self.heads
     }
 
-    /// True if a head has begun and not ended.
+    /// True if a head has started and is not yet complete.
     pub(super) fn in_head(&self) -> bool {
         match self.at {
             ScanState::Preface(seen) => seen > 0,
@@ -195,35 +197,35 @@ impl Scanner {
         if self.is_last { ScanState::Over } else { ScanState::Between }
     }
 
-    /// Returns octets that make hyper refuse the connection in the scanner's current state.
+    /// Returns bytes that make hyper reject the connection in the scanner's current state.
     pub(super) fn poison(&self) -> &'static [u8] {
         match self.at {
-            // Any other octet would be part of the extension.
+            // Any other byte would be part of the extension.
             ScanState::Extension => b"\n",
-            // With an end, since hyper parses a head only when it is complete.
+            // Includes the end of the head, since hyper parses a head only when it is complete.
             _ => b"\0\r\n\r\n",
         }
     }
 
-    /// Scans octets. `Err` has the position of the first octet that must not be passed on, and the reason.
-    pub(super) fn feed(&mut self, octets: &[u8]) -> Result<(), (usize, Fault)> {
+    /// Scans bytes. `Err` contains the position of the first byte that must be withheld, and the reason.
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<(), (usize, Fault)> {
         let mut next = 0;
-        while next < octets.len() {
+        while next < bytes.len() {
             next += match self.at {
                 ScanState::Opaque => return Ok(()),
                 ScanState::Body(left) => {
-                    let (count, left) = take(left, octets.len() - next);
+                    let (count, left) = take(left, bytes.len() - next);
                     self.at = if left == 0 { self.after_request() } else { ScanState::Body(left) };
                     count
                 }
                 ScanState::Data(left) => {
-                    let (count, left) = take(left, octets.len() - next);
+                    let (count, left) = take(left, bytes.len() - next);
                     self.at = if left == 0 { ScanState::DataEnd } else { ScanState::Data(left) };
                     count
                 }
                 ScanState::Value if self.field == Field::Other => {
-                    let plain = octets[next..].iter().take_while(|&&octet| is_text(octet)).count();
-                    if let Some(&octet) = octets.get(next + plain) {
+                    let plain = bytes[next..].iter().take_while(|&&octet| is_text(octet)).count();
+                    if let Some(&octet) = bytes.get(next + plain) {
                         self.step(octet).map_err(|fault| (next + plain, fault))?;
                         plain + 1
                     } else {
@@ -231,8 +233,8 @@ impl Scanner {
                     }
                 }
                 ScanState::Target => {
-                    let plain = octets[next..].iter().take_while(|&&octet| is_target(octet)).count();
-                    if let Some(&octet) = octets.get(next + plain) {
+                    let plain = bytes[next..].iter().take_while(|&&octet| is_target(octet)).count();
+                    if let Some(&octet) = bytes.get(next + plain) {
                         self.step(octet).map_err(|fault| (next + plain, fault))?;
                         plain + 1
                     } else {
@@ -240,11 +242,11 @@ impl Scanner {
                     }
                 }
                 ScanState::Preface(seen) => {
-                    self.preface(usize::from(seen), octets[next]).map_err(|fault| (next, fault))?;
+                    self.preface(usize::from(seen), bytes[next]).map_err(|fault| (next, fault))?;
                     1
                 }
                 _ => {
-                    self.step(octets[next]).map_err(|fault| (next, fault))?;
+                    self.step(bytes[next]).map_err(|fault| (next, fault))?;
                     1
                 }
             };
@@ -252,8 +254,8 @@ impl Scanner {
         Ok(())
     }
 
-    fn preface(&mut self, seen: usize, octet: u8) -> Result<(), Fault> {
-        if octet == PREFACE[seen] {
+    fn preface(&mut self, seen: usize, byte: u8) -> Result<(), Fault> {
+        if byte == PREFACE[seen] {
             self.at = ScanState::Preface(self::octet(seen + 1));
             if seen + 1 == PREFACE.len() {
                 self.heads += 1;
@@ -261,28 +263,28 @@ impl Scanner {
             }
             return Ok(());
         }
-        // The connection is HTTP/1 after all: scan the octets again that looked like the preface.
+        // The connection is HTTP/1 after all: rescan the bytes that looked like the preface.
         self.at = ScanState::Between;
-        PREFACE[..seen].iter().chain([&octet]).try_for_each(|&octet| self.step(octet))
+        PREFACE[..seen].iter().chain([&byte]).try_for_each(|&byte| self.step(byte))
     }
 
-    fn step(&mut self, octet: u8) -> Result<(), Fault> {
-        self.at = match (self.at, octet) {
+    fn step(&mut self, byte: u8) -> Result<(), Fault> {
+        self.at = match (self.at, byte) {
             (ScanState::Over, _) => return Err(Fault::AfterLast),
-            // `echo` ends a body so, and nothing that follows is ambiguous if nothing is read.
+            // `echo` appends a newline to a body. Nothing after it is read, so nothing is ambiguous.
             (ScanState::Between, b'\n') if self.heads > 0 => return Err(Fault::AfterLast),
             (ScanState::Between, b'\r') => ScanState::EmptyLine,
             (ScanState::EmptyLine, b'\n') => ScanState::RequestLine,
-            (ScanState::Between | ScanState::RequestLine | ScanState::Method, octet) if is_token(octet) => {
+            (ScanState::Between | ScanState::RequestLine | ScanState::Method, byte) if is_token(byte) => {
                 ScanState::Method
             }
             (ScanState::Between | ScanState::RequestLine, b'\n' | b'\r') | (ScanState::EmptyLine, _) => {
                 return Err(Fault::LineEnd);
             }
             (ScanState::Method, b' ') => ScanState::TargetStart,
-            (ScanState::TargetStart | ScanState::Target, octet) if is_target(octet) => ScanState::Target,
+            (ScanState::TargetStart | ScanState::Target, byte) if is_target(byte) => ScanState::Target,
             (ScanState::Target, b' ') => ScanState::Version(0),
-            (ScanState::Version(seen), octet) => self.version(seen, octet)?,
+            (ScanState::Version(seen), byte) => self.version(seen, byte)?,
             (ScanState::VersionEnd, b'\r') => ScanState::LineEnd,
             (ScanState::VersionEnd, b'\n') => return Err(Fault::LineEnd),
             (
@@ -301,20 +303,20 @@ impl Scanner {
                 self.is_last = true;
                 self.section_ended()
             }
-            (ScanState::LineStart, octet) if is_token(octet) => {
+            (ScanState::LineStart, byte) if is_token(byte) => {
                 (self.short, self.too_long) = (TextPrefix::EMPTY, false);
-                self.too_long |= !self.short.push(octet.to_ascii_lowercase());
+                self.too_long |= !self.short.push(byte.to_ascii_lowercase());
                 ScanState::Name
             }
             (ScanState::LineStart, b' ' | b'\t') => return Err(Fault::Fold),
             (ScanState::LineStart, b'\n')
             | (ScanState::LineEnd | ScanState::SectionEnd | ScanState::SizeEnd, _)
-                if octet != b'\n' || self.at == ScanState::LineStart =>
+                if byte != b'\n' || self.at == ScanState::LineStart =>
             {
                 return Err(Fault::LineEnd);
             }
-            (ScanState::Name, octet) if is_token(octet) => {
-                self.too_long |= !self.short.push(octet.to_ascii_lowercase());
+            (ScanState::Name, byte) if is_token(byte) => {
+                self.too_long |= !self.short.push(byte.to_ascii_lowercase());
                 ScanState::Name
             }
             (ScanState::Name, b':') => self.named()?,
@@ -324,9 +326,9 @@ impl Scanner {
                 ScanState::LineEnd
             }
             (ScanState::Value, b'\n') => return Err(Fault::LineEnd),
-            (ScanState::Value, octet) if is_text(octet) => {
-                let leads = matches!(octet, b' ' | b'\t') && self.short.length == 0;
-                if self.field != Field::Other && !leads && !self.short.push(octet) {
+            (ScanState::Value, byte) if is_text(byte) => {
+                let leads = matches!(byte, b' ' | b'\t') && self.short.length == 0;
+                if self.field != Field::Other && !leads && !self.short.push(byte) {
                     return Err(if self.field == Field::Length { Fault::Length } else { Fault::Coding });
                 }
                 ScanState::Value
@@ -334,13 +336,13 @@ impl Scanner {
             (ScanState::Value, _) => return Err(Fault::Control),
             (ScanState::SectionEnd, _) => self.section_ended(),
 
-            (ScanState::SizeStart | ScanState::Size, octet) if octet.is_ascii_hexdigit() => {
-                self.chunk_digit(octet)?
+            (ScanState::SizeStart | ScanState::Size, byte) if byte.is_ascii_hexdigit() => {
+                self.chunk_digit(byte)?
             }
             (ScanState::Size | ScanState::Extension, b'\r') => ScanState::SizeEnd,
             (ScanState::Size, b';') => ScanState::Extension,
             (ScanState::SizeStart | ScanState::Size, _) => return Err(Fault::ChunkSize),
-            (ScanState::Extension, octet) if is_text(octet) => {
+            (ScanState::Extension, byte) if is_text(byte) => {
                 self.chunk_line += 1;
                 if self.chunk_line > CHUNK_LINE_MAX {
                     return Err(Fault::ChunkSize);
@@ -359,7 +361,7 @@ impl Scanner {
                 ScanState::SizeStart
             }
             (ScanState::DataEnd | ScanState::DataLineEnd, _) => return Err(Fault::ChunkEnd),
-            // These states are handled in larger steps, or refused above.
+            // These states are handled in larger steps, or rejected above.
             (
                 ScanState::Body(_)
                 | ScanState::Data(_)
@@ -372,11 +374,11 @@ impl Scanner {
         Ok(())
     }
 
-    fn version(&mut self, seen: u8, octet: u8) -> Result<ScanState, Fault> {
+    fn version(&mut self, seen: u8, byte: u8) -> Result<ScanState, Fault> {
         match VERSION.get(usize::from(seen)) {
-            Some(&expected) if octet == expected => Ok(ScanState::Version(seen + 1)),
-            None if matches!(octet, b'0' | b'1') => {
-                self.old = octet == b'0';
+            Some(&expected) if byte == expected => Ok(ScanState::Version(seen + 1)),
+            None if matches!(byte, b'0' | b'1') => {
+                self.old = byte == b'0';
                 Ok(ScanState::VersionEnd)
             }
             _ => Err(Fault::RequestLine),
@@ -434,8 +436,8 @@ impl Scanner {
         }
     }
 
-    fn chunk_digit(&mut self, octet: u8) -> Result<ScanState, Fault> {
-        let digit = char::from(octet).to_digit(16).map_or(0, u64::from);
+    fn chunk_digit(&mut self, byte: u8) -> Result<ScanState, Fault> {
+        let digit = char::from(byte).to_digit(16).map_or(0, u64::from);
         let size = self.chunk.checked_mul(16).and_then(|size| size.checked_add(digit));
         self.chunk = size.ok_or(Fault::ChunkSize)?;
         self.chunk_line += 1;
@@ -443,7 +445,7 @@ impl Scanner {
     }
 }
 
-/// Returns how many of the `left` octets are available, and how many are left after them.
+/// Returns how many of the `left` bytes are available, and how many remain after them.
 fn take(left: u64, available: usize) -> (usize, u64) {
     let count = usize::try_from(left).unwrap_or(usize::MAX).min(available);
     (count, left - count as u64)
@@ -453,16 +455,16 @@ fn octet(number: usize) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX)
 }
 
-fn is_token(octet: u8) -> bool {
-    octet.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&octet)
+fn is_token(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Accepts non-ASCII octets, which hyper judges and which do not affect the framing. A fragment is not allowed (RFC
+/// Accepts non-ASCII bytes, which hyper validates and which do not affect the framing. A fragment is not allowed (RFC
 /// 9112 3.2); hyper drops it, but a proxy may not.
-fn is_target(octet: u8) -> bool {
-    octet > b' ' && octet != 0x7f && octet != b'#'
+fn is_target(byte: u8) -> bool {
+    byte > b' ' && byte != 0x7f && byte != b'#'
 }
 
-fn is_text(octet: u8) -> bool {
-    octet == b'\t' || octet >= b' ' && octet != 0x7f
+fn is_text(byte: u8) -> bool {
+    byte == b'\t' || byte >= b' ' && byte != 0x7f
 }

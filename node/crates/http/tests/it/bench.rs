@@ -28,7 +28,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// The SCL of the tests; every authority stands for it.
+/// The SCL of the tests; every authority refers to it.
 pub(crate) fn scl() -> Scl {
     Scl {
         id: "nscl".to_owned(),
@@ -38,13 +38,13 @@ pub(crate) fn scl() -> Scl {
     }
 }
 
-/// A tree that answers by the last segment of the target and records the requests.
+/// A tree that responds according to the last segment of the target and records the requests.
 #[derive(Clone, Default)]
 pub(crate) struct Fake {
     pub(crate) seen: Arc<Mutex<Vec<RequestPrimitive>>>,
     /// Requests for `slow` wait until a permit is added.
     pub(crate) gate: Arc<Gate>,
-    /// Has a reference more for each live stream that is open.
+    /// Has one extra reference for each open live stream.
     pub(crate) open_streams: Arc<()>,
 }
 
@@ -187,7 +187,7 @@ fn application() -> Representation {
     application
 }
 
-/// A running server; it stops when told, or with the test's runtime.
+/// A running server, which stops on request or with the test's runtime.
 pub(crate) struct Bench {
     pub(crate) address: SocketAddr,
     pub(crate) fake: Fake,
@@ -212,49 +212,51 @@ impl Bench {
         Bench { address, fake, stop: Some(stop), served }
     }
 
-    /// Sends `request` (lines; a body follows an empty line and gets its Content-Length) and compares the answer with
+    /// Sends `request` (lines; a body follows an empty line and gets its Content-Length) and compares the response with
     /// `expected`, line by line:
     /// - `200` the status,
-    /// - `name: value` a header of the answer, `!name` one that must not be there,
+    /// - `name: value` a header of the response, `!name` one that must be absent,
     /// - `| text` text that the body contains; `|` alone: the body is empty,
     /// - `> text` the primitive that the tree received (see `summary`); `>` alone: none.
     pub(crate) async fn check(&self, request: &str, expected: &str) {
         self.fake.seen.lock().unwrap().clear();
-        let answer = Answer::read(self.raw(&wire(request)).await);
+        let response = RawResponse::read(self.raw(&wire(request)).await);
         let seen = self.fake.seen.lock().unwrap().first().map(summary).unwrap_or_default();
-        let about = format!("request:\n{request}\nexpected:\n{expected}\nanswer:\n{answer:?}\nseen: {seen}");
+        let about =
+            format!("request:\n{request}\nexpected:\n{expected}\nanswer:\n{response:?}\nseen: {seen}");
         let mut lines = expected.lines().map(str::trim);
-        assert_eq!(answer.status.to_string(), lines.next().unwrap(), "status; {about}");
+        assert_eq!(response.status.to_string(), lines.next().unwrap(), "status; {about}");
         for line in lines {
             if let Some(text) = line.strip_prefix('|') {
                 let text = text.trim();
-                let fits = if text.is_empty() { answer.body.is_empty() } else { answer.body.contains(text) };
+                let fits =
+                    if text.is_empty() { response.body.is_empty() } else { response.body.contains(text) };
                 assert!(fits, "body, {line}; {about}");
             } else if let Some(text) = line.strip_prefix('>') {
                 assert_eq!(seen, text.trim(), "primitive; {about}");
             } else if let Some(name) = line.strip_prefix('!') {
-                assert_eq!(answer.header(name), None, "header {name}; {about}");
+                assert_eq!(response.header(name), None, "header {name}; {about}");
             } else {
                 let (name, value) = line.split_once(": ").unwrap();
-                assert_eq!(answer.header(name).as_deref(), Some(value), "header {name}; {about}");
+                assert_eq!(response.header(name).as_deref(), Some(value), "header {name}; {about}");
             }
         }
     }
 
-    /// Sends octets and reads until the server closes.
-    pub(crate) async fn raw(&self, octets: &[u8]) -> Vec<u8> {
+    /// Sends bytes and reads until the server closes.
+    pub(crate) async fn raw(&self, bytes: &[u8]) -> Vec<u8> {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
-        socket.write_all(octets).await.unwrap();
+        socket.write_all(bytes).await.unwrap();
         read_to_end(&mut socket).await
     }
 }
 
 pub(crate) async fn read_to_end(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
-    let mut answer = Vec::new();
-    // A reset after the answer is an end, too: the server did not read the whole body.
-    let read = tokio::time::timeout(Duration::from_secs(20), socket.read_to_end(&mut answer)).await;
-    assert!(read.is_ok(), "the server did not close: {}", String::from_utf8_lossy(&answer));
-    answer
+    let mut response = Vec::new();
+    // A reset after the response also counts as EOF: the server did not read the whole body.
+    let read = tokio::time::timeout(Duration::from_secs(20), socket.read_to_end(&mut response)).await;
+    assert!(read.is_ok(), "the server did not close: {}", String::from_utf8_lossy(&response));
+    response
 }
 
 /// Adds `Connection: close` and, with a body, `Content-Length`.
@@ -269,17 +271,17 @@ pub(crate) fn wire(request: &str) -> Vec<u8> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct RawResponse {
     pub(crate) status: u16,
     head: String,
     pub(crate) body: String,
 }
 
-impl Answer {
-    pub(crate) fn read(octets: Vec<u8>) -> Answer {
-        let text = String::from_utf8_lossy(&octets).into_owned();
+impl RawResponse {
+    pub(crate) fn read(bytes: Vec<u8>) -> RawResponse {
+        let text = String::from_utf8_lossy(&bytes).into_owned();
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
-        Answer { status: status_of(head), head: head.to_owned(), body: body.to_owned() }
+        RawResponse { status: status_of(head), head: head.to_owned(), body: body.to_owned() }
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<String> {

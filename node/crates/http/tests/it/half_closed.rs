@@ -1,6 +1,6 @@
-//! Clients that end their sending side after the request: `nc -N`, `socat`, `shutdown(SHUT_WR)`.
+//! Clients that half-close after the request: `nc -N`, `socat`, `shutdown(SHUT_WR)`.
 
-use crate::bench::{Answer, Bench, read_to_end, scl, wire};
+use crate::bench::{Bench, RawResponse, read_to_end, scl, wire};
 use banyan_http::{
     Binding, Config, Handler, Server,
     handler::{Exchange, SentCallback},
@@ -28,22 +28,25 @@ use tokio::{
 const POST: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\r\nFrom: a\r\nContent-Type: text/plain\r\n\
      Content-Length: 4\r\n\r\n21.5";
 
-/// Sends a request, ends the sending side and returns the answer.
-pub(crate) async fn ask(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &[u8]) -> Answer {
+/// Sends a request, half-closes the connection and returns the response.
+pub(crate) async fn ask(
+    mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin,
+    request: &[u8],
+) -> RawResponse {
     stream.write_all(request).await.unwrap();
     stream.shutdown().await.unwrap();
-    Answer::read(read_to_end(&mut stream).await)
+    RawResponse::read(read_to_end(&mut stream).await)
 }
 
 #[tokio::test]
-async fn every_request_is_answered_although_the_client_sends_nothing_more() {
+async fn every_request_of_a_half_closed_client_gets_a_response() {
     let bench = Bench::open().await;
     for _ in 0..20 {
         let socket = TcpStream::connect(bench.address).await.unwrap();
         assert_eq!(ask(socket, POST.as_bytes()).await.status, 201);
     }
     assert_eq!(bench.fake.seen.lock().unwrap().len(), 20);
-    // An answer that takes a while, with and without a line end after the request.
+    // A slow response, with and without a line ending after the request.
     for rest in ["", "\r\n", "\n"] {
         let socket = TcpStream::connect(bench.address).await.unwrap();
         let request = format!("GET /m2m/groups/slow HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n{rest}");
@@ -52,24 +55,24 @@ async fn every_request_is_answered_although_the_client_sends_nothing_more() {
         bench.fake.gate.0.add_permits(1);
         assert_eq!(asked.await.unwrap().status, 200, "{rest:?}");
     }
-    // Several requests at once.
+    // Pipelined requests.
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(POST.repeat(3).as_bytes()).await.unwrap();
     socket.shutdown().await.unwrap();
-    let answers = String::from_utf8(read_to_end(&mut socket).await).unwrap();
-    assert_eq!(answers.matches("HTTP/1.1 201").count(), 3, "{answers}");
+    let responses = String::from_utf8(read_to_end(&mut socket).await).unwrap();
+    assert_eq!(responses.matches("HTTP/1.1 201").count(), 3, "{responses}");
 }
 
 #[tokio::test]
-async fn a_body_that_ends_too_early_is_refused_with_a_reason() {
+async fn a_truncated_body_is_rejected_with_a_reason() {
     let bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
-    let answer = ask(socket, POST.strip_suffix("5").unwrap().as_bytes()).await;
-    assert_eq!(answer.status, 400);
-    assert!(answer.body.contains("body: broke off"), "{answer:?}");
+    let response = ask(socket, POST.strip_suffix("5").unwrap().as_bytes()).await;
+    assert_eq!(response.status, 400);
+    assert!(response.body.contains("body: truncated or malformed"), "{response:?}");
 }
 
-/// Waits for an event like a long poll, and wants to know that its answer was taken.
+/// Waits for an event like a long poll, and requests confirmation that its response was sent.
 #[derive(Clone, Default)]
 struct PollHandler {
     came: Arc<Notify>,
@@ -114,17 +117,17 @@ async fn a_poll_does_not_wait_long_for_a_client_that_may_be_gone() {
     let began = Instant::now();
     assert_eq!(ask(TcpStream::connect(address).await.unwrap(), &poll).await.status, 408);
     assert!(began.elapsed() < Duration::from_secs(5));
-    // A client that goes on sending is waited for.
+    // The poll keeps waiting for a client that has not half-closed.
     let mut patient = TcpStream::connect(address).await.unwrap();
     patient.write_all(&poll).await.unwrap();
     sleep(Duration::from_millis(800)).await;
     handler.came.notify_one();
-    assert_eq!(Answer::read(read_to_end(&mut patient).await).body, "message");
+    assert_eq!(RawResponse::read(read_to_end(&mut patient).await).body, "message");
     assert!(handler.taken.load(Ordering::SeqCst));
 }
 
 #[tokio::test]
-async fn a_message_counts_as_taken_only_if_the_client_is_still_there() {
+async fn a_message_is_confirmed_only_if_the_client_is_still_connected() {
     for is_there in [true, false] {
         let (handler, address) = waiting().await;
         let mut socket = TcpStream::connect(address).await.unwrap();
@@ -133,9 +136,9 @@ async fn a_message_counts_as_taken_only_if_the_client_is_still_there() {
         if is_there {
             sleep(Duration::from_millis(100)).await;
             handler.came.notify_one();
-            assert_eq!(Answer::read(read_to_end(&mut socket).await).body, "message");
+            assert_eq!(RawResponse::read(read_to_end(&mut socket).await).body, "message");
         } else {
-            // Its operating system tells this server in the same way that it ended its sending side.
+            // To the server, a full close looks the same as a half-close.
             drop(socket);
             sleep(Duration::from_millis(100)).await;
             handler.came.notify_one();
@@ -147,7 +150,7 @@ async fn a_message_counts_as_taken_only_if_the_client_is_still_there() {
 }
 
 #[tokio::test]
-async fn a_reset_ends_a_poll_at_once() {
+async fn a_reset_cancels_a_poll_immediately() {
     let (handler, address) = waiting().await;
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
@@ -155,9 +158,9 @@ async fn a_reset_ends_a_poll_at_once() {
     socket.set_zero_linger().unwrap();
     drop(socket);
     sleep(Duration::from_millis(100)).await;
-    // Nobody waits for this one any more: the next poll gets it.
+    // No poll is waiting any more, so the next poll gets the message.
     handler.came.notify_one();
     let mut next = TcpStream::connect(address).await.unwrap();
     next.write_all(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
-    assert_eq!(Answer::read(read_to_end(&mut next).await).body, "message");
+    assert_eq!(RawResponse::read(read_to_end(&mut next).await).body, "message");
 }

@@ -1,6 +1,6 @@
 //! Malicious input, and limits.
 
-use crate::bench::{Answer, Bench, read_to_end, scl, wire};
+use crate::bench::{Bench, RawResponse, read_to_end, scl, wire};
 use banyan_codec::Limits;
 use banyan_http::{Config, Server, ServerConfig, identity::OpenMode};
 use banyan_net::PerSecond;
@@ -30,7 +30,7 @@ async fn limited() -> Bench {
 }
 
 #[tokio::test]
-async fn targets_that_are_no_paths() {
+async fn malformed_targets_are_rejected() {
     let bench = Bench::open().await;
     for target in [
         "/m2m/a/../b",
@@ -57,8 +57,8 @@ async fn targets_that_are_no_paths() {
     for rubbish in
         [&b"GET /m2m/\0 HTTP/1.1\r\nHost: h\r\n\r\n"[..], b"\0\x01\x02\r\n\r\n", b"GET /m2m\r\n\r\n"]
     {
-        let answer = Answer::read(bench.raw(rubbish).await);
-        assert!(matches!(answer.status, 0 | 400), "{answer:?}");
+        let response = RawResponse::read(bench.raw(rubbish).await);
+        assert!(matches!(response.status, 0 | 400), "{response:?}");
     }
     assert!(bench.fake.seen.lock().unwrap().is_empty());
 }
@@ -67,32 +67,33 @@ async fn targets_that_are_no_paths() {
 async fn headers_have_a_limit() {
     let bench = Bench::open().await;
     let large = "x".repeat(20_000);
-    let answer =
+    let response =
         bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\nX: {large}\r\n\r\n").as_bytes()).await;
-    assert_eq!(Answer::read(answer).status, 431);
+    assert_eq!(RawResponse::read(response).status, 431);
     let many = "X: y\r\n".repeat(500);
-    let answer = bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\n{many}\r\n").as_bytes()).await;
-    assert_eq!(Answer::read(answer).status, 431);
+    let response =
+        bench.raw(format!("GET /m2m HTTP/1.1\r\nHost: h\r\nFrom: a\r\n{many}\r\n").as_bytes()).await;
+    assert_eq!(RawResponse::read(response).status, 431);
     assert!(bench.fake.seen.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn bodies_have_a_limit_announced_or_not() {
+async fn the_body_limit_applies_with_or_without_content_length() {
     let bench = limited().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let fits = "x".repeat(1_000);
     let over = "x".repeat(1_001);
     bench.check(&format!("{head}\n\n{fits}"), "201").await;
-    bench.check(&format!("{head}\n\n{over}"), "413\n| STATUS_BAD_REQUEST\n| 1000 octets\n>").await;
-    // The refusal does not wait for the announced body.
+    bench.check(&format!("{head}\n\n{over}"), "413\n| STATUS_BAD_REQUEST\n| 1000 bytes\n>").await;
+    // The rejection does not wait for the declared body.
     bench.check(&format!("{head}\nContent-Length: 99999999999"), "413\n>").await;
     let mut chunked = wire(&format!("{head}\nTransfer-Encoding: chunked"));
     chunked.extend_from_slice(format!("3e8\r\n{fits}\r\n1\r\nx\r\n0\r\n\r\n").as_bytes());
-    assert_eq!(Answer::read(bench.raw(&chunked).await).status, 413);
+    assert_eq!(RawResponse::read(bench.raw(&chunked).await).status, 413);
 }
 
 #[tokio::test]
-async fn a_body_has_one_end_and_one_type() {
+async fn ambiguous_body_framing_or_type_is_rejected() {
     let bench = Bench::open().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a";
     let plain = "Content-Type: text/plain";
@@ -108,15 +109,15 @@ async fn a_body_has_one_end_and_one_type() {
         let head = head.replace('\n', "\r\n");
         let request =
             format!("{head}\r\n{plain}\r\n{framing}\r\nConnection: close\r\n\r\n1\r\nx\r\n0\r\n\r\n");
-        let answer = Answer::read(bench.raw(request.as_bytes()).await);
-        assert_eq!(answer.status, 400, "{framing}: {answer:?}");
+        let response = RawResponse::read(bench.raw(request.as_bytes()).await);
+        assert_eq!(response.status, 400, "{framing}: {response:?}");
     }
     let delete = "DELETE /m2m/containers/c HTTP/1.1\nHost: h\nFrom: a\nContent-Encoding: gzip";
     bench.check(delete, "415\n>").await;
 }
 
 #[tokio::test]
-async fn a_body_that_trickles_is_given_up() {
+async fn a_stalled_body_times_out() {
     let bench = limited().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let started = Instant::now();
@@ -139,7 +140,7 @@ async fn bodies_share_a_budget() {
     bench.check(&format!("{head}\n\n{body}"), "503\nretry-after: 1\n| STATUS_SERVICE_UNAVAILABLE\n>").await;
     bench.fake.gate.0.add_permits(3);
     for socket in &mut held {
-        assert_eq!(Answer::read(read_to_end(socket).await).status, 400);
+        assert_eq!(RawResponse::read(read_to_end(socket).await).status, 400);
     }
     bench
         .check(
@@ -150,9 +151,9 @@ async fn bodies_share_a_budget() {
 }
 
 #[tokio::test]
-async fn a_connection_that_asks_nothing_is_closed() {
+async fn an_idle_connection_is_closed() {
     let bench = limited().await;
-    // No octets, half a header, half an HTTP/2 preface, a keep-alive connection after its request.
+    // No data, half a header, half an HTTP/2 preface, a keep-alive connection after its request.
     for start in [
         "",
         "GET /m2m HTTP/1.1\r\nHost:",
@@ -172,7 +173,7 @@ async fn a_slow_tree_does_not_count_as_an_idle_client() {
     socket.write_all(&wire("GET /m2m/groups/slow HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1_000)).await;
     bench.fake.gate.0.add_permits(1);
-    assert_eq!(Answer::read(read_to_end(&mut socket).await).status, 200);
+    assert_eq!(RawResponse::read(read_to_end(&mut socket).await).status, 200);
 }
 
 #[tokio::test]
@@ -190,11 +191,11 @@ async fn connections_have_a_limit_and_the_next_one_waits() {
     let early = tokio::time::timeout(Duration::from_millis(200), second.read_u8()).await;
     assert!(early.is_err(), "served beyond the limit");
     drop(first);
-    assert_eq!(Answer::read(read_to_end(&mut second).await).status, 200);
+    assert_eq!(RawResponse::read(read_to_end(&mut second).await).status, 200);
 }
 
 #[tokio::test]
-async fn a_stop_lets_what_is_in_flight_end() {
+async fn shutdown_lets_in_flight_requests_finish() {
     let mut bench = Bench::open().await;
     let mut idle = TcpStream::connect(bench.address).await.unwrap();
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
@@ -204,12 +205,12 @@ async fn a_stop_lets_what_is_in_flight_end() {
     read_to_end(&mut idle).await;
     assert!(TcpStream::connect(bench.address).await.is_err(), "still listening");
     bench.fake.gate.0.add_permits(1);
-    assert_eq!(Answer::read(read_to_end(&mut socket).await).status, 200);
+    assert_eq!(RawResponse::read(read_to_end(&mut socket).await).status, 200);
     bench.served.await.unwrap();
 }
 
 #[tokio::test]
-async fn a_stop_gives_who_asks_all_the_time_a_last_answer() {
+async fn shutdown_gives_a_busy_client_a_last_response() {
     let server = Server {
         config: ServerConfig { last_answers: Duration::from_secs(5), ..ServerConfig::default() },
         ..Server::default()
@@ -222,15 +223,18 @@ async fn a_stop_gives_who_asks_all_the_time_a_last_answer() {
     bench.stop.take().unwrap().send(()).unwrap();
     while TcpStream::connect(bench.address).await.is_ok() {}
     socket.write_all(asked).await.unwrap();
-    let answers = String::from_utf8(read_to_end(&mut socket).await).unwrap();
-    let says_last: Vec<bool> =
-        answers.split("HTTP/1.1 200").skip(1).map(|answer| answer.contains("Connection: close")).collect();
-    assert_eq!(says_last, [false, true], "{answers}");
+    let responses = String::from_utf8(read_to_end(&mut socket).await).unwrap();
+    let says_last: Vec<bool> = responses
+        .split("HTTP/1.1 200")
+        .skip(1)
+        .map(|response| response.contains("Connection: close"))
+        .collect();
+    assert_eq!(says_last, [false, true], "{responses}");
     bench.served.await.unwrap();
 }
 
 #[tokio::test]
-async fn a_stop_is_bounded() {
+async fn shutdown_is_bounded_by_the_drain_timeout() {
     let server = Server {
         config: ServerConfig { drain_timeout: Duration::from_millis(300), ..ServerConfig::default() },
         ..Server::default()
@@ -245,7 +249,7 @@ async fn a_stop_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_request_with_two_readings_is_refused_after_the_answers_before_it() {
+async fn an_ambiguous_request_is_rejected_after_the_earlier_responses() {
     let bench = Bench::open().await;
     let sound = "GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
     let head =
@@ -258,16 +262,17 @@ async fn a_request_with_two_readings_is_refused_after_the_answers_before_it() {
         "\r\nX : y\r\nContent-Length: 1\r\n\r\nx",
     ] {
         bench.fake.seen.lock().unwrap().clear();
-        let answer = bench.raw(format!("{sound}{head}{rest}{sound}").as_bytes()).await;
-        let answer = String::from_utf8_lossy(&answer);
-        let statuses: Vec<&str> = answer.split("HTTP/1.1 ").skip(1).map(|answer| &answer[..3]).collect();
-        assert_eq!(statuses, ["200", "400"], "{rest:?}: {answer}");
+        let response = bench.raw(format!("{sound}{head}{rest}{sound}").as_bytes()).await;
+        let response = String::from_utf8_lossy(&response);
+        let statuses: Vec<&str> =
+            response.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect();
+        assert_eq!(statuses, ["200", "400"], "{rest:?}: {response}");
         assert_eq!(bench.fake.seen.lock().unwrap().len(), 1, "{rest:?}");
     }
 }
 
 #[tokio::test]
-async fn who_asks_too_often_is_told_when_to_come_again() {
+async fn a_rate_limited_client_gets_retry_after() {
     let rated = |rates| Config { rates, ..Config::new(scl()) };
     let asks = |name: &str| format!("GET /m2m/scls HTTP/1.1\nHost: h\nFrom: {name}");
     let start = async |rates| Bench::start(Server::default(), rated(rates), OpenMode { scl: scl() }).await;
@@ -295,13 +300,13 @@ async fn who_asks_too_often_is_told_when_to_come_again() {
 }
 
 #[tokio::test]
-async fn a_body_slower_than_the_rate_is_given_up_before_its_deadline() {
+async fn a_body_below_the_minimum_rate_is_rejected_before_its_deadline() {
     let config = Config { body_rate_min: 1_000, ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
-    // It could not end in 30 s.
+    // At the minimum rate, this body would take longer than 30 s.
     bench
-        .check(&format!("{head}\nContent-Length: 40000"), "408\n| slower than 1000 octets a second\n>")
+        .check(&format!("{head}\nContent-Length: 40000"), "408\n| slower than 1000 bytes per second\n>")
         .await;
 }
 
@@ -314,7 +319,7 @@ async fn guarded(config: ServerConfig) -> Bench {
 /// Returns the connection if the server keeps it open after `start` was sent.
 async fn keeps(bench: &Bench, start: &str) -> Option<TcpStream> {
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
-    // It may be reset before that.
+    // The connection may already have been reset.
     let _ = socket.write_all(start.as_bytes()).await;
     let ended = tokio::time::timeout(Duration::from_millis(200), socket.read_u8()).await;
     match ended {
@@ -326,7 +331,7 @@ async fn keeps(bench: &Bench, start: &str) -> Option<TcpStream> {
 const SOUND: &str = "GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
 
 #[tokio::test]
-async fn slow_headers_hold_neither_the_listener_nor_their_places() {
+async fn slow_headers_do_not_block_the_listener_and_release_their_slots() {
     let bench = guarded(ServerConfig {
         connections_max: 8,
         source_half_open_max: 4,
@@ -346,19 +351,19 @@ async fn slow_headers_hold_neither_the_listener_nor_their_places() {
     honest.write_all(SOUND.as_bytes()).await.unwrap();
     honest.read_u8().await.unwrap();
     for (socket, status) in slow.iter_mut().zip([0, 408, 408, 408]) {
-        assert_eq!(Answer::read(read_to_end(socket).await).status, status);
+        assert_eq!(RawResponse::read(read_to_end(socket).await).status, status);
     }
-    assert!(keeps(&bench, SOUND).await.is_some(), "the places were not given back");
+    assert!(keeps(&bench, SOUND).await.is_some(), "the half-open slots were not released");
 }
 
 /// Returns the 99th percentile of 2,000 sequential requests on one connection.
 async fn p99(socket: &mut TcpStream) -> Duration {
     let mut took = Vec::new();
-    let mut answer = [0; 4_096];
+    let mut response = [0; 4_096];
     for _ in 0..2_000 {
         let began = Instant::now();
         socket.write_all(SOUND.as_bytes()).await.unwrap();
-        assert!(socket.read(&mut answer).await.unwrap() > 0);
+        assert!(socket.read(&mut response).await.unwrap() > 0);
         took.push(began.elapsed());
     }
     took.sort();
@@ -395,7 +400,7 @@ async fn two_thousand_slow_sockets_and_an_honest_client() {
 }
 
 #[tokio::test]
-async fn a_source_has_so_many_connections_and_no_more() {
+async fn connections_per_source_are_limited() {
     let bench = guarded(ServerConfig { source_connections_max: 2, ..ServerConfig::default() }).await;
     let first = keeps(&bench, SOUND).await.unwrap();
     let _second = keeps(&bench, SOUND).await.unwrap();
@@ -406,10 +411,10 @@ async fn a_source_has_so_many_connections_and_no_more() {
             return;
         }
     }
-    panic!("a connection that ended counts still");
+    panic!("a closed connection still counts");
 }
 
-/// Returns a frame of HTTP/2.
+/// Returns an HTTP/2 frame.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     let mut frame = vec![length[1], length[2], length[3], kind, flags];
@@ -418,14 +423,14 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Sends frames after the preface; true if the server ended the connection.
+/// Sends frames after the preface; true if the server closed the connection.
 async fn flood(bench: &Bench, frames: impl Iterator<Item = Vec<u8>>) -> bool {
     let (mut read, mut write) = TcpStream::connect(bench.address).await.unwrap().into_split();
     let mut start = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     start.extend(frame(4, 0, 0, &[]));
     let ended = tokio::spawn(async move {
-        let mut answer = Vec::new();
-        let _ = read.read_to_end(&mut answer).await;
+        let mut response = Vec::new();
+        let _ = read.read_to_end(&mut response).await;
     });
     let mut refused = write.write_all(&start).await.is_err();
     for frame in frames {
@@ -438,7 +443,7 @@ async fn flood(bench: &Bench, frames: impl Iterator<Item = Vec<u8>>) -> bool {
 }
 
 #[tokio::test]
-async fn floods_of_http2_end_their_connection() {
+async fn http2_floods_close_their_connection() {
     let bench = guarded(ServerConfig::default()).await;
     // GET http://h/ ; all fields but the authority are in the static table.
     let headers = [0x82, 0x84, 0x86, 0x41, 1, b'h'];

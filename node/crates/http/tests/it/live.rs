@@ -1,6 +1,6 @@
 //! Live streams as browsers read them.
 
-use crate::bench::{Answer, Bench, Fake, instance, scl, wire};
+use crate::bench::{Bench, Fake, RawResponse, instance, scl, wire};
 use banyan_codec::readings::stored;
 use banyan_http::{
     Config, Server,
@@ -27,9 +27,9 @@ use tokio::{
 
 const GET: &str = "GET /m2m/containers/c/readings";
 const HEAD: &str = "HTTP/1.1\nHost: h\nFrom: /m2m/applications/a\nAccept: text/event-stream";
-const PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Answers by the name of the container. The stream of `quiet` has no event and no end.
+/// Responds according to the container name. The stream of `quiet` has no events and never ends.
 pub(crate) async fn watch(
     fake: &Fake,
     request: &RequestPrimitive,
@@ -80,7 +80,7 @@ pub(crate) async fn watch(
 }
 
 #[tokio::test]
-async fn an_event_has_the_readings_of_an_instance_and_the_id_to_go_on_from() {
+async fn an_event_has_the_readings_of_an_instance_and_the_id_to_resume_from() {
     let bench = Bench::open().await;
     let headers = "content-type: text/event-stream\nx-accel-buffering: no\n!content-encoding\n!content-length\n\
                    cache-control: private, no-cache, no-transform";
@@ -91,18 +91,18 @@ async fn an_event_has_the_readings_of_an_instance_and_the_id_to_go_on_from() {
             &format!("200\n{headers}\n> Retrieve /containers/c/readings by /m2m/applications/a: no body"),
         )
         .await;
-    let answer = Answer::read(bench.raw(&wire(&request)).await);
+    let response = RawResponse::read(bench.raw(&wire(&request)).await);
     for expected in [
         "retry: 1000\n\n",
         "id: 10-2\n\n",
         "event: gap\ndata: 5\n\nid: 10-7\ndata: {\"time\":\"2026-12-23T12:00:00Z\",\"value\":21.50}\n\
          data: {\"time\":\"2026-12-23T12:15:00Z\",\"value\":\"a\\nb\"}\n\n",
     ] {
-        assert!(answer.body.contains(expected), "{expected} in {answer:?}");
+        assert!(response.body.contains(expected), "{expected} in {response:?}");
     }
     let instances = format!("GET /m2m/containers/c/contentInstances {HEAD}");
     bench.check(&instances, "200\n| id: 10-2\n| data: {\"contentInstance\":{\"creationTime\"").await;
-    // A browser that connects again names the last event, others can do it in the address.
+    // A reconnecting browser sends the last event id in a header; other clients can use the query.
     bench.check(&format!("{GET}?lastEventId=ff-1 {HEAD}"), "200\n| id: ff-2").await;
     bench.check(&format!("{GET}?lastEventId=ff-1 {HEAD}\nLast-Event-ID: ff-9"), "200\n| id: ff-a").await;
 }
@@ -130,20 +130,22 @@ async fn only_clients_that_prefer_events_get_them() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_stream_is_answered_as_any_other() {
+async fn a_request_that_opens_no_stream_gets_an_ordinary_response() {
     let bench = Bench::open().await;
     let busy = format!("GET /m2m/containers/busy/readings {HEAD}");
     bench.check(&busy, "503\nretry-after: 5\ncontent-type: application/json").await;
     bench.check(&format!("GET /m2m/containers/hidden/readings {HEAD}"), "404\n| no such resource").await;
     for (query, info) in [
-        ("since=7d", "since: no parameter of a live stream"),
-        ("lastEventId=latest", "lastEventId: no id that an event of this stream had"),
-        ("newest=0", "newest: no number from 1"),
+        ("since=7d", "since: unknown parameter for a live stream"),
+        ("lastEventId=latest", "lastEventId: not a valid event id for this stream"),
+        ("newest=0", "newest: invalid number \\\"0\\\"; expected a positive integer"),
     ] {
         let expected = format!("400\ncontent-type: application/json\n| {info}");
         bench.check(&format!("{GET}?{query} {HEAD}"), &expected).await;
     }
-    bench.check(&format!("{GET} {HEAD}\nLast-Event-ID: 5"), "400\n| Last-Event-ID: no id").await;
+    bench
+        .check(&format!("{GET} {HEAD}\nLast-Event-ID: 5"), "400\n| Last-Event-ID: not a valid event id")
+        .await;
     bench
         .check(
             &format!("HEAD /m2m/containers/quiet/readings {HEAD}"),
@@ -155,17 +157,17 @@ async fn a_request_without_a_stream_is_answered_as_any_other() {
 }
 
 #[tokio::test]
-async fn a_stream_says_why_it_ends_unless_it_breaks() {
+async fn a_stream_reports_why_it_closes_unless_it_fails() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings {HEAD}"));
-    let answer = Answer::read(bench.raw(&get("deleted")).await);
+    let response = RawResponse::read(bench.raw(&get("deleted")).await);
     let end = "event: end\ndata: {\"reason\":\"no such resource\",\"status\":404}\n\n";
-    assert!(answer.body.contains(end) && answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
-    let answer = Answer::read(bench.raw(&get("broken")).await);
-    assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
+    assert!(response.body.contains(end) && response.body.ends_with("\r\n0\r\n\r\n"), "{response:?}");
+    let response = RawResponse::read(bench.raw(&get("broken")).await);
+    assert!(response.status == 200 && !response.body.ends_with("0\r\n\r\n"), "{response:?}");
 }
 
-/// Accepts everybody until it is told otherwise.
+/// Accepts every client until the flag is set.
 struct Revocable(Arc<AtomicBool>);
 
 impl Identity for Revocable {
@@ -182,18 +184,18 @@ async fn open_quiet(bench: &Bench) -> TcpStream {
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     let request = format!("GET /m2m/containers/quiet/readings {HEAD}\n\n").replace('\n', "\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    while !answer.contains(":\n\n") {
+    let mut response = String::new();
+    while !response.contains(":\n\n") {
         let mut part = [0; 1_024];
-        let length = timeout(PATIENCE, socket.read(&mut part)).await.unwrap().unwrap();
-        assert!(length > 0, "{answer}");
-        answer.push_str(std::str::from_utf8(&part[..length]).unwrap());
+        let length = timeout(READ_TIMEOUT, socket.read(&mut part)).await.unwrap().unwrap();
+        assert!(length > 0, "{response}");
+        response.push_str(std::str::from_utf8(&part[..length]).unwrap());
     }
     socket
 }
 
 #[tokio::test]
-async fn a_quiet_stream_ends_with_its_credentials_or_its_client() {
+async fn a_quiet_stream_closes_on_revocation_or_disconnect() {
     let revoked = Arc::new(AtomicBool::new(false));
     let config = Config { comment_interval: Duration::from_millis(50), ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, Revocable(Arc::clone(&revoked))).await;
@@ -202,7 +204,7 @@ async fn a_quiet_stream_ends_with_its_credentials_or_its_client() {
     let gone = open_quiet(&bench).await;
     assert!(open_streams() > none);
     drop(gone);
-    timeout(PATIENCE, async {
+    timeout(READ_TIMEOUT, async {
         while open_streams() > none {
             sleep(Duration::from_millis(10)).await;
         }
@@ -215,7 +217,7 @@ async fn a_quiet_stream_ends_with_its_credentials_or_its_client() {
     let mut rest = Vec::new();
     while !rest.ends_with(b"0\r\n\r\n") {
         let mut part = [0; 1_024];
-        let length = timeout(PATIENCE, socket.read(&mut part)).await.unwrap().unwrap();
+        let length = timeout(READ_TIMEOUT, socket.read(&mut part)).await.unwrap().unwrap();
         assert!(length > 0, "{}", String::from_utf8_lossy(&rest));
         rest.extend_from_slice(&part[..length]);
     }

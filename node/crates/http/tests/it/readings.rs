@@ -1,6 +1,6 @@
-//! Readings over HTTP: what may be sent to a container, and the formats in which it answers.
+//! Readings over HTTP: what may be sent to a container, and the response formats.
 
-use crate::bench::{Answer, Bench, wire};
+use crate::bench::{Bench, RawResponse, wire};
 use banyan_model::{
     Timestamp,
     readings::{MeasuredSpan, ReadingsRequest},
@@ -10,7 +10,7 @@ const POST: &str = "POST /m2m/containers/c/readings";
 const GET: &str = "GET /m2m/containers/c/readings";
 const HEAD: &str = "HTTP/1.1\nHost: h\nFrom: a";
 
-/// Returns the span that the last request had.
+/// Returns the times of the first and last reading, as passed to the tree with the last request.
 fn span(bench: &Bench) -> Option<MeasuredSpan> {
     match bench.fake.seen.lock().unwrap().last().unwrap().readings {
         Some(ReadingsRequest::Store { span, .. }) => span,
@@ -23,7 +23,7 @@ fn time(text: &str) -> Timestamp {
 }
 
 #[tokio::test]
-async fn a_batch_is_stored_as_it_came_and_the_answer_says_what_was_found() {
+async fn a_batch_is_stored_unchanged_and_the_response_summarizes_it() {
     let bench = Bench::open().await;
     let to = "> Create /containers/c/readings by /m2m/applications/a: contentInstance content=text";
     // A value alone has the time at which the instance was created.
@@ -51,18 +51,18 @@ async fn a_batch_is_stored_as_it_came_and_the_answer_says_what_was_found() {
     assert_eq!(span(&bench), Some(expected));
     // Any other content has no readings.
     let picture = format!("{POST} {HEAD}\nContent-Type: image/png\n\n89PNG");
-    let answer = Answer::read(bench.raw(&wire(&picture)).await);
-    assert!(answer.status == 201 && answer.body.contains("\"readings\":0"), "{answer:?}");
-    assert!(!answer.body.contains("first"), "{answer:?}");
+    let response = RawResponse::read(bench.raw(&wire(&picture)).await);
+    assert!(response.status == 201 && response.body.contains("\"readings\":0"), "{response:?}");
+    assert!(!response.body.contains("first"), "{response:?}");
 }
 
 #[tokio::test]
-async fn time_and_zone_may_stand_in_the_query() {
+async fn time_and_zone_may_be_given_in_the_query() {
     let bench = Bench::open().await;
     let typed = "Content-Type: text/csv";
     bench.check(&format!("{POST}?time=2025-12-23T01:00:00+01:00 {HEAD}\n{typed}\n\n21.5"), "201").await;
     let midnight = time("2025-12-23T00:00:00Z");
-    assert_eq!(span(&bench), None, "a value is no table");
+    assert_eq!(span(&bench), None, "a single value is not a CSV batch");
     bench
         .check(
             &format!("{POST}?time=2025-12-23T01:00:00+01:00 {HEAD}\nContent-Type: text/plain\n\n21.5"),
@@ -71,12 +71,12 @@ async fn time_and_zone_may_stand_in_the_query() {
         .await;
     assert_eq!(span(&bench), Some(MeasuredSpan::at(midnight)));
     let table = "time;level\r\n23.12.2025 01:00;1,5\r\n23.12.2025 01:15;2\r\n";
-    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n{table}"), "400\n| line 3: time: names no zone").await;
+    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n{table}"), "400\n| line 3: time: has no time zone").await;
     bench.check(&format!("{POST}?zone=+01:00 {HEAD}\n{typed}\n\n{table}"), "201\n| \"readings\":2").await;
     assert_eq!(span(&bench).map(|span| span.first), Some(midnight));
     for (query, info) in [
-        ("tiem=2025-12-23", "tiem: no parameter; there are time and zone"),
-        ("zone=Europe/Berlin", "zone: no zone, such as"),
+        ("tiem=2025-12-23", "tiem: unknown parameter; expected time or zone"),
+        ("zone=Europe/Berlin", "zone: invalid time zone \\\"Europe/Berlin\\\"; expected an offset such as"),
         ("time=2099-01-01", "time: more than a day ahead"),
     ] {
         bench
@@ -89,7 +89,7 @@ async fn time_and_zone_may_stand_in_the_query() {
 }
 
 #[tokio::test]
-async fn bad_input_is_refused_with_its_place() {
+async fn invalid_input_is_rejected_with_its_position() {
     let bench = Bench::open().await;
     let many = format!("[{}5]", "5,".repeat(10_000));
     for (media_type, content, status, info) in [
@@ -102,10 +102,15 @@ async fn bad_input_is_refused_with_its_place() {
         ),
         ("application/senml+json", r#"[{"n":"a","v":NaN}]"#, 400, "[0].v: not a number"),
         ("application/json", "[5,1e999]", 400, "[1]: 1e999 is too large"),
-        ("application/senml+json", r#"[{"n":"a","v":1,"x_":1}]"#, 400, "[0].x_: a label"),
+        (
+            "application/senml+json",
+            r#"[{"n":"a","v":1,"x_":1}]"#,
+            400,
+            "[0].x_: unsupported must-understand label",
+        ),
         ("text/csv", "time,a,b\n2025-12-23T00:00:00Z,1\n", 400, "line 2: 2 fields"),
         ("application/json", &many, 413, "[10000]: more than 10000 readings"),
-        ("application/json", r#"{"v":"#, 400, "readings: not JSON"),
+        ("application/json", r#"{"v":"#, 400, "readings: invalid JSON"),
         ("application/json", r#"{"contentInstance":{"content":{}}}"#, 400, "readings: a document"),
         ("text/plain", "", 400, "readings: missing"),
         ("application/senml+cbor", "x", 415, "send application/senml+json"),
@@ -113,13 +118,13 @@ async fn bad_input_is_refused_with_its_place() {
     ] {
         let request = format!("{POST} {HEAD}\nContent-Type: {media_type}\nContent-Length: {}", content.len());
         let request = format!("{}{content}", String::from_utf8(wire(&request)).unwrap());
-        let answer = Answer::read(bench.raw(request.as_bytes()).await);
-        assert!(answer.status == status && answer.body.contains(info), "{content:.80}: {answer:?}");
+        let response = RawResponse::read(bench.raw(request.as_bytes()).await);
+        assert!(response.status == status && response.body.contains(info), "{content:.80}: {response:?}");
     }
 }
 
 #[tokio::test]
-async fn a_container_takes_values_and_no_documents() {
+async fn a_container_stores_values_but_not_documents_as_readings() {
     let bench = Bench::open().await;
     let post = |body: &str| {
         format!("POST /m2m/applications/a/containers/c {HEAD}\nContent-Type: application/json\n\n{body}")
@@ -132,13 +137,13 @@ async fn a_container_takes_values_and_no_documents() {
     let to = "> Create /applications/a/containers/c by /m2m/applications/a:";
     bench.check(&post(r#"{"container":{"id":"x"}}"#), &format!("201\n{to} container id=x")).await;
     bench.check(&post(r#"{"contentInstace":{}}"#), &format!("400\n{to} malformed BadRequest")).await;
-    // An application's own resources are its own.
+    // The application serves its own resources, so this path is not a container.
     let own = format!("POST /m2m/applications/a/x/containers/c {HEAD}\nContent-Type: text/plain\n\n5");
     bench.check(&own, "415").await;
 }
 
 #[tokio::test]
-async fn times_count_however_a_value_was_stored() {
+async fn reading_times_are_recorded_however_a_value_is_stored() {
     let bench = Bench::open().await;
     let post = format!("POST /m2m/containers/c/contentInstances {HEAD}");
     let moment = Some(MeasuredSpan::at(time("2025-12-23T00:00:00Z")));
@@ -151,13 +156,13 @@ async fn times_count_however_a_value_was_stored() {
     );
     bench.check(&format!("{post}\nContent-Type: application/json\n\n{document}"), "201").await;
     assert_eq!(span(&bench), moment);
-    // As before, such content is stored even if it is wrong.
+    // At contentInstances, content is stored even if it is not a valid batch.
     bench.check(&format!("{post}\nContent-Type: text/csv\n\ntime,a\nnoon,1\n"), "201").await;
     assert_eq!(span(&bench), None);
 }
 
 #[tokio::test]
-async fn readings_come_in_the_format_that_the_client_asks_for() {
+async fn readings_are_returned_in_the_requested_format() {
     let bench = Bench::open().await;
     let json = "application/json\n| {\"time\":\"2026-12-23T12:00:00Z\",\"name\":\"power\",\"value\":21.50,\"unit\":\"kW\"}";
     let csv = "text/csv; charset=utf-8\n| 2026-12-23T12:00:00Z,power,21.50,kW";
@@ -189,12 +194,16 @@ async fn readings_come_in_the_format_that_the_client_asks_for() {
     let file = "200\ncontent-disposition: attachment; filename*=UTF-8''c.csv";
     bench.check(&format!("{GET}?format=excel {HEAD}"), file).await;
     for (query, accept, expected) in [
-        ("", "image/png", "406\n| Accept: none of application/json, text/csv"),
-        ("?format=xls", "*/*", "400\n| format: no format; there are json, csv, jsonl, senml, excel"),
+        ("", "image/png", "406\n| Accept: must allow one of application/json, text/csv"),
+        (
+            "?format=xls",
+            "*/*",
+            "400\n| format: unknown format; expected one of json, csv, jsonl, senml, excel",
+        ),
         (
             "?createdAfter=2026-12-23",
             "*/*",
-            "400\ncontent-type: application/json\n| createdAfter: no parameter",
+            "400\ncontent-type: application/json\n| createdAfter: unknown parameter",
         ),
     ] {
         bench.check(&format!("{GET}{query} {HEAD}\nAccept: {accept}"), expected).await;
@@ -202,20 +211,20 @@ async fn readings_come_in_the_format_that_the_client_asks_for() {
 }
 
 #[tokio::test]
-async fn a_long_answer_is_written_as_it_comes_and_a_broken_one_does_not_end() {
+async fn a_long_response_is_streamed_and_a_failed_one_is_aborted() {
     let bench = Bench::open().await;
     let get = |container: &str| wire(&format!("GET /m2m/containers/{container}/readings?format=csv {HEAD}"));
-    let answer = Answer::read(bench.raw(&get("long")).await);
-    assert_eq!(answer.header("transfer-encoding").as_deref(), Some("chunked"));
-    assert_eq!(answer.body.matches("power,21.50").count(), 2, "{answer:?}");
-    assert!(answer.body.ends_with("\r\n0\r\n\r\n"), "{answer:?}");
-    let answer = Answer::read(bench.raw(&get("broken")).await);
-    assert!(answer.status == 200 && !answer.body.ends_with("0\r\n\r\n"), "{answer:?}");
-    assert!(answer.body.trim_end().ends_with(r#"{"error":"the leader is gone"}"#), "{answer:?}");
+    let response = RawResponse::read(bench.raw(&get("long")).await);
+    assert_eq!(response.header("transfer-encoding").as_deref(), Some("chunked"));
+    assert_eq!(response.body.matches("power,21.50").count(), 2, "{response:?}");
+    assert!(response.body.ends_with("\r\n0\r\n\r\n"), "{response:?}");
+    let response = RawResponse::read(bench.raw(&get("broken")).await);
+    assert!(response.status == 200 && !response.body.ends_with("0\r\n\r\n"), "{response:?}");
+    assert!(response.body.trim_end().ends_with(r#"{"error":"the leader is gone"}"#), "{response:?}");
 }
 
 #[tokio::test]
-async fn the_next_lines_have_an_address() {
+async fn a_link_header_points_to_the_next_page() {
     let bench = Bench::open().await;
     let next = "since=2026-12-23T12:15:00Z&skip=2";
     bench

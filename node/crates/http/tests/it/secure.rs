@@ -1,7 +1,7 @@
 //! TLS and HTTP/2.
 
 use crate::{
-    bench::{Answer, Bench, read_to_end, scl, wire},
+    bench::{Bench, RawResponse, read_to_end, scl, wire},
     half_closed,
 };
 use banyan_http::{
@@ -88,7 +88,7 @@ async fn tls_from_files_and_an_https_location() {
     assert_eq!(created.status(), 201);
     assert_eq!(created.headers()["location"], format!("{uri}/new%20one"));
 
-    // Certificates of another CA are not trusted, https fails without a CA, and plain text is refused.
+    // Certificates of another CA are not trusted, https fails without a CA, and plain HTTP is rejected.
     let stranger = tls::client(&Factory::new().path("ca.pem"), None).unwrap();
     let stranger = Client::new(ClientConfig { tls: Some(stranger), ..ClientConfig::default() });
     assert!(matches!(get(&stranger, uri.clone()).await, Err(SendError::Transport(_))));
@@ -99,7 +99,7 @@ async fn tls_from_files_and_an_https_location() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_nothing_more_gets_its_answer_by_tls() {
+async fn a_half_closed_client_gets_its_response_over_tls() {
     let factory = factory();
     let server = Server { channel: watched(&factory, None), ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
@@ -114,13 +114,13 @@ async fn a_client_that_sends_nothing_more_gets_its_answer_by_tls() {
 }
 
 #[tokio::test]
-async fn plain_http_at_a_port_for_tls_gets_a_sentence() {
+async fn plain_http_on_a_tls_port_gets_an_error_message() {
     let factory = factory();
     let server = Server { channel: watched(&factory, None), ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
-    let answer = Answer::read(bench.raw(&wire("GET /m2m HTTP/1.1\nHost: h\nFrom: a")).await);
-    assert_eq!(answer.status, 400, "{answer:?}");
-    assert!(answer.body.contains("https://"), "{answer:?}");
+    let response = RawResponse::read(bench.raw(&wire("GET /m2m HTTP/1.1\nHost: h\nFrom: a")).await);
+    assert_eq!(response.status, 400, "{response:?}");
+    assert!(response.body.contains("https://"), "{response:?}");
     // Anything else gets the alert of a failed handshake.
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(&[0; 64]).await.unwrap();
@@ -146,7 +146,7 @@ async fn mutual_tls_shows_the_certificate_to_the_identity() {
 
 /// Certificates with various names, each alone and together with HTTP Basic for /m2m/applications/a.
 #[tokio::test]
-async fn a_certificate_speaks_for_its_application_and_another_role_for_nobody() {
+async fn a_certificate_authenticates_its_application_and_other_roles_are_rejected() {
     let factory = factory();
     let tls = watched(&factory, Some(client_files(&factory, None)));
     let list = vec![
@@ -185,8 +185,8 @@ async fn a_certificate_speaks_for_its_application_and_another_role_for_nobody() 
                 Some(basic) => request.header("Authorization", basic),
                 None => request,
             };
-            let answer = client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await;
-            let status = answer.unwrap().status();
+            let response = client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await;
+            let status = response.unwrap().status();
             assert_eq!(status, expected, "{common_name} {names:?} {basic:?}");
             let seen = bench.fake.seen.lock().unwrap().first().map(|seen| seen.requesting_entity.0.clone());
             assert_eq!(seen.is_some(), expected == 200, "{common_name} {names:?} {basic:?}");
@@ -196,14 +196,15 @@ async fn a_certificate_speaks_for_its_application_and_another_role_for_nobody() 
         }
         // `From` never changes the entity of a certificate.
         let request = http::Request::get(format!("https://localhost:{port}/m2m/scls")).header("From", "/m2m");
-        let answer = client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await.unwrap();
-        assert!(matches!(answer.status().as_u16(), 401 | 403), "{common_name} {names:?}");
+        let response =
+            client.send(request.body(Bytes::new()).unwrap(), Duration::from_secs(10)).await.unwrap();
+        assert!(matches!(response.status().as_u16(), 401 | 403), "{common_name} {names:?}");
     }
 }
 
 /// docs/standard/security.md 8, test 8.
 #[tokio::test]
-async fn replaced_files_count_for_the_next_connection_and_no_other() {
+async fn replaced_files_apply_to_new_connections() {
     let factory = factory();
     factory.issue("other", CLIENT + 1, |_| {});
     let tls = watched(&factory, Some(client_files(&factory, Some("crl.pem"))));
@@ -241,7 +242,7 @@ async fn replaced_files_count_for_the_next_connection_and_no_other() {
 
 /// A client whose certificate was revoked cannot resume an earlier TLS session.
 #[tokio::test]
-async fn a_revoked_client_does_not_come_back_by_an_old_session() {
+async fn a_revoked_client_cannot_resume_an_old_session() {
     let factory = factory();
     let tls = watched(&factory, Some(client_files(&factory, Some("crl.pem"))));
     let server = Server { channel: tls, ..Server::default() };
@@ -299,9 +300,9 @@ async fn connected(config: &Arc<tls::ClientConfig>, bench: &Bench) -> io::Result
     let connector = tokio_rustls::TlsConnector::from(Arc::clone(config));
     let mut stream = connector.connect("localhost".try_into().unwrap(), socket).await?;
     stream.write_all(b"GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\nConnection: close\r\n\r\n").await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    assert!(answer.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer));
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    assert!(response.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
     Ok(())
 }
 
@@ -314,13 +315,13 @@ async fn shown(factory: &Factory, bench: &Bench) -> Vec<u8> {
     stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
 }
 
-/// Returns the status of the answer; `None` if the connection failed.
+/// Returns the response status; `None` if the connection failed.
 async fn get_status(client: Client, uri: String) -> Option<u16> {
-    get(&client, uri).await.ok().map(|answer| answer.status().as_u16())
+    get(&client, uri).await.ok().map(|response| response.status().as_u16())
 }
 
 #[tokio::test]
-async fn http_2_carries_requests_side_by_side() {
+async fn http_2_handles_requests_concurrently() {
     let bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
     let (sender, connection) =
@@ -342,7 +343,7 @@ async fn http_2_carries_requests_side_by_side() {
 }
 
 #[tokio::test]
-async fn a_stop_lets_http_2_requests_in_flight_end() {
+async fn shutdown_lets_in_flight_http_2_requests_finish() {
     let mut bench = Bench::open().await;
     let socket = TcpStream::connect(bench.address).await.unwrap();
     let (mut sender, connection) =
@@ -359,7 +360,7 @@ async fn a_stop_lets_http_2_requests_in_flight_end() {
     }
     bench.fake.gate.0.add_permits(1);
     assert_eq!(slow.await.unwrap().unwrap().status(), 200);
-    // The server itself ends the connection, not the time limit for draining.
+    // The server closes the connection gracefully, without waiting for the drain timeout.
     bench.served.await.unwrap();
     connection.await.unwrap().unwrap();
 }
@@ -379,8 +380,8 @@ async fn tls_clients_choose_http_2_by_alpn() {
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let request = http::Request::get("https://localhost/m2m/scls").header("From", "a");
-    let answer = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
-    assert_eq!(answer.status(), 200);
+    let response = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
+    assert_eq!(response.status(), 200);
 }
 
 #[test]

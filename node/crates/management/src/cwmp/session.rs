@@ -1,16 +1,16 @@
-//! A session from the server's side, as a state machine: it takes a message and returns the answer.
+//! The server side of a session, as a state machine that consumes a message and returns the response.
 //!
 //! ```text
-//! Inform -> InformResponse       the device reports what has ended ... answers
-//! nothing -> the first question ... nothing
+//! Inform -> InformResponse       the device reports finished commands ... responses
+//! empty request -> the first RPC ... empty response
 //! ```
 //!
-//! The order of the questions: changes and commands of applications, then what the device is, and at last a restart ([`plan`]).
-//! A command is recorded as sent before it goes out ([`Step::Record`]).
+//! RPCs are sent in this order: the applications' changes and commands, then the queries for the device's description,
+//! and finally a reboot ([`plan`]). A command is recorded as sent before it is sent ([`Step::Record`]).
 //!
-//! The session asks only for parameters that the device has listed, and for fewer at once after a failure: an unknown name, or
-//! too many, fail the whole question, empty its answer or end the device's client. Some devices list everything below a path, not
-//! only the next level.
+//! The session requests only parameters that the device has listed, and reduces the batch size after a failure. An
+//! unknown name or too many names can fail the whole request, produce an empty response, or crash the device's client.
+//! Some devices list everything below a path, not only the next level.
 
 mod findings;
 mod plan;
@@ -36,17 +36,17 @@ use std::{
     sync::Arc,
 };
 
-/// Messages in one session that a device sends by itself; more of them come from a device in a loop.
+/// Maximum number of device-initiated messages in one session. A device that sends more is stuck in a loop.
 const MESSAGES_MAX: u32 = 256;
-/// Most questions in one session about what the device is. Changes and commands do not count.
+/// Maximum number of description queries in one session. Changes and commands do not count.
 const DESCRIPTIONS_MAX: u32 = 2_000;
-/// Roots of the data models of TR-181 and TR-098.
+/// Roots of the TR-181 and TR-098 data models.
 const ROOTS: [&str; 2] = ["Device.", "InternetGatewayDevice."];
 /// The object that every device has.
 const DEVICE_INFO: &str = "DeviceInfo.";
-/// Code of the fault for a name that the device does not know.
+/// Fault code for a name that the device does not know.
 pub const UNKNOWN_NAME: &str = "9005";
-/// Most parameters in one question.
+/// Maximum number of parameters in one request.
 pub const NAMES_MAX: usize = 32;
 
 /// A session from its Inform to its end.
@@ -56,60 +56,60 @@ pub struct Session {
     version: char,
     mapping: Arc<Mapping>,
     events: Vec<Event>,
-    /// Seconds since 1970 at its beginning.
+    /// Start of the session, as Unix time in seconds.
     now: u64,
-    /// Questions and commands for the time when the device has nothing more to say.
+    /// The work to enqueue once the device has sent all its own requests.
     plan: Option<SessionPlan>,
     findings: Findings,
-    /// Most parameters in the next question.
+    /// Maximum number of parameters in the next request.
     names_max: usize,
-    questions: VecDeque<Question>,
-    /// Questions about what the device is, which come after the others.
-    descriptions: VecDeque<Question>,
-    /// True while such a question is open.
+    questions: VecDeque<PendingRpc>,
+    /// Queries for the device's description, which are sent after the other RPCs.
+    descriptions: VecDeque<PendingRpc>,
+    /// True while a description query is outstanding.
     is_describing: bool,
-    /// Number of such questions.
+    /// Number of description queries sent.
     description_count: u32,
-    /// The restart, which comes last.
+    /// The reboot or reset, which is sent last.
     restart: Option<Command>,
-    /// True if the device transfers a file or changes its software, which a restart would end.
+    /// True if the device is transferring a file or changing its software, which a reboot would abort.
     is_busy: bool,
-    /// The question that the device has not answered yet.
-    open_question: Option<Question>,
-    /// Commands that have been sent and have not ended.
+    /// The outstanding RPC.
+    open_question: Option<PendingRpc>,
+    /// Commands that have been sent but have not finished.
     sent_commands: Vec<Command>,
     outcomes: Vec<Outcome>,
-    /// True if the device has answered the wish to be told of changes.
+    /// True if the device has responded to the request for active notification.
     is_notifying: bool,
     messages: u32,
 }
 
-/// Everything that the server wants of a device in one session.
+/// The work for a device in one session.
 #[derive(Clone, Debug, Default)]
 pub struct SessionPlan {
     /// The parameters that applications read.
     pub mapping: Arc<Mapping>,
-    /// Commands that have not ended, in their order.
+    /// Unfinished commands, in order.
     pub commands: Vec<Command>,
-    /// Changes of parameters.
+    /// Parameter changes.
     pub changes: Vec<Change>,
     /// New objects.
     pub additions: Vec<Addition>,
-    /// True if the device shall tell what it is.
+    /// True if the session queries the device's description.
     pub describe: bool,
-    /// Paths of objects whose parameters are wanted, too.
+    /// Paths of additional objects whose parameters are read.
     pub objects: Vec<String>,
-    /// Names of further parameters that are wanted, complete or below the root.
+    /// Additional parameters to read, by full name or relative to the root.
     pub parameters: Vec<String>,
-    /// Names of parameters whose changes the device shall report at once, if it has them.
+    /// Parameters whose changes the device must report immediately, if it has them.
     pub notifications: Vec<String>,
-    /// Most parameters in one question, if it is known for this device.
+    /// Maximum number of parameters in one request, if known for this device.
     pub names_max: Option<usize>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Question {
-    /// The names directly below a path, and then the values of those that are wanted.
+enum PendingRpc {
+    /// Lists the names directly below a path, then reads the selected values.
     Names(String, Selection),
     Values(Vec<String>),
     Set(Change),
@@ -117,35 +117,35 @@ enum Question {
     Add(Addition),
     /// Sets the parameters of an object that was added.
     Fill(Addition, String),
-    /// The device shall report changes of these parameters at once.
+    /// Makes the device report changes of these parameters immediately.
     Notify(Vec<String>),
     Cancel(Command),
-    /// The question if a transfer is still under way. If it is not, it ends like this.
+    /// Checks whether a transfer is still in progress. If not, the command finishes with this result.
     Transfers(Command, CommandEnd),
     Order(Command),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Selection {
-    /// All that the mapping has.
+    /// All parameters in the mapping.
     Mapped,
     All,
     These(Vec<String>),
 }
 
-/// The reaction to a message.
+/// The action to take in response to a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The server's message.
+    /// Send this message.
     Send(String),
-    /// The command or the new object with this name is next: record that it is sent, then call [`Session::recorded`].
+    /// Record that the command or new object with this key is being sent, then call [`Session::recorded`].
     Record(String),
-    /// The session has ended: an answer without a body.
+    /// Close the session with an empty response.
     End,
 }
 
 impl Session {
-    /// Begins a session and returns the answer to its Inform. `now`: seconds since 1970.
+    /// Starts a session and returns the response to its Inform. `now` is the Unix time in seconds.
     pub fn begin(envelope: &Envelope, inform: &Inform, plan: SessionPlan, now: u64) -> (Session, String) {
         let [new, old] = ROOTS;
         let is_old = inform.parameters.iter().any(|parameter| parameter.name.starts_with(old));
@@ -175,11 +175,11 @@ impl Session {
         (session, envelope.answer())
     }
 
-    /// Takes the next message of the device; `None`: a request without a body.
+    /// Processes the device's next message; `None` stands for a request without a body.
     pub fn step(&mut self, message: Option<&Envelope>) -> Step {
         let Some(envelope) = message else {
-            // Some devices answer a question that they do not know with nothing.
-            return self.handle_missing_answer("9000", "answered with nothing");
+            // Some devices respond to an unknown RPC with an empty message.
+            return self.handle_missing_response("9000", "the device sent an empty response");
         };
         match &envelope.message {
             Message::Complete(_) | Message::Inform(_) | Message::Other(_) => {
@@ -195,60 +195,60 @@ impl Session {
                 }
                 Step::Send(envelope.answer())
             }
-            answer => self.handle_answer(answer),
+            answer => self.handle_response(answer),
         }
     }
 
-    /// Goes on after an answer that cannot be read, and why.
+    /// Continues after a response that is unreadable for the reason `why`.
     pub fn skip(&mut self, why: &str) -> Step {
-        self.handle_missing_answer("9004", why)
+        self.handle_missing_response("9004", why)
     }
 
-    fn handle_missing_answer(&mut self, code: &str, text: &str) -> Step {
-        self.handle_answer(&Message::Fault(Fault { code: code.to_owned(), text: text.to_owned() }))
+    fn handle_missing_response(&mut self, code: &str, text: &str) -> Step {
+        self.handle_response(&Message::Fault(Fault { code: code.to_owned(), text: text.to_owned() }))
     }
 
-    /// Takes the answer to the question that is open, and asks the next one.
-    fn handle_answer(&mut self, answer: &Message) -> Step {
+    /// Processes the response to the outstanding RPC, and returns the next step.
+    fn handle_response(&mut self, reply: &Message) -> Step {
         let question = self.open_question.take();
-        let is_restarting = matches!(&question, Some(Question::Order(command)) if command.kind.restarts());
+        let is_restarting = matches!(&question, Some(PendingRpc::Order(command)) if command.kind.restarts());
         match question {
-            Some(Question::Names(path, selection)) => self.names(&path, &selection, answer),
-            Some(Question::Values(names)) => self.values(names, answer),
-            Some(Question::Set(change)) => {
-                let result = self.keep_if_accepted(&change.parameters, answer);
+            Some(PendingRpc::Names(path, selection)) => self.names(&path, &selection, reply),
+            Some(PendingRpc::Values(names)) => self.values(names, reply),
+            Some(PendingRpc::Set(change)) => {
+                let result = self.keep_if_accepted(&change.parameters, reply);
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
-            Some(Question::Delete(change)) => {
-                let result = match answer {
-                    // It is gone already.
+            Some(PendingRpc::Delete(change)) => {
+                let result = match reply {
+                    // An unknown name means that the object is already deleted.
                     Message::Fault(fault) if fault.code != UNKNOWN_NAME => Err(fault.clone()),
                     _ => Ok(()),
                 };
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
-            Some(Question::Add(addition)) => self.handle_added_object(addition, answer),
-            Some(Question::Fill(Addition { key, parameters, .. }, object)) => {
-                if let Err(fault) = self.keep_if_accepted(&in_object(&object, &parameters), answer) {
+            Some(PendingRpc::Add(addition)) => self.handle_added_object(addition, reply),
+            Some(PendingRpc::Fill(Addition { key, parameters, .. }, object)) => {
+                if let Err(fault) = self.keep_if_accepted(&in_object(&object, &parameters), reply) {
                     self.outcomes.push(Outcome::Added { key, object, fault: Some(fault) });
                 }
             }
-            Some(Question::Notify(_)) => self.is_notifying = true,
-            Some(Question::Cancel(command)) => {
-                if let Message::Done(_) = answer {
+            Some(PendingRpc::Notify(_)) => self.is_notifying = true,
+            Some(PendingRpc::Cancel(command)) => {
+                if let Message::Done(_) = reply {
                     let fault = Fault { code: "9001".to_owned(), text: "cancelled".to_owned() };
                     self.sent_commands.retain(|sent_command| sent_command.key != command.key);
                     self.outcomes.push(Outcome::Ended(command.end(Some(fault), Vec::new())));
                 }
             }
-            Some(Question::Transfers(command, end)) => match answer {
+            Some(PendingRpc::Transfers(command, end)) => match reply {
                 Message::Done(response) if response.transfers.contains(&command.key) => {
                     self.sent_commands.push(command)
                 }
                 _ => self.outcomes.push(Outcome::Ended(end)),
             },
-            Some(Question::Order(command)) => {
-                let end = match answer {
+            Some(PendingRpc::Order(command)) => {
+                let end = match reply {
                     Message::Fault(fault) => Some(command.end(Some(fault.clone()), Vec::new())),
                     Message::Done(response) => command.end_by_response(response),
                     _ => None,
@@ -258,56 +258,57 @@ impl Session {
             }
             None => {}
         }
-        if is_restarting && !matches!(answer, Message::Fault(_)) {
+        if is_restarting && !matches!(reply, Message::Fault(_)) {
             return Step::End;
         }
         self.next()
     }
 
     /// Keeps new values if the device has accepted them.
-    fn keep_if_accepted(&mut self, parameters: &[(String, String)], answer: &Message) -> Result<(), Fault> {
-        if let Message::Fault(fault) = answer {
+    fn keep_if_accepted(&mut self, parameters: &[(String, String)], response: &Message) -> Result<(), Fault> {
+        if let Message::Fault(fault) = response {
             return Err(fault.clone());
         }
         self.findings.add_accepted(self.findings.to_parameters(parameters).unwrap_or_default());
         Ok(())
     }
 
-    /// Takes the number of a new object, whose parameters are set next.
-    fn handle_added_object(&mut self, addition: Addition, answer: &Message) {
+    /// Processes the instance number of a new object, and queues setting its parameters.
+    fn handle_added_object(&mut self, addition: Addition, reply: &Message) {
         let key = addition.key.clone();
-        let (object, fault) = match answer {
+        let (object, fault) = match reply {
             Message::Done(response) if !response.instance.is_empty() => {
                 (format!("{}{}.", addition.place, response.instance), None)
             }
             Message::Fault(fault) => (String::new(), Some(fault.clone())),
             _ => {
-                let text = "the device did not tell the number of the new object".to_owned();
+                let text = "the device did not return the instance number of the new object".to_owned();
                 (String::new(), Some(Fault { code: "9002".to_owned(), text }))
             }
         };
         if fault.is_none() && !addition.parameters.is_empty() {
-            self.questions.push_front(Question::Fill(addition, object.clone()));
-            self.questions.push_front(Question::Names(object.clone(), Selection::All));
+            self.questions.push_front(PendingRpc::Fill(addition, object.clone()));
+            self.questions.push_front(PendingRpc::Names(object.clone(), Selection::All));
         }
         self.outcomes.push(Outcome::Added { key, object, fault });
     }
 
-    /// Puts a question before the others of its kind.
-    fn ask_next(&mut self, question: Question) {
+    /// Puts an RPC at the front of the queue that the outstanding RPC came from.
+    fn enqueue_front(&mut self, question: PendingRpc) {
         let questions = if self.is_describing { &mut self.descriptions } else { &mut self.questions };
         questions.push_front(question);
     }
 
-    /// Asks for the values of wanted parameters, and for the names below objects with such parameters.
-    fn names(&mut self, path: &str, selection: &Selection, answer: &Message) {
-        let Message::Names(names) = answer else {
+    /// Queues requests for the values of the selected parameters, and for the names below objects that contain such
+    /// parameters.
+    fn names(&mut self, path: &str, selection: &Selection, response: &Message) {
+        let Message::Names(names) = response else {
             if path == self.findings.root {
-                // Some devices list no whole data model.
+                // Some devices cannot list the root of their data model.
                 let device_info = format!("{path}{DEVICE_INFO}");
-                self.ask_next(Question::Names(device_info, Selection::Mapped));
+                self.enqueue_front(PendingRpc::Names(device_info, Selection::Mapped));
             }
-            if let (Selection::All, Message::Fault(fault)) = (selection, answer) {
+            if let (Selection::All, Message::Fault(fault)) = (selection, response) {
                 self.findings.add_object(path, Some(fault.clone()));
             }
             return;
@@ -343,15 +344,15 @@ impl Session {
                     .partition(|name| name.ends_with('.'))
             }
         };
-        self.ask_next(Question::Values(parameters));
+        self.enqueue_front(PendingRpc::Values(parameters));
         for path in objects {
-            self.ask_next(Question::Names(path, Selection::Mapped));
+            self.enqueue_front(PendingRpc::Names(path, Selection::Mapped));
         }
     }
 
-    /// Keeps values, and asks again for those that did not come, with fewer at once.
-    fn values(&mut self, names: Vec<String>, answer: &Message) {
-        let parameters: &[Parameter] = match answer {
+    /// Stores values, and requests the missing ones again in smaller batches.
+    fn values(&mut self, names: Vec<String>, response: &Message) {
+        let parameters: &[Parameter] = match response {
             Message::Values(values) => values,
             _ => &[],
         };
@@ -360,19 +361,19 @@ impl Session {
         self.findings.add(parameters);
         if !missing.is_empty() && names.len() > 1 {
             self.names_max = (names.len() / 2).max(1);
-            self.ask_next(Question::Values(missing));
+            self.enqueue_front(PendingRpc::Values(missing));
         }
     }
 
-    /// Returns the next question.
-    fn pop(&mut self) -> Option<Question> {
+    /// Returns the next RPC.
+    fn pop(&mut self) -> Option<PendingRpc> {
         if let Some(question) = self.questions.pop_front() {
             self.is_describing = false;
             return Some(question);
         }
         if self.description_count >= DESCRIPTIONS_MAX {
             for question in mem::take(&mut self.descriptions) {
-                if let Question::Values(names) = question {
+                if let PendingRpc::Values(names) = question {
                     self.findings.forget_objects_of(&names);
                 }
             }
@@ -380,7 +381,7 @@ impl Session {
         self.is_describing = true;
         self.descriptions.pop_front().or_else(|| {
             self.is_describing = false;
-            self.restart.take().filter(|_| !self.is_busy).map(Question::Order)
+            self.restart.take().filter(|_| !self.is_busy).map(PendingRpc::Order)
         })
     }
 
@@ -391,24 +392,24 @@ impl Session {
         loop {
             let Some(question) = self.pop() else { return Step::End };
             let text = match question {
-                Question::Names(ref path, _) => request::get_names(self.version, path),
-                Question::Values(mut names) => {
+                PendingRpc::Names(ref path, _) => request::get_names(self.version, path),
+                PendingRpc::Values(mut names) => {
                     if names.is_empty() {
                         continue;
                     }
                     let rest = names.split_off(names.len().min(self.names_max));
-                    self.ask_next(Question::Values(rest));
+                    self.enqueue_front(PendingRpc::Values(rest));
                     let text = request::get_values(self.version, &names);
-                    return self.send(Question::Values(names), text);
+                    return self.send(PendingRpc::Values(names), text);
                 }
-                Question::Set(ref change) => match self.findings.to_parameters(&change.parameters) {
+                PendingRpc::Set(ref change) => match self.findings.to_parameters(&change.parameters) {
                     Ok(parameters) => request::set_values(self.version, &parameters),
                     Err(fault) => {
                         self.outcomes.push(Outcome::Changed(change.number, Err(fault)));
                         continue;
                     }
                 },
-                Question::Fill(ref addition, ref object) => {
+                PendingRpc::Fill(ref addition, ref object) => {
                     match self.findings.to_parameters(&in_object(object, &addition.parameters)) {
                         Ok(parameters) => request::set_values(self.version, &parameters),
                         Err(fault) => {
@@ -419,21 +420,21 @@ impl Session {
                         }
                     }
                 }
-                Question::Notify(mut names) => {
+                PendingRpc::Notify(mut names) => {
                     names
                         .retain(|name| self.findings.to_parameters(&[(name.clone(), String::new())]).is_ok());
                     if names.is_empty() {
                         continue;
                     }
                     let text = request::notify(self.version, &names);
-                    return self.send(Question::Notify(names), text);
+                    return self.send(PendingRpc::Notify(names), text);
                 }
-                Question::Delete(ref change) => {
+                PendingRpc::Delete(ref change) => {
                     request::delete_object(self.version, change.deleted.as_deref().unwrap_or_default())
                 }
-                Question::Cancel(ref command) => request::cancel(self.version, command),
-                Question::Transfers(..) => request::get_transfers(self.version),
-                Question::Order(Command { ref key, .. }) | Question::Add(Addition { ref key, .. }) => {
+                PendingRpc::Cancel(ref command) => request::cancel(self.version, command),
+                PendingRpc::Transfers(..) => request::get_transfers(self.version),
+                PendingRpc::Order(Command { ref key, .. }) | PendingRpc::Add(Addition { ref key, .. }) => {
                     let key = key.clone();
                     self.questions.push_front(question);
                     return Step::Record(key);
@@ -443,57 +444,57 @@ impl Session {
         }
     }
 
-    fn send(&mut self, question: Question, text: String) -> Step {
+    fn send(&mut self, question: PendingRpc, text: String) -> Step {
         self.description_count += u32::from(self.is_describing);
         self.open_question = Some(question);
         Step::Send(text)
     }
 
-    /// Sends what [`Step::Record`] named, or leaves it out if it could not be recorded as sent.
+    /// Sends the RPC that [`Step::Record`] named, or skips it if it could not be recorded as sent.
     pub fn recorded(&mut self, is_recorded: bool) -> Step {
         match self.questions.pop_front() {
-            Some(Question::Order(command)) if is_recorded => {
+            Some(PendingRpc::Order(command)) if is_recorded => {
                 let text = request::order(self.version, &command);
-                self.send(Question::Order(command), text)
+                self.send(PendingRpc::Order(command), text)
             }
-            Some(Question::Add(addition)) if is_recorded => {
+            Some(PendingRpc::Add(addition)) if is_recorded => {
                 let text = request::add_object(self.version, &addition.place);
-                self.send(Question::Add(addition), text)
+                self.send(PendingRpc::Add(addition), text)
             }
             _ => self.next(),
         }
     }
 
-    /// Returns the results since the last call. Store them before the device gets its next answer.
+    /// Returns the results since the last call. Store them before sending the device the next message.
     pub fn take_outcomes(&mut self) -> Vec<Outcome> {
         mem::take(&mut self.outcomes)
     }
 
-    /// Returns the number of parameters in the question that is open; `None` if it is another question. A device that never
-    /// answers may have got too many.
+    /// Returns the number of parameters in the outstanding request for values; `None` if there is no such request. A
+    /// device that never responds may have received too many.
     pub fn unanswered(&self) -> Option<usize> {
         match &self.open_question {
-            Some(Question::Values(names)) => Some(names.len()),
+            Some(PendingRpc::Values(names)) => Some(names.len()),
             _ => None,
         }
     }
 
-    /// Returns true while the device owes an answer.
+    /// Returns true while an RPC is outstanding.
     pub fn is_asking(&self) -> bool {
         self.open_question.is_some()
     }
 
-    /// Returns the device, as it states itself.
+    /// Returns the identity that the device claims.
     pub fn device(&self) -> &DeviceId {
         &self.device
     }
 
-    /// Returns true if the device has been asked to report changes, whatever it has answered.
+    /// Returns true if the device has responded to the request for active notification, even with a fault.
     pub fn is_notifying(&self) -> bool {
         self.is_notifying
     }
 
-    /// Returns the version of the device's software, as far as it has said.
+    /// Returns the device's software version; empty if it has not been reported.
     pub fn software(&self) -> &str {
         self.value("DeviceInfo.SoftwareVersion").unwrap_or_default()
     }
@@ -503,22 +504,22 @@ impl Session {
         self.findings.value(name)
     }
 
-    /// Returns the parameters directly below an object that the device has told, without its path. They may not be all.
+    /// Returns the reported parameters directly below an object, without its path. The list may be incomplete.
     pub fn parameters_of(&self, object: &str) -> Vec<(String, String)> {
         self.findings.parameters_of(object)
     }
 
-    /// Returns a wanted object; `None` if the device was not asked for all of it.
+    /// Returns a requested object; `None` if it was not read completely.
     pub fn object(&self, path: &str) -> Option<ObjectReport> {
         self.findings.object(path)
     }
 
-    /// Returns the tables that the device has listed, as far as management objects show what is in them.
+    /// Returns the mapped tables that the device has listed.
     pub fn tables(&self) -> &[TableReport] {
         self.findings.tables()
     }
 
-    /// Returns the newest position that the device has told.
+    /// Returns the newest position that the device has reported.
     pub fn position(&self) -> Option<Position> {
         let document = |(name, value): (&str, &str)| {
             let place = name.strip_prefix(LOCATION)?.strip_suffix("DataObject")?;
@@ -530,7 +531,7 @@ impl Session {
         newest.or_else(|| self.mapping.position(|name| self.value(name)))
     }
 
-    /// Returns what the device has said of itself so far, as management objects.
+    /// Returns the device's description so far, as management objects.
     pub fn objects(&self) -> Vec<Object> {
         let values = self.findings.below_root().map(|(name, value)| (name.to_owned(), value.to_owned()));
         self.mapping.objects(self.findings.root, &self.device, &values.collect())

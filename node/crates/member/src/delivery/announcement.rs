@@ -3,22 +3,22 @@
 //! | response of the other SCL | CREATE | UPDATE | DELETE |
 //! | --- | --- | --- | --- |
 //! | 2xx | its address is recorded | the sent attributes are recorded | the record is removed |
-//! | 404 | the SCL leaves sclList | created again | the record is removed |
-//! | 409 | ours already: its address is recorded; else the SCL leaves sclList | as other 4xx | as other 4xx |
-//! | other 4xx, 501 | the SCL leaves sclList | treated as done | the SCL stays in sclList |
-//! | 408, 5xx, none | retried at growing intervals until [`Config::give_up_after`](super::Config), then as other 4xx |
+//! | 404 | the SCL is removed from sclList | created again | the record is removed |
+//! | 409 | if it is ours, its address is recorded; otherwise as other 4xx | as other 4xx | as other 4xx |
+//! | other 4xx, 501 | the SCL is removed from sclList | treated as done | the SCL stays in sclList |
+//! | 408, 5xx, none | retried with backoff until [`Config::give_up_after`](super::Config), then as other 4xx |
 //!
-//! A 4xx without errorInfo may come from a proxy while the SCL is away. It is retried, and believed once nothing else
-//! came for [`Config::refused_give_up_after`](super::Config).
+//! A 4xx without errorInfo may come from a proxy while the SCL is down. The request is retried, and the status counts
+//! as final once no other response has arrived for [`Config::refused_give_up_after`](super::Config).
 //!
-//! An SCL that is not registered any more is removed from sclList and from the record without a request.
+//! An SCL that is no longer registered is removed from sclList and from the record without a request.
 
 use super::{
-    attempt::{QueueAction, TRIES_MIN},
-    counters::Fate,
-    courier::CourierContext,
+    attempt::{ATTEMPTS_MIN, QueueAction},
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     source::{Source, SourceError},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -29,35 +29,35 @@ use banyan_model::{
 use futures_util::{StreamExt, stream};
 use std::time::{Duration, Instant};
 
-/// Maximum number of SCLs addressed at once for one resource.
+/// Maximum number of SCLs contacted concurrently for one resource.
 const STEPS_MAX: usize = 8;
 
 /// Values shared by all steps of one pass.
 struct Round<'a, S> {
     source: &'a S,
-    context: &'a CourierContext,
+    context: &'a DispatcherContext,
     original: &'a Path,
     entry: &'a OutboxEntry,
     entity: Entity,
-    /// True once retries have lasted long enough; then any failure is handled like a 4xx.
+    /// True once the retry period has expired. Any failure is then handled like a 4xx.
     gives_up: bool,
-    /// True once doubtful refusals have lasted long enough to be believed.
+    /// True once rejections that may come from a proxy have lasted long enough to count as final.
     believes: bool,
 }
 
 /// Processes the outbox entry that reports a difference between a resource and its announcements.
 pub(super) async fn announce<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     original: &Path,
     entry: &OutboxEntry,
-    tries: Tries,
+    tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
     let Some(origin) = origin(source, context) else {
         tracing::warn!(
             shard = source.shard().0,
             %original,
-            "announcement waits: neither public_uri nor an authority of this SCL is set"
+            "cannot announce the resource: set public_uri or an authority for this SCL"
         );
         return Ok(QueueAction::Failed { retry_after: None });
     };
@@ -75,7 +75,7 @@ pub(super) async fn announce<S: Source>(
         entry,
         entity: Entity(announce::absolute(source.scl(), &origin, &entity)),
         gives_up: source.since(entry.at) >= context.config.give_up_after
-            && tries.failed.saturating_add(1) >= TRIES_MIN,
+            && tries.failed.saturating_add(1) >= ATTEMPTS_MIN,
         believes: tries.are_refused_for(context.config.refused_give_up_after),
     };
     let mut outcomes = stream::iter(look.steps).map(|step| round.take(step)).buffer_unordered(STEPS_MAX);
@@ -111,17 +111,17 @@ impl<S: Source> Round<'_, S> {
     async fn take(&self, step: Step) -> Result<StepOutcome, SourceError> {
         let Some(link) = self.source.link(&announce::scl_path(&step.scl)).await? else {
             // The SCL's registration has ended.
-            return self.done(&step, step.unregistered(), Fate::Refused).await;
+            return self.done(&step, step.unregistered(), CountedOutcome::Refused).await;
         };
-        let (verdict, answer) = self.ask(&step, &link).await;
+        let (verdict, response) = self.ask(&step, &link).await;
         match verdict {
             Verdict::Done(done) => {
                 let fate = match done {
-                    AnnouncementOutcome::Refused | AnnouncementOutcome::Kept => Fate::Refused,
-                    _ => Fate::Confirmed,
+                    AnnouncementOutcome::Refused | AnnouncementOutcome::Kept => CountedOutcome::Refused,
+                    _ => CountedOutcome::Confirmed,
                 };
-                if fate == Fate::Refused {
-                    self.log_refusal(&step, &answer);
+                if fate == CountedOutcome::Refused {
+                    self.log_refusal(&step, &response);
                 }
                 self.done(&step, done, fate).await
             }
@@ -129,19 +129,19 @@ impl<S: Source> Round<'_, S> {
                 let shard = self.source.shard().0;
                 let original = self.original;
                 let scl = &step.scl;
-                let status = answer.status;
-                tracing::warn!(shard, %original, scl, ?status, why = answer.info, "announcement given up");
-                self.done(&step, step.given_up(), Fate::GivenUp).await
+                let status = response.status;
+                tracing::warn!(shard, %original, scl, ?status, why = response.info, "announcement abandoned after repeated failures");
+                self.done(&step, step.given_up(), CountedOutcome::GivenUp).await
             }
             _ => {
                 let shard = self.source.shard().0;
                 let original = self.original;
                 let scl = &step.scl;
-                let status = answer.status;
-                tracing::debug!(shard, %original, scl, ?status, why = answer.info, "announcement to be tried again");
-                self.context.counters.count(Fate::Failed);
-                let after = answer.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
-                Ok(StepOutcome::Again { after, is_doubtful: announce::is_doubtful(&answer) })
+                let status = response.status;
+                tracing::debug!(shard, %original, scl, ?status, why = response.info, "announcement failed, will retry");
+                self.context.counters.count(CountedOutcome::Failed);
+                let after = response.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
+                Ok(StepOutcome::Again { after, is_doubtful: announce::is_doubtful(&response) })
             }
         }
     }
@@ -160,14 +160,14 @@ impl<S: Source> Round<'_, S> {
             Action::Wait => {
                 let waiting = Refusal::new(
                     StatusCode::ServiceUnavailable,
-                    "the announcement of the application comes first",
+                    "the parent application is not announced yet",
                 );
                 return (Verdict::Again, waiting.into());
             }
         };
-        let answer = self.call(&uri, method, body).await;
-        match announce::judge(step, scl, link, &answer) {
-            _ if self.doubts(&answer) => (Verdict::Again, answer),
+        let response = self.call(&uri, method, body).await;
+        match announce::judge(step, scl, link, &response) {
+            _ if self.doubts(&response) => (Verdict::Again, response),
             Verdict::Verify => {
                 let annc = self.call(&step.uri(scl, link), Method::Retrieve, Body::None).await;
                 if self.doubts(&annc) {
@@ -176,12 +176,12 @@ impl<S: Source> Round<'_, S> {
                     (announce::verify(step, scl, link, &annc), annc)
                 }
             }
-            verdict => (verdict, answer),
+            verdict => (verdict, response),
         }
     }
 
-    fn doubts(&self, answer: &ResponsePrimitive) -> bool {
-        !self.believes && announce::is_doubtful(answer)
+    fn doubts(&self, response: &ResponsePrimitive) -> bool {
+        !self.believes && announce::is_doubtful(response)
     }
 
     async fn call(&self, uri: &str, method: Method, body: Body) -> ResponsePrimitive {
@@ -197,7 +197,7 @@ impl<S: Source> Round<'_, S> {
         &self,
         step: &Step,
         done: AnnouncementOutcome,
-        fate: Fate,
+        fate: CountedOutcome,
     ) -> Result<StepOutcome, SourceError> {
         let operation = Operation::AnnouncementDone {
             path: self.original.clone(),
@@ -210,17 +210,17 @@ impl<S: Source> Round<'_, S> {
         Ok(StepOutcome::Done)
     }
 
-    fn log_refusal(&self, step: &Step, answer: &ResponsePrimitive) {
+    fn log_refusal(&self, step: &Step, response: &ResponsePrimitive) {
         let shard = self.source.shard().0;
         let original = self.original;
         let scl = &step.scl;
-        let status = answer.status;
-        tracing::info!(shard, %original, scl, ?status, why = answer.info, "announcement refused");
+        let status = response.status;
+        tracing::info!(shard, %original, scl, ?status, why = response.info, "announcement rejected by the remote SCL");
     }
 }
 
 /// Returns the origin under which other SCLs address this one.
-fn origin<S: Source>(source: &S, context: &CourierContext) -> Option<String> {
+fn origin<S: Source>(source: &S, context: &DispatcherContext) -> Option<String> {
     let configured = context.config.public_uri.as_ref().map(|uri| uri.trim_end_matches('/').to_owned());
     configured.or_else(|| Some(format!("http://{}", source.scl().authorities.first()?)))
 }

@@ -1,20 +1,21 @@
-//! The members in a notify about one of sclBase's collections. They live in all shards, so the outbox entry lists none.
+//! Adds the member list to a notification about one of sclBase's collections. The members are spread over all shards,
+//! so the outbox entry lists none.
 
-use super::{courier::CourierContext, source::Source};
+use super::{dispatcher::DispatcherContext, source::Source};
 use banyan_model::{
     Body, Entity, Method, Path, RequestPrimitive, ResourceType, StatusCode, Timestamp, Value, admit,
     filter::FilterCriteria, outbox, query::members, value::NamedReference,
 };
 use std::time::{Duration, Instant};
 
-/// Age up to which a member counts as new when its notify is made.
+/// Maximum age at which a member counts as new when the notification is built.
 const NEW_FOR: Duration = Duration::from_secs(60);
 
-/// Completes a notify with what a RETRIEVE shows the subscriber. For a collection with more than `request.members_max`
-/// members it lists the new ones. `at`: time of the collection's change.
+/// Completes a notification with the result of a RETRIEVE by the subscriber. If the collection has more than
+/// `request.members_max` members, only the new ones are listed. `at` is the time at which the collection changed.
 pub(super) async fn listed<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     at: Timestamp,
     mut notify: outbox::Notify,
@@ -39,7 +40,7 @@ pub(super) async fn listed<S: Source>(
             notify.body = body;
         }
         _ if answer.status == StatusCode::Forbidden => {
-            // The first list is that of the collection's own members; the others are for announced ones.
+            // The first list holds the collection's own members; the others hold announced members.
             let Some((list, member_type)) = lists.first() else { return notify };
             let created = new_members(source, &watched, *member_type, at, subscriber, deadline).await;
             match &mut notify.body {
@@ -48,12 +49,14 @@ pub(super) async fn listed<S: Source>(
                 _ => {}
             }
         }
-        _ => tracing::debug!(subscription = %queue, status = ?answer.status, "a notify does without members"),
+        _ => {
+            tracing::debug!(subscription = %queue, status = ?answer.status, "cannot list members, notifying without them")
+        }
     }
     notify
 }
 
-/// Members of a root collection that the subscriber may discover and that were created shortly before `at`.
+/// Returns the members of a root collection that the subscriber may discover and that were created shortly before `at`.
 async fn new_members<S: Source>(
     source: &S,
     collection: &Path,
@@ -67,7 +70,7 @@ async fn new_members<S: Source>(
     let filter = FilterCriteria {
         search_prefix: Some(scl.address(collection)),
         created_after: Some(Timestamp(at.0.saturating_sub(age))),
-        // Types without this attribute are not searched.
+        // Restricts the search to resource types that have this id attribute.
         attribute_accessor: member_type.id_attribute().map(|id| id.field.name.to_owned()),
         ..FilterCriteria::default()
     };
@@ -75,8 +78,8 @@ async fn new_members<S: Source>(
         filter: Ok(filter),
         ..RequestPrimitive::new(Method::Retrieve, Path::scl_base(), subscriber)
     };
-    let answer = source.call(&scl.address(&admit::discovery()), discover, deadline).await;
-    let Body::Representation(found) = &answer.body else { return Vec::new() };
+    let response = source.call(&scl.address(&admit::discovery()), discover, deadline).await;
+    let Body::Representation(found) = &response.body else { return Vec::new() };
     let Some(Value::List(uris)) = found.get("discoveryURI") else { return Vec::new() };
     let member = |uri: &String| {
         let path = scl.local_path(uri).filter(|path| path.parent().as_ref() == Some(collection))?;

@@ -1,10 +1,10 @@
-//! Tells sclBase's subtree that children of a root collection were created or deleted, and frees the names of oneM2M that they
-//! had.
+//! Informs sclBase's subtree that children of a root collection were created or deleted, and releases the oneM2M names
+//! of the deleted children.
 
 use super::{
     attempt::QueueAction,
-    counters::Fate,
-    courier::CourierContext,
+    counters::CountedOutcome,
+    dispatcher::DispatcherContext,
     source::{Source, SourceError},
 };
 use banyan_model::{
@@ -15,16 +15,17 @@ use banyan_model::{
 };
 use std::time::{Duration, Instant};
 
-/// Pause of a shard after it has told sclBase's shard of new applications and the like, for each shard of the cluster: that one
-/// gets 100 such messages a second, however many applications are created.
+/// Delay after a shard has reported changes to sclBase's shard. It is multiplied by the number of shards, so that
+/// sclBase's shard receives at most 100 such messages per second, however many applications are created.
 const CHANGE_PAUSE: Duration = Duration::from_millis(10);
-/// Notifies list what was created in the minute before the last change.
+/// Upper bound for that delay, because notifications list only the members created in the minute before the last
+/// change.
 const CHANGE_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Passes all changes that wait on by one message.
+/// Forwards all pending changes in one message.
 pub(super) async fn pass_on<S: Source>(
     source: &S,
-    context: &CourierContext,
+    context: &DispatcherContext,
     queue: &Path,
     entries: &[OutboxEntry],
 ) -> Result<QueueAction, SourceError> {
@@ -44,7 +45,7 @@ pub(super) async fn pass_on<S: Source>(
         free_name(source, &deleted.member).await?;
     }
     let shard = source.shard();
-    // Without subscriptions the children themselves need not pass through sclBase's log.
+    // sclBase's log needs the list of created and deleted children only if sclBase has subscriptions.
     if !changes.is_empty() && has_subscriptions(source, context).await? {
         source
             .operate_at(&Path::scl_base(), Operation::MembersChanged { collection, shard, changes })
@@ -53,7 +54,7 @@ pub(super) async fn pass_on<S: Source>(
     source
         .operate_at(&Path::scl_base(), Operation::CollectionChanged { collection, shard, sequence, at })
         .await?;
-    context.counters.count(Fate::PassedOn);
+    context.counters.count(CountedOutcome::PassedOn);
     source.operate(Operation::Acknowledge { queue: queue.clone(), up_to: sequence }).await?;
     let pause = CHANGE_PAUSE.saturating_mul(u32::try_from(source.shards()).unwrap_or(u32::MAX));
     Ok(QueueAction::Again(pause.min(CHANGE_PAUSE_MAX)))
@@ -69,13 +70,13 @@ async fn free_name<S: Source>(source: &S, member: &Representation) -> Result<(),
 }
 
 /// Returns true if sclBase has subscriptions.
-async fn has_subscriptions<S: Source>(source: &S, context: &CourierContext) -> Result<bool, SourceError> {
+async fn has_subscriptions<S: Source>(source: &S, context: &DispatcherContext) -> Result<bool, SourceError> {
     let base = &source.scl().base;
     let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(base.clone()));
     let list = format!("{base}/subscriptions/subscriptionCollection");
-    let answer = source.call(&list, request, Instant::now() + context.config.timeout).await;
-    match answer.body {
+    let response = source.call(&list, request, Instant::now() + context.config.timeout).await;
+    match response.body {
         Body::Attribute { value: Value::References(subscriptions), .. } => Ok(!subscriptions.is_empty()),
-        _ => Err(SourceError::Failed(format!("{:?}: {}", answer.status, answer.info))),
+        _ => Err(SourceError::Failed(format!("{:?}: {}", response.status, response.info))),
     }
 }

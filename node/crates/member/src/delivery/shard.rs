@@ -1,9 +1,9 @@
-//! A shard of this node, as the source of a courier.
+//! A local shard as the source of a dispatcher.
 
 use super::source::{LeaderState, NotifyTiming, Source, SourceError};
 use crate::{
     clock,
-    request::{CheckedPage, Desk, ForwardOutcome},
+    request::{CheckedPage, ForwardOutcome, RequestRouter},
     subtree::{Due, ShardError, ShardHandle},
 };
 use banyan_client::Client;
@@ -16,12 +16,12 @@ use banyan_program::error_chain::with_causes;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Time limit for an answer of sclBase's shard; after that the message is sent again.
+/// Timeout for a response from another shard, after which the message is resent.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct ShardSource {
     pub(super) handle: ShardHandle,
-    pub(super) desk: Desk,
+    pub(super) router: RequestRouter,
     pub(super) client: Client,
 }
 
@@ -73,7 +73,7 @@ impl Source for ShardSource {
         Duration::from_millis(u64::try_from(ms).unwrap_or_default())
     }
 
-    fn patience(&self, subscription: &Path) -> Result<NotifyTiming, SourceError> {
+    fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError> {
         let Some(resource) = self.handle.resource(subscription).map_err(from_shard)? else {
             return Ok(NotifyTiming::default());
         };
@@ -102,26 +102,26 @@ impl Source for ShardSource {
     }
 
     async fn may_notify(&self, subscription: &Path) -> Result<bool, SourceError> {
-        self.desk.may_notify(subscription).await.map_err(failed)
+        self.router.may_notify(subscription).await.map_err(failed)
     }
 
     async fn check(&self, right: Option<&Path>, after: Option<&[u8]>) -> Result<CheckedPage, SourceError> {
-        self.desk.check_subscriptions(&self.handle, right, after).await.map_err(from_shard)
+        self.router.check_subscriptions(&self.handle, right, after).await.map_err(from_shard)
     }
 
     async fn check_one(&self, subscription: &Path) -> Result<bool, SourceError> {
         let subscription = std::slice::from_ref(subscription);
-        self.desk.check_each(&self.handle, subscription).await.map_err(from_shard)
+        self.router.check_each(&self.handle, subscription).await.map_err(from_shard)
     }
 
     fn rights_lease(&self) -> Duration {
-        self.desk.rights_lease()
+        self.router.rights_lease()
     }
 
     async fn tell(&self, dependent: &Dependent) -> Result<(), SourceError> {
         let Dependent { right, shard, .. } = dependent;
-        // The shard that took over its subscriptions is a dependent of its own.
-        if self.desk.is_merged(*shard) {
+        // After a merge, the shard that took over the subscriptions registers as a dependent itself.
+        if self.router.is_merged(*shard) {
             return Ok(());
         }
         let mut after = None;
@@ -152,13 +152,13 @@ impl Source for ShardSource {
         request: RequestPrimitive,
         deadline: std::time::Instant,
     ) -> ResponsePrimitive {
-        self.desk.call_as(uri, id, request, deadline).await
+        self.router.call_as(uri, id, request, deadline).await
     }
 
     fn deferred(&self, place: &Path) -> Result<Option<(DeferredRequest, u64)>, SourceError> {
         let Some(deferred) = self.handle.deferred(place).map_err(from_shard)? else { return Ok(None) };
         let totals = self.handle.kept(place).map_err(from_shard)?;
-        let most = self.desk.async_limits().entity.octets_max;
+        let most = self.router.async_limits().entity.octets_max;
         Ok(Some((deferred, most.saturating_sub(totals.octets))))
     }
 
@@ -168,7 +168,7 @@ impl Source for ShardSource {
         request: RequestPrimitive,
         deadline: std::time::Instant,
     ) -> Result<ResponsePrimitive, ResponsePrimitive> {
-        self.desk.carry_out(id, request, deadline).await
+        self.router.carry_out(id, request, deadline).await
     }
 
     fn is_first(&self, place: &Path, target: &str) -> Result<bool, SourceError> {
@@ -184,7 +184,7 @@ impl Source for ShardSource {
         forced: bool,
         deadline: std::time::Instant,
     ) -> ForwardOutcome {
-        self.desk.forward(id, request, forwarding, forced, deadline).await
+        self.router.forward(id, request, forwarding, forced, deadline).await
     }
 
     async fn operate(&self, operation: Operation) -> Result<(), SourceError> {
@@ -199,8 +199,8 @@ impl Source for ShardSource {
     }
 }
 
-/// Maps a refused operation to an error, so that it is tried again after a pause. Without the pause it would be
-/// delivered and refused in a tight loop.
+/// Maps a rejected operation to an error, so that it is retried with backoff. Otherwise the entry would be delivered
+/// and rejected in a tight loop.
 fn done(response: &ResponsePrimitive) -> Result<(), SourceError> {
     match response.status {
         StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted => Ok(()),

@@ -1,12 +1,14 @@
-//! Campaigns: a command for every device of a group, in stages, with a brake (docs/device-management.md).
+//! Campaigns: the staged rollout of a command to every device in a group, which stops on too many failures
+//! (docs/device-management.md).
 //!
-//! A campaign is a management object with the searchString [`SEARCH_STRING`]. What an operator wishes stands in its elements;
-//! its `progress`, a resource of type parameters below it, is written by the SCL. The leader of its shard drives it: it
-//! executes the mgmtCmd of the next devices and looks at those that run.
+//! A campaign is a management object with the searchString [`SEARCH_STRING`]. Its elements hold the operator's
+//! settings. The SCL writes its `progress`, a child resource of type parameters. The shard leader drives the campaign:
+//! it executes the mgmtCmd of the next devices and polls the running commands.
 //!
-//! Invariants: a campaign has the rights of its creator; a device is noted in `progress` before its command is executed, and a
-//! repetition by the next leader has the same request id, so no device gets a command twice in one try; the cost of a step
-//! depends on the number of devices that run, not on the size of the group; a device that never answers ends its turn, too.
+//! Invariants: a campaign has its creator's permissions; a device is recorded in `progress` before its command is
+//! executed, and a retry by the next leader uses the same request id, so no device receives a command twice in one
+//! attempt; the cost of a step depends on the number of running commands, not on the group size; the turn of a device
+//! that never responds also ends.
 
 mod document;
 mod plan;
@@ -15,7 +17,7 @@ mod turn;
 
 use crate::{
     clock,
-    request::Desk,
+    request::RequestRouter,
     subtree::{ShardHandle, Shards},
 };
 use banyan_model::{
@@ -34,18 +36,18 @@ use turn::{Turn, TurnState};
 
 /// The searchString of campaigns.
 pub(crate) const SEARCH_STRING: &str = "banyan:campaign";
-/// Name of the resource below a campaign.
+/// Name of the child resource that stores a campaign's progress.
 const PROGRESS: &str = "progress";
-/// Pause between two steps of a campaign.
+/// Delay between two steps of a campaign.
 const STEP: Duration = Duration::from_secs(1);
-/// Stored campaigns of one shard that each step examines in addition to the active ones.
+/// Number of a shard's stored campaigns that each step scans, in addition to those already known to be active.
 const SCAN_PAGE: usize = 100;
-/// Requests at once for one campaign.
-const AT_ONCE: usize = 32;
-const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent requests per campaign.
+const CONCURRENCY_MAX: usize = 32;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Drives the campaigns of the shards that this node leads, until it stops.
-pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receiver<bool>) {
+/// Drives the campaigns of the shards that this node leads, until the node stops.
+pub(crate) async fn run(shards: Shards, router: RequestRouter, mut stopping: watch::Receiver<bool>) {
     let mut active: Vec<(ShardHandle, Path)> = Vec::new();
     let mut cursors: HashMap<ShardId, Vec<u8>> = HashMap::new();
     loop {
@@ -61,11 +63,11 @@ pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receive
             due.extend(page.into_iter().map(|path| (path, shard.clone())));
         }
         let steps = stream::iter(due).map(|(path, shard)| {
-            let desk = desk.clone();
-            async move { step(desk, &shard, &path).await.then_some((shard, path)) }
+            let router = router.clone();
+            async move { step(router, &shard, &path).await.then_some((shard, path)) }
         });
         let round = async {
-            let active = steps.buffer_unordered(AT_ONCE).filter_map(ready).collect().await;
+            let active = steps.buffer_unordered(CONCURRENCY_MAX).filter_map(ready).collect().await;
             tokio::time::sleep(STEP).await;
             active
         };
@@ -76,8 +78,8 @@ pub(crate) async fn run(shards: Shards, desk: Desk, mut stopping: watch::Receive
     }
 }
 
-/// Does what is due for one campaign. Returns true if the campaign needs the next step, too.
-async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
+/// Runs one step of a campaign. Returns true if the campaign is still active.
+async fn step(router: RequestRouter, shard: &ShardHandle, path: &Path) -> bool {
     let Ok(known) = shard.resource(&path.child(PROGRESS)) else { return false };
     let before = known.as_ref().map(|known| document::progress(&known.representation));
     if before.as_ref().is_some_and(|before| before.plan.end.is_some() && before.plan.running.is_empty()) {
@@ -85,22 +87,22 @@ async fn step(desk: Desk, shard: &ShardHandle, path: &Path) -> bool {
     }
     let Ok(Some(stored)) = shard.resource(path) else { return false };
     shard.group().wake().await;
-    let driver = Driver { desk, shard: shard.clone(), path: path.clone(), stored };
+    let driver = Driver { router, shard: shard.clone(), path: path.clone(), stored };
     let mut after = before.clone().unwrap_or_default();
     let advanced = driver.advance(&mut after).await;
     let is_active = advanced.is_ok();
     after.why = advanced.err().unwrap_or_else(|| after.remark());
-    // A device gets its command in the step after the one that stored its turn.
+    // A device is recorded in the progress first, and receives its command only in a later step.
     if before.as_ref() != Some(&after)
         && let Err(why) = driver.store(PROGRESS, after.to_representation()).await
     {
-        tracing::warn!(campaign = %path, why, "progress was not stored");
+        tracing::warn!(campaign = %path, why, "failed to store the campaign's progress");
     }
     is_active
 }
 
 struct Driver {
-    desk: Desk,
+    router: RequestRouter,
     shard: ShardHandle,
     path: Path,
     stored: Resource,
@@ -113,9 +115,9 @@ impl Driver {
         if !progress.has_roster {
             let members = self.members(&campaign).await?;
             for (name, page) in roster::pages(&members) {
-                self.store(&name, page).await.map_err(|why| format!("{name} was not stored: {why}"))?;
+                self.store(&name, page).await.map_err(|why| format!("failed to store {name}: {why}"))?;
             }
-            // A campaign of an earlier release has begun without a roster.
+            // A campaign started by an earlier release may have progress but no roster.
             progress.plan.devices = members.len().max(progress.plan.begun);
             progress.has_roster = true;
         }
@@ -123,7 +125,7 @@ impl Driver {
         if campaign.state == State::Running {
             let devices = progress.plan.next(&campaign.order, &offline, clock::now().0);
             if devices > 0 {
-                tracing::info!(campaign = %self.path, devices, "further devices get the command of a campaign");
+                tracing::info!(campaign = %self.path, devices, "campaign scheduled its command for more devices");
             }
         }
         Ok(())
@@ -133,12 +135,12 @@ impl Driver {
     async fn members(&self, campaign: &Campaign) -> Result<Vec<String>, String> {
         match self.retrieve(&campaign.group).await {
             Ok(group) if group.resource_type == ResourceType::Group => Ok(group::members(&group).to_vec()),
-            _ => Err(format!("{} is no group that the campaign's creator may read", campaign.group)),
+            _ => Err(format!("{} is not a group that the campaign's creator may read", campaign.group)),
         }
     }
 
-    /// Executes the command of devices that have not got it yet, and records the results of the others. Returns the
-    /// devices that are offline.
+    /// Executes the command for devices that have not received it yet, and records the results of the others. Returns
+    /// the offline devices.
     async fn take_turns(
         &self,
         campaign: &Campaign,
@@ -146,7 +148,7 @@ impl Driver {
     ) -> Result<BTreeSet<usize>, String> {
         let running = progress.plan.running.clone();
         let roster = &roster::members(&self.shard, &self.path, running.iter().map(|run| run.device))
-            .map_err(|error| format!("the roster cannot be read: {error}"))?;
+            .map_err(|error| format!("failed to read the campaign's device list: {error}"))?;
         let mut in_group = HashSet::new();
         if running.iter().any(|run| run.instance.is_empty()) {
             in_group.extend(self.members(campaign).await?);
@@ -158,7 +160,7 @@ impl Driver {
             let member = roster.get(&run.device).map_or("", String::as_str);
             let turn = Turn { driver: self, campaign, member, run: &run };
             let state = if member.is_empty() || (run.instance.is_empty() && !in_group.contains(member)) {
-                TurnState::Skipped("it is no longer in the group")
+                TurnState::Skipped("no longer a member of the group")
             } else if run.instance.is_empty() {
                 turn.execute().await
             } else {
@@ -166,7 +168,7 @@ impl Driver {
             };
             (run, state)
         });
-        let turns: Vec<(Run, TurnState)> = turns.buffer_unordered(AT_ONCE).collect().await;
+        let turns: Vec<(Run, TurnState)> = turns.buffer_unordered(CONCURRENCY_MAX).collect().await;
         let mut offline = BTreeSet::new();
         for (Run { device, .. }, state) in turns {
             let report = |why| Failure { device: roster.get(&device).cloned().unwrap_or_default(), why };
@@ -192,7 +194,7 @@ impl Driver {
         Ok(offline)
     }
 
-    /// Creates or replaces a resource below the campaign, in the name of the SCL.
+    /// Creates or replaces a child resource of the campaign on behalf of the SCL.
     async fn store(&self, name: &str, mut representation: Representation) -> Result<(), String> {
         let at = self.path.child(name);
         let (method, target) = if self.shard.resource(&at).map_err(|error| error.to_string())?.is_some() {
@@ -201,19 +203,20 @@ impl Driver {
             representation.set("id", Value::Text(name.to_owned()));
             (Method::Create, self.path.clone())
         };
-        let scl = self.desk.scl().ok_or("the node is starting")?;
+        let scl = self.router.scl().ok_or("the node is starting")?;
         let request = RequestPrimitive {
             body: Body::Representation(representation),
             ..RequestPrimitive::new(method, target.clone(), Entity(scl.base.clone()))
         };
-        let response = self.desk.call(&scl.address(&target), request, Instant::now() + REQUEST_WITHIN).await;
+        let response =
+            self.router.call(&scl.address(&target), request, Instant::now() + REQUEST_TIMEOUT).await;
         match response.status {
             StatusCode::Ok | StatusCode::Created => Ok(()),
             status => Err(format!("{status:?} {}", response.info)),
         }
     }
 
-    /// Reads a resource in the name of the campaign's creator.
+    /// Reads a resource on behalf of the campaign's creator.
     async fn retrieve(&self, uri: &str) -> Result<Representation, Box<ResponsePrimitive>> {
         match self.ask(Method::Retrieve, uri, RequestId::default(), Body::None).await {
             ResponsePrimitive { status: StatusCode::Ok, body: Body::Representation(resource), .. } => {
@@ -223,7 +226,7 @@ impl Driver {
         }
     }
 
-    /// Sends a request in the name of the campaign's creator.
+    /// Sends a request on behalf of the campaign's creator.
     async fn ask(&self, method: Method, uri: &str, id: RequestId, body: Body) -> ResponsePrimitive {
         let entity = Entity(self.stored.creator.clone());
         let request = RequestPrimitive {
@@ -231,6 +234,6 @@ impl Driver {
             listing: Listing::Whole,
             ..RequestPrimitive::new(method, Path::default(), entity)
         };
-        self.desk.call_as(uri, id, request, Instant::now() + REQUEST_WITHIN).await
+        self.router.call_as(uri, id, request, Instant::now() + REQUEST_TIMEOUT).await
     }
 }

@@ -1,4 +1,4 @@
-//! Every response of the port, received by a client on a socket; the keys' group is a mock.
+//! Every response of the port, received by a client on a socket; the key group is a mock.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,46 +12,46 @@ use tokio::{
 const NODE: &str = "000102030405060708090a0b0c0d0e0f";
 const IDENTITY: &str = "VGhlIG9wZXJhdG9y@bsf.operator.example.com";
 
-/// Returns prepared answers in turn.
+/// Returns prepared responses in turn.
 #[derive(Default)]
-struct MockKeeper {
+struct MockImporter {
     answers: Mutex<Vec<Result<&'static str, RequestError>>>,
     asked: Mutex<Vec<v1::ImportKeys>>,
 }
 
-impl Keeper for MockKeeper {
+impl KeyImporter for MockImporter {
     fn import(&self, keys: v1::ImportKeys) -> BoxFuture<'_, Result<v1::ImportedKeys, RequestError>> {
         self.asked.lock().push(keys);
-        let answer = self.answers.lock().pop().expect("nobody should be asked");
-        Box::pin(async { answer.map(|why| v1::ImportedKeys { refused: vec![why.to_owned()] }) })
+        let response = self.answers.lock().pop().expect("no import was expected");
+        Box::pin(async { response.map(|why| v1::ImportedKeys { refused: vec![why.to_owned()] }) })
     }
 }
 
-async fn send(keeper: &Arc<MockKeeper>, request: String) -> String {
+async fn send(importer: &Arc<MockImporter>, request: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let server = Server { config: limits(), ..Server::default() };
-    let serving = server.serve(listener, Port { keeper: keeper.clone() }, std::future::pending());
-    let mut answer = String::new();
+    let serving = server.serve(listener, Port { importer: importer.clone() }, std::future::pending());
+    let mut response = String::new();
     let asking = async {
         socket.write_all(request.as_bytes()).await.unwrap();
-        socket.read_to_string(&mut answer).await.unwrap();
+        socket.read_to_string(&mut response).await.unwrap();
     };
     tokio::select! {
         () = serving => unreachable!("nobody stops it"),
-        asked = timeout(Duration::from_secs(20), asking) => asked.expect("no answer"),
+        asked = timeout(Duration::from_secs(20), asking) => asked.expect("no response"),
     }
-    answer
+    response
 }
 
-async fn ask(keeper: &Arc<MockKeeper>, line: &str, body: &str) -> (u16, String) {
+async fn ask(importer: &Arc<MockImporter>, line: &str, body: &str) -> (u16, String) {
     let head = format!("{line} HTTP/1.1\r\nhost: h\r\nconnection: close\r\ncontent-length: {}", body.len());
-    let answer = send(keeper, format!("{head}\r\n\r\n{body}")).await;
-    (answer[9..12].parse().unwrap(), answer)
+    let response = send(importer, format!("{head}\r\n\r\n{body}")).await;
+    (response[9..12].parse().unwrap(), response)
 }
 
-fn answers(answers: impl IntoIterator<Item = Result<&'static str, RequestError>>) -> Arc<MockKeeper> {
-    Arc::new(MockKeeper { answers: Mutex::new(answers.into_iter().collect()), ..MockKeeper::default() })
+fn answers(responses: impl IntoIterator<Item = Result<&'static str, RequestError>>) -> Arc<MockImporter> {
+    Arc::new(MockImporter { answers: Mutex::new(responses.into_iter().collect()), ..MockImporter::default() })
 }
 
 fn sound() -> serde_json::Value {
@@ -61,12 +61,12 @@ fn sound() -> serde_json::Value {
 }
 
 #[tokio::test]
-async fn a_key_is_taken_with_its_names_and_lifetime() {
-    let keeper = answers([Ok("")]);
+async fn a_key_is_imported_with_its_names_and_lifetime() {
+    let importer = answers([Ok("")]);
     let begun = crate::clock::now().0;
-    let (status, answer) = ask(&keeper, "POST /keys", &sound().to_string()).await;
-    assert_eq!(status, 201, "{answer}");
-    let asked = keeper.asked.lock().pop().unwrap();
+    let (status, response) = ask(&importer, "POST /keys", &sound().to_string()).await;
+    assert_eq!(status, 201, "{response}");
+    let asked = importer.asked.lock().pop().unwrap();
     assert!(asked.source.starts_with("handover 127.0.0.1:"), "{}", asked.source);
     let [key] = asked.keys.as_slice() else { panic!("one key") };
     assert_eq!(
@@ -80,16 +80,16 @@ async fn a_key_is_taken_with_its_names_and_lifetime() {
 
 #[tokio::test]
 async fn names_and_lifetime_may_be_left_out() {
-    let keeper = answers([Ok("")]);
+    let importer = answers([Ok("")]);
     let body = serde_json::json!({ "node_id": NODE, "index": 1, "kmr": "2a".repeat(32) }).to_string();
-    assert_eq!(ask(&keeper, "POST /keys", &body).await.0, 201);
-    let key = keeper.asked.lock().pop().unwrap().keys.pop().unwrap();
+    assert_eq!(ask(&importer, "POST /keys", &body).await.0, 201);
+    let key = importer.asked.lock().pop().unwrap().keys.pop().unwrap();
     assert_eq!((key.expires_ms, key.scl_id, key.alias), (0, None, Vec::new()));
 }
 
 #[tokio::test]
 async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
-    let keeper = answers([]);
+    let importer = answers([]);
     let bad: [(&str, serde_json::Value); 14] = [
         ("node_id", "00".into()),
         ("node_id", 7.into()),
@@ -109,37 +109,40 @@ async fn a_bad_attribute_is_named_and_no_key_is_quoted() {
     for (attribute, value) in bad {
         let mut body = sound();
         body[attribute] = value.clone();
-        let (status, answer) = ask(&keeper, "POST /keys", &body.to_string()).await;
-        assert_eq!(status, 400, "{attribute} {value}: {answer}");
-        assert!(answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{value}: {answer}");
-        assert!(!answer.contains("2a2a") && !answer.contains("2g2g"), "{answer}");
+        let (status, response) = ask(&importer, "POST /keys", &body.to_string()).await;
+        assert_eq!(status, 400, "{attribute} {value}: {response}");
+        assert!(response.contains(&format!("\"attribute\":\"{attribute}\"")), "{value}: {response}");
+        assert!(!response.contains("2a2a") && !response.contains("2g2g"), "{response}");
     }
     for attribute in ["node_id", "index", "kmr"] {
         let mut body = sound();
         body.as_object_mut().unwrap().remove(attribute);
-        let (status, answer) = ask(&keeper, "POST /keys", &body.to_string()).await;
-        assert!(status == 400 && answer.contains(&format!("\"attribute\":\"{attribute}\"")), "{answer}");
+        let (status, response) = ask(&importer, "POST /keys", &body.to_string()).await;
+        assert!(status == 400 && response.contains(&format!("\"attribute\":\"{attribute}\"")), "{response}");
     }
     let mut more = sound();
     more["colour"] = "red".into();
     for body in [more.to_string(), "[]".to_owned(), "{".to_owned(), String::new()] {
-        assert_eq!(ask(&keeper, "POST /keys", &body).await.0, 400, "{body}");
+        assert_eq!(ask(&importer, "POST /keys", &body).await.0, 400, "{body}");
     }
-    assert_eq!(keeper.asked.lock().len(), 0);
+    assert_eq!(importer.asked.lock().len(), 0);
 }
 
 #[tokio::test]
-async fn what_the_keys_group_says_becomes_a_status() {
+async fn key_group_results_map_to_http_statuses() {
     let refused = [
         ("another key has this index", None),
         ("alias: a belongs to another node", Some("identity")),
         ("scl_id: gw belongs to another node", Some("scl_id")),
     ];
     for (why, attribute) in refused {
-        let (status, answer) = ask(&answers([Ok(why)]), "POST /keys", &sound().to_string()).await;
-        assert_eq!(status, 409, "{why}: {answer}");
+        let (status, response) = ask(&answers([Ok(why)]), "POST /keys", &sound().to_string()).await;
+        assert_eq!(status, 409, "{why}: {response}");
         let named = attribute.map(|name| format!("\"attribute\":\"{name}\""));
-        assert!(named.map_or(!answer.contains("attribute"), |named| answer.contains(&named)), "{answer}");
+        assert!(
+            named.map_or(!response.contains("attribute"), |named| response.contains(&named)),
+            "{response}"
+        );
     }
     let after = Duration::from_secs(7);
     let failures = [
@@ -148,23 +151,23 @@ async fn what_the_keys_group_says_becomes_a_status() {
         (RequestError::Refused("keys.kek is not set".to_owned()), "Retry-After: 5\r\n"),
     ];
     for (failure, after) in failures {
-        let (status, answer) = ask(&answers([Err(failure)]), "POST /keys", &sound().to_string()).await;
-        assert!(status == 503 && answer.contains(after), "{answer}");
+        let (status, response) = ask(&answers([Err(failure)]), "POST /keys", &sound().to_string()).await;
+        assert!(status == 503 && response.contains(after), "{response}");
     }
 }
 
 #[tokio::test]
-async fn everything_else_is_refused_before_it_is_read() {
-    let keeper = answers([]);
-    assert_eq!(ask(&keeper, "POST /", "").await.0, 404);
-    assert_eq!(ask(&keeper, "GET /keys/1", "").await.0, 404);
-    let (status, answer) = ask(&keeper, "GET /keys", "").await;
-    assert!(status == 405 && answer.contains("Allow: POST\r\n"), "{answer}");
+async fn other_requests_are_rejected_before_the_body_is_parsed() {
+    let importer = answers([]);
+    assert_eq!(ask(&importer, "POST /", "").await.0, 404);
+    assert_eq!(ask(&importer, "GET /keys/1", "").await.0, 404);
+    let (status, response) = ask(&importer, "GET /keys", "").await;
+    assert!(status == 405 && response.contains("Allow: POST\r\n"), "{response}");
     let large = format!("{}{}", sound(), " ".repeat(BODY_MAX));
-    assert_eq!(ask(&keeper, "POST /keys", &large).await.0, 413);
+    assert_eq!(ask(&importer, "POST /keys", &large).await.0, 413);
     // The same body without a declared length.
     let head = "POST /keys HTTP/1.1\r\nhost: h\r\nconnection: close\r\ntransfer-encoding: chunked";
-    let answer = send(&keeper, format!("{head}\r\n\r\n{:x}\r\n{large}\r\n0\r\n\r\n", large.len())).await;
-    assert_eq!(&answer[9..12], "413", "{answer}");
-    assert_eq!(keeper.asked.lock().len(), 0);
+    let response = send(&importer, format!("{head}\r\n\r\n{:x}\r\n{large}\r\n0\r\n\r\n", large.len())).await;
+    assert_eq!(&response[9..12], "413", "{response}");
+    assert_eq!(importer.asked.lock().len(), 0);
 }

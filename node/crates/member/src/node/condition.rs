@@ -1,10 +1,10 @@
-//! Condition of a node: readiness, status and metrics (`figures`).
+//! Node monitoring: readiness, status and metrics (`write_node_metrics`).
 
 use crate::{
     admin::Probe,
     delivery::{Counters, DeliveryFailures},
     directory::{Directory, is_wrong},
-    request::{Desk, RightsCache},
+    request::{RequestRouter, RightsCache},
     rpc::Operator,
     security::Keys,
     subtree::{Shards, SubscriptionBacklog},
@@ -29,7 +29,7 @@ use std::{
 };
 use tokio::{sync::watch, task::spawn_blocking};
 
-/// Maximum number of lines in a response about stored requests.
+/// Maximum number of lines in a response that lists store-and-forward requests.
 const STORED_MAX: usize = 1_000;
 /// Maximum number of lines in a response about subscriptions.
 const SUBSCRIPTIONS_MAX: usize = 1_000;
@@ -47,10 +47,10 @@ pub(super) struct NodeMonitor {
     pub(super) edges: watch::Receiver<usize>,
     pub(super) draining: watch::Receiver<bool>,
     pub(super) disk: watch::Receiver<DiskHealth>,
-    pub(super) desk: Desk,
+    pub(super) router: RequestRouter,
     pub(super) rights: Arc<RightsCache>,
     pub(super) certificates: Certificates,
-    /// Groups that have metrics of their own.
+    /// Maximum number of groups with per-group metrics.
     pub(super) metrics_groups_max: Option<usize>,
     pub(super) started: Instant,
 }
@@ -76,14 +76,14 @@ impl NodeMonitor {
             Some(leader) if leader == me => "Leader",
             _ if status.learners.contains(&me) => "Learner",
             _ if status.leaderless => "Candidate",
-            // An election may be under way.
+            // An election may be in progress.
             _ => "Follower",
         }
     }
 
     async fn stats(&self) -> Stats {
         let store = self.store.clone();
-        // Reads the folder. If the runtime is shutting down, so is the caller.
+        // Reads the data directory. The task fails only if the runtime, and so the caller, is shutting down.
         tokio::task::spawn_blocking(move || store.stats()).await.unwrap_or_default()
     }
 }
@@ -114,17 +114,17 @@ impl Probe for NodeMonitor {
         match *self.disk.borrow() {
             DiskHealth::Well => {}
             DiskHealth::Short { free_bytes } => {
-                return Some(format!("the disk is nearly full: {} MiB are free", free_bytes >> 20));
+                return Some(format!("the disk is nearly full: {} MiB free", free_bytes >> 20));
             }
-            DiskHealth::Silent => return Some("the disk does not answer".to_owned()),
+            DiskHealth::Silent => return Some("the disk is unresponsive".to_owned()),
         }
         let Some(view) = self.directory.views().borrow().clone() else {
-            return Some("no directory yet".to_owned());
+            return Some("no cluster metadata yet".to_owned());
         };
-        if let Some(why) = group_not_ready("the directory", self.directory.group()) {
+        if let Some(why) = group_not_ready("the metadata group", self.directory.group()) {
             return Some(why);
         }
-        // A new shard that never had a leader is briefly missing on every node.
+        // Ignore a shard that a split has just created: until its first election, it would make every node not ready.
         let mine = |shard: &&Shard| shard.replicas.contains(&self.directory.node()) && !shard.is_unborn();
         view.map.shards.shards.iter().filter(mine).find_map(|shard| {
             let handle = self.shards.get(shard.id);
@@ -133,7 +133,7 @@ impl Probe for NodeMonitor {
     }
 
     fn write_metrics(&self, page: &mut Page<'_>) -> fmt::Result {
-        self.figures(page)
+        self.write_node_metrics(page)
     }
 }
 
@@ -234,8 +234,8 @@ impl Operator for NodeMonitor {
                 let mut all = BTreeMap::new();
                 for shard in shards {
                     if let Err(error) = shard.waiting(&mut all) {
-                        // The leader reports it.
-                        tracing::debug!(shard = shard.id().0, %error, "what is stored is not told");
+                        // Only the shard leader reports the shard's stored requests.
+                        tracing::debug!(shard = shard.id().0, %error, "skipped a shard while counting stored requests");
                     }
                 }
                 all
@@ -271,7 +271,7 @@ impl Operator for NodeMonitor {
                             more |= others;
                         }
                         Err(error) => {
-                            tracing::debug!(shard = shard.id().0, %error, "subscriptions are not told");
+                            tracing::debug!(shard = shard.id().0, %error, "skipped a shard while listing subscriptions");
                         }
                     }
                 }

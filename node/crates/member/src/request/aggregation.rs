@@ -4,10 +4,10 @@
 //! the members its address as their contact. A request through the group that changes or deletes the members'
 //! subscriptions does the same to their aggregation.
 //!
-//! No state is kept here: the name of the aggregation is derived from the request, so that a repeated request finds it,
-//! and also marks the members' subscriptions, so that they lead to it.
+//! This module keeps no state. The aggregation's name is derived from the request, so that a retry finds the
+//! aggregation. The name also marks the members' subscriptions, which links them to the aggregation.
 
-use super::{Desk, OpenRequest, call::Location};
+use super::{OpenRequest, RequestRouter, call::Location};
 use crate::subtree::ShardHandle;
 use banyan_model::{
     Body, Method, Operation, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
@@ -15,7 +15,7 @@ use banyan_model::{
 };
 use std::time::Instant;
 
-/// The part of aggregations in a fan-out.
+/// The role of aggregations in a fan-out.
 pub(super) enum Aggregation {
     None,
     /// The fan-out creates subscriptions, and this aggregation was started for them.
@@ -31,18 +31,19 @@ pub(super) enum Aggregation {
 pub(super) struct Contact {
     /// For members in this SCL.
     here: String,
-    /// For members in other SCLs; `None`: this SCL does not know under which address others reach it, and their members
-    /// notify the final contact directly.
+    /// For members in other SCLs. `None` if this SCL does not know its public address; those members then notify the
+    /// final contact directly.
     elsewhere: Option<String>,
 }
 
 impl Contact {
-    fn new(scl: &Scl, public_uri: Option<&str>, door: &Path) -> Contact {
-        let address = scl.address(door);
+    fn new(scl: &Scl, public_uri: Option<&str>, endpoint: &Path) -> Contact {
+        let address = scl.address(endpoint);
         let configured = public_uri.map(|uri| uri.trim_end_matches('/').to_owned());
         let origin = configured.or_else(|| Some(format!("http://{}", scl.authorities.first()?)));
         let uri = origin.map(|origin| format!("{origin}{address}"));
-        // A member may be a group with members in other SCLs.
+        // Local members also get the absolute URI if it resolves to this SCL, because a member may itself be a group
+        // with members in other SCLs.
         let is_ours = |uri: &&String| scl.local_path(uri).is_some();
         Contact { here: uri.as_ref().filter(is_ours).unwrap_or(&address).clone(), elsewhere: uri }
     }
@@ -61,7 +62,7 @@ impl Aggregation {
     }
 }
 
-impl Desk {
+impl RequestRouter {
     /// Prepares aggregations before the request goes to the members.
     ///
     /// # Errors
@@ -127,22 +128,23 @@ impl Desk {
             Ok(Ok(refused)) => return Err(refused),
             Ok(Err(error)) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::debug!(%group, error, "an aggregation was not begun");
+                tracing::debug!(%group, error, "failed to start an aggregation");
                 return Err(unavailable());
             }
             Err(_) => return Err(unavailable()),
         }
         let Some(scl) = self.scl() else { return Err(unavailable()) };
-        let contact = Contact::new(&scl, self.inner.config.public_uri.as_deref(), &aggregation::door(&path));
+        let contact =
+            Contact::new(&scl, self.inner.config.public_uri.as_deref(), &aggregation::endpoint(&path));
         Ok(Aggregation::Begun { path, contact })
     }
 
-    /// Applies an update of the members' subscriptions to their aggregations. Members themselves refuse entities
-    /// without permission and invalid values.
+    /// Applies an update of the members' subscriptions to their aggregations. The members themselves reject
+    /// unauthorized entities and invalid values.
     ///
     /// # Errors
-    /// The response of an aggregation that could not be changed now: its settings would differ from those of the
-    /// members' subscriptions.
+    /// The response of an aggregation that is temporarily unable to apply the update. Continuing would make its
+    /// settings differ from the members' subscriptions.
     async fn update_aggregations(
         &self,
         aggregations: &[Path],
@@ -154,11 +156,11 @@ impl Desk {
         for path in aggregations {
             let update = RequestPrimitive { group_request: None, ..request.clone() };
             let part = group::part_id(id, path, "the aggregation");
-            let answer = self.call_as(&scl.address(path), part, update, deadline).await;
-            if is_failure(&answer) {
-                return Err(answer);
+            let response = self.call_as(&scl.address(path), part, update, deadline).await;
+            if is_failure(&response) {
+                return Err(response);
             }
-            changed |= answer.status == StatusCode::Ok;
+            changed |= response.status == StatusCode::Ok;
         }
         if changed {
             validate::for_members(request, None);
@@ -166,11 +168,11 @@ impl Desk {
         Ok(())
     }
 
-    /// Ends aggregations without members: no subscription was created, or all are deleted.
+    /// Deletes aggregations that have no member subscriptions, because none was created or all were deleted.
     pub(super) async fn settle(
         &self,
         aggregation: &Aggregation,
-        answers: &[ResponsePrimitive],
+        responses: &[ResponsePrimitive],
         shard: &ShardHandle,
         deadline: Instant,
     ) {
@@ -179,13 +181,15 @@ impl Desk {
         };
         let is_gone = |answer: &ResponsePrimitive| succeeded(answer) || answer.status == StatusCode::NotFound;
         let ended = match aggregation {
-            // A member that did not answer in time may have the subscription.
+            // A member that timed out may still have created the subscription.
             Aggregation::Begun { path, .. }
-                if !answers.iter().any(|answer| succeeded(answer) || is_unknown(answer)) =>
+                if !responses.iter().any(|answer| succeeded(answer) || is_unknown(answer)) =>
             {
                 std::slice::from_ref(path)
             }
-            Aggregation::Ending(paths) if answers.iter().any(succeeded) && answers.iter().all(is_gone) => {
+            Aggregation::Ending(paths)
+                if responses.iter().any(succeeded) && responses.iter().all(is_gone) =>
+            {
                 paths
             }
             _ => &[],
@@ -194,22 +198,23 @@ impl Desk {
             let end = Operation::EndSubscription { path: path.clone(), final_status: None };
             let ended = tokio::time::timeout_at(deadline.into(), shard.operate(end)).await;
             if !matches!(ended, Ok(Ok(_))) {
-                tracing::warn!(aggregation = %path, "an aggregation that nobody notifies stays until its expirationTime");
+                tracing::warn!(aggregation = %path, "failed to delete an unused aggregation; it remains until its expirationTime");
             }
         }
     }
 }
 
-fn is_unknown(answer: &ResponsePrimitive) -> bool {
-    matches!(answer.status, StatusCode::RequestTimeout | StatusCode::GatewayTimeout)
+fn is_unknown(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::RequestTimeout | StatusCode::GatewayTimeout)
 }
 
 /// Returns true if the same request may succeed later.
-fn is_failure(answer: &ResponsePrimitive) -> bool {
+fn is_failure(response: &ResponsePrimitive) -> bool {
     let failures = [StatusCode::InternalServerError, StatusCode::BadGateway, StatusCode::ServiceUnavailable];
-    is_unknown(answer) || failures.contains(&answer.status)
+    is_unknown(response) || failures.contains(&response.status)
 }
 
 fn unavailable() -> ResponsePrimitive {
-    Refusal::new(StatusCode::ServiceUnavailable, "the aggregation cannot be written now").into()
+    Refusal::new(StatusCode::ServiceUnavailable, "the aggregation is temporarily unavailable; retry later")
+        .into()
 }

@@ -1,7 +1,7 @@
-//! Questions to all shards: how this node asks them, and how it answers for the shards that it leads
+//! Queries to all shards: how this node sends them, and how it responds for the shards that it leads
 //! (docs/decisions/0081-nodes-answer-for-their-sleeping-shards.md).
 
-use super::{Desk, Kind, ResponsibleShard, internal::routed, pending};
+use super::{Kind, RequestRouter, ResponsibleShard, internal::routed, pending};
 use crate::{
     directory::View,
     subtree::{ShardError, ShardHandle},
@@ -24,18 +24,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Maximum number of members in one shard's answer.
+/// Maximum number of members in one shard's response.
 pub(super) const MEMBERS_MAX: usize = 1_000;
-/// Maximum number of addresses in one shard's answer; one step may find as many beyond it.
+/// Maximum number of addresses in one shard's response. The last search step may exceed the limit by as many again.
 const DISCOVERED_MAX: usize = 1_000;
-/// Time after which a node's answer to a discovery is sent as it is; a node that is silent for a second counts as frozen.
+/// Time after which a node sends a partial discovery response, because a node that is unresponsive for a second counts
+/// as frozen.
 const DISCOVERY_TIME_MAX: Duration = Duration::from_millis(200);
-/// Time after which every node has received a change of the map.
-const HEARD_WITHIN: Duration = Duration::from_millis(300);
+/// Time within which every node receives a shard map change.
+const MAP_PROPAGATION_TIMEOUT: Duration = Duration::from_millis(300);
 
-impl Desk {
-    /// Sends a query to every shard, and repeats it if a shard was split meanwhile, because a part of its content would
-    /// be missing.
+impl RequestRouter {
+    /// Sends a query to every shard. Retries if a shard was split in the meantime, because the result would be
+    /// incomplete.
     pub(super) async fn of_all<T, A>(&self, ask: impl Fn(Vec<Extent>) -> A) -> Result<T, RequestError>
     where
         A: Future<Output = Result<T, RequestError>>,
@@ -43,18 +44,19 @@ impl Desk {
         let mut views = self.inner.views.clone();
         loop {
             let shards = extents(&views.borrow_and_update());
-            let answer = ask(shards.clone()).await;
-            if answer.is_err() {
+            let response = ask(shards.clone()).await;
+            if response.is_err() {
                 // The queried shard may have learned of the split before this node.
-                let _ = tokio::time::timeout(HEARD_WITHIN, views.changed()).await;
+                let _ = tokio::time::timeout(MAP_PROPAGATION_TIMEOUT, views.changed()).await;
             }
             if extents(&views.borrow()) == shards {
-                return answer;
+                return response;
             }
         }
     }
 
-    /// Like [`Client::ask_shards`](banyan_client::Client::ask_shards); the shards that this node leads need no message.
+    /// Like [`Client::ask_shards`](banyan_client::Client::ask_shards), but queries the shards that this node leads
+    /// locally.
     pub(super) async fn ask_shards(
         &self,
         question: &internal::Kind,
@@ -71,20 +73,20 @@ impl Desk {
         let nodes_max = self.inner.config.gather_max;
         let ask = |places| self.inner.client.ask_shards(question, places, nodes_max, deadline.into());
         let own_answers = self.answer_shards(question, own_places.iter().map(Into::into).collect(), deadline);
-        let (answers, own_answers) = join(ask(other_places), own_answers).await;
-        let mut answers = answers?;
+        let (responses, own_answers) = join(ask(other_places), own_answers).await;
+        let mut responses = responses?;
         let mut failures = Vec::new();
         for (place, answer) in own_places.into_iter().zip(own_answers) {
             match answer {
-                What::Members(_) | What::Discovered(_) => answers.push((place.shard, answer)),
+                What::Members(_) | What::Discovered(_) => responses.push((place.shard, answer)),
                 _ => failures.push(place),
             }
         }
-        answers.extend(ask(failures).await?);
-        Ok(answers)
+        responses.extend(ask(failures).await?);
+        Ok(responses)
     }
 
-    /// Answers another process for the shards that this node leads.
+    /// Responds to another process's query for the shards that this node leads.
     pub(super) fn answer_node_question(
         &self,
         question: v1::NodeQuestion,
@@ -93,20 +95,20 @@ impl Desk {
     ) {
         let v1::NodeQuestion { question, shards } = question;
         let Some(question) = question.and_then(|question| question.kind) else {
-            return answer(What::Refused("unknown question".to_owned()));
+            return answer(What::Refused("unknown query type".to_owned()));
         };
         let Some(ticket) = self.register(SubtreeRoot::SclBase.slot(), deadline, Kind::Read, answer) else {
             return;
         };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            let answers = desk.answer_shards(&question, shards, deadline).await;
-            let answers = answers.into_iter().map(|what| v1::Answer { correlation: 0, what: Some(what) });
-            ticket.answer(What::ShardAnswers(v1::ShardAnswers { answers: answers.collect() }));
+            let responses = router.answer_shards(&question, shards, deadline).await;
+            let responses = responses.into_iter().map(|what| v1::Answer { correlation: 0, what: Some(what) });
+            ticket.answer(What::ShardAnswers(v1::ShardAnswers { answers: responses.collect() }));
         });
     }
 
-    /// Returns the answers in the order of the shards: all of them, or for a discovery at least the first.
+    /// Returns the responses in shard order: all of them, or for a discovery at least the first.
     async fn answer_shards(
         &self,
         question: &internal::Kind,
@@ -122,19 +124,19 @@ impl Desk {
             let shard = shard.and_then(|_| confirmations.next());
             async move {
                 let shard = shard.unwrap_or(Err(ShardError::NotLeader { leader: None }));
-                let answer = async { self.answer_shard(&shard?, question, place, deadline).await };
-                answer.await.unwrap_or_else(|error| responsible.encode(Err(error)))
+                let response = async { self.answer_shard(&shard?, question, place, deadline).await };
+                response.await.unwrap_or_else(|error| responsible.encode(Err(error)))
             }
         });
         let reads: Vec<_> = reads.collect();
         let mut reads = stream::iter(reads).buffered(self.inner.config.gather_per_node_max);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut uris = 0;
-        while let Some(answer) = reads.next().await {
-            if let What::Discovered(matches) = &answer {
+        while let Some(response) = reads.next().await {
+            if let What::Discovered(matches) = &response {
                 uris += matches.uris.len();
             }
-            answers.push(answer);
+            responses.push(response);
             if let internal::Kind::Discover(discover) = question
                 && (uris >= discover.limit as usize || start.elapsed() > DISCOVERY_TIME_MAX)
             {
@@ -142,7 +144,7 @@ impl Desk {
             }
             tokio::task::consume_budget().await;
         }
-        answers
+        responses
     }
 
     /// Returns this node's replica of a shard, if its map has the shard with the same last slot.
@@ -163,21 +165,21 @@ impl Desk {
         place: v1::ShardPlace,
         deadline: Instant,
     ) -> Result<What, ShardError> {
-        let answer = match question {
+        let response = match question {
             internal::Kind::Discover(discover) => {
                 discover_in(shard, v1::Discover { from: place.from, ..discover.clone() }, deadline).await?
             }
             question => self.read_shard(shard, question)?,
         };
-        // Checked after the read: a read that precedes the loss of slots includes all of them.
+        // Checked after the read: if the shard still owns all these slots, no split has removed any from the result.
         if shard.reaches(Slot(place.last_slot)) {
-            Ok(answer)
+            Ok(response)
         } else {
             Err(ShardError::NotLeader { leader: None })
         }
     }
 
-    /// Answers the questions to a whole shard that need no waiting.
+    /// Executes the whole-shard queries that never wait.
     pub(super) fn read_shard(
         &self,
         shard: &ShardHandle,
@@ -199,12 +201,12 @@ impl Desk {
             ))),
             internal::Kind::Linked(link) => Ok(scls(shard.linked(link, MEMBERS_MAX)?)),
             internal::Kind::Overlapping(link) => Ok(scls(shard.overlapping(link, MEMBERS_MAX)?)),
-            _ => Ok(What::Refused("not a question to all shards".to_owned())),
+            _ => Ok(What::Refused("this query type cannot be sent to all shards".to_owned())),
         }
     }
 }
 
-/// Answers a discovery in one shard.
+/// Executes a discovery in one shard.
 pub(super) async fn discover_in(
     shard: &ShardHandle,
     question: v1::Discover,
@@ -219,9 +221,12 @@ pub(super) async fn discover_in(
     Ok(What::Discovered(convert::discovered_to_wire(uris, next.as_ref())))
 }
 
-/// Returns the error for a shard's answer that does not fit the question.
-pub(super) fn unexpected_answer() -> RequestError {
-    RequestError::Answer(ConversionError::Unknown { what: "answer", value: "not asked for".to_owned() })
+/// Returns the error for a shard response that does not match the query.
+pub(super) fn unexpected_response() -> RequestError {
+    RequestError::Answer(ConversionError::Unknown {
+        what: "response",
+        value: "does not match the query".to_owned(),
+    })
 }
 
 fn scls(references: Vec<NamedReference>) -> What {

@@ -1,20 +1,20 @@
 //! membersContent: a request to a group becomes a request to each of its members, and their responses become one
 //! response (docs/standard/procedures.md 9.2).
 //!
-//! The group's leader authorises the request, reads the members and sends each of them the issuer's request, with the
-//! same method, body, criteria and requestingEntity; the host of a member authorises again. None of this is in the
-//! group's log. The leader may change in between, so correctness must not depend on state here: each member's part has
-//! an id derived from that of the whole request (`group::part_id`), and the member's own shard knows whether it has
-//! carried it out.
+//! The group's leader authorizes the request, reads the members and sends each of them the issuer's request, with the
+//! same method, body, criteria and requestingEntity. Each member's host authorizes it again. None of this is in the
+//! group's log. The leader may change midway, so correctness must not depend on state here: each subrequest has an id
+//! derived from the id of the whole request (`group::part_id`), and the member's own shard deduplicates by that id.
 //!
-//! Invariants: there is one response, before the deadline, whatever the members do; a group is expanded once for each
-//! groupRequestIdentifier; limits apply to the fan-outs of a node, the members addressed at once (by one fan-out and by
-//! all), and the octets of a response.
+//! Invariants: there is one response, before the deadline, whatever the members do; a group is expanded once per
+//! groupRequestIdentifier; limits apply to the fan-outs on a node, concurrent subrequests (per fan-out and in total),
+//! and the size of a response.
 
 pub(super) mod delayed;
 
 use super::{
-    Desk, OpenRequest, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart, response_of,
+    OpenRequest, RequestRouter, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart,
+    response_of,
 };
 use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
@@ -29,14 +29,14 @@ use std::time::{Duration, Instant};
 
 /// Name of the aggregated response.
 const RESPONSES: &str = "MembersContentResponses";
-/// Time reserved for combining the responses: a tenth of the remaining time, at most this.
+/// Maximum time reserved for combining the responses; the margin is otherwise a tenth of the remaining time.
 const MARGIN_MAX: Duration = Duration::from_millis(250);
 /// Maximum length of a groupRequestIdentifier.
 const IDENTIFIER_MAX: usize = 128;
 
 /// A fan-out in progress.
 struct FanOut<'a> {
-    desk: &'a Desk,
+    router: &'a RequestRouter,
     group: &'a Path,
     members: &'a [String],
     part: MemberRequest<'a>,
@@ -54,15 +54,15 @@ struct MemberRequest<'a> {
     format: Format,
 }
 
-impl Desk {
-    /// Carries out a request that may be addressed to the members of a group. If the tree shows that it is not, it is
-    /// handled like any other.
+impl RequestRouter {
+    /// Executes a request that may be addressed to a group's members. If the tree shows that it is not, the request is
+    /// handled normally.
     pub(super) fn fan_out(&self, mut open: OpenRequest) {
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let mutating = open.request.method != Method::Retrieve && open.id.session != 0;
-            // A repetition while the first request is in progress, or after its response was lost.
-            let running = match mutating.then(|| desk.inner.fan_outs.begin(open.id)) {
+            // A retry may arrive while the first request is in progress, or after its response was lost.
+            let running = match mutating.then(|| router.inner.fan_outs.begin(open.id)) {
                 Some(FanOutStart::Again(answer)) => {
                     if let Some(answer) = answer.wait().await {
                         open.ticket.answer(What::Response(answer));
@@ -81,9 +81,9 @@ impl Desk {
             let (Target::MembersContent { group, suffix }, Some(resource)) = (admission.target, resource)
             else {
                 drop(running);
-                return desk.carry_out_alone(open);
+                return router.execute_without_fan_out(open);
             };
-            let answer = desk.expand(&group, &resource.representation, &suffix, &mut open).await;
+            let answer = router.expand(&group, &resource.representation, &suffix, &mut open).await;
             let bytes = convert::response_to_bytes(&answer);
             if let Some(running) = running {
                 running.end(bytes.clone());
@@ -103,12 +103,14 @@ impl Desk {
             return refusal.into();
         }
         if open.request.readings_query().is_some() {
-            let info = "readings: are read from one container at a time";
+            let info = "readings: cannot be queried through a group; query each container";
             return Refusal::new(StatusCode::NotImplemented, info).into();
         }
         let identifier = match open.request.group_request.take() {
             Some(identifier) if identifier.is_empty() || identifier.len() > IDENTIFIER_MAX => {
-                return Refusal::attribute("groupRequestIdentifier", "is empty or too long").into();
+                let length = identifier.len();
+                let why = format_args!("must be 1 to {IDENTIFIER_MAX} bytes long, but has {length}");
+                return Refusal::attribute("groupRequestIdentifier", why).into();
             }
             Some(identifier) => identifier,
             None => format!("{:032x}", rand::random::<u128>()),
@@ -129,7 +131,7 @@ impl Desk {
         let has_names = request.onem2m.as_ref().is_some_and(|onem2m| !onem2m.names.is_empty());
         let deletes = request.method == Method::Delete && suffix.is_empty() && !has_names;
         let fan_out = FanOut {
-            desk: self,
+            router: self,
             group,
             members: group::members(representation),
             part: MemberRequest::new(request, suffix),
@@ -137,23 +139,23 @@ impl Desk {
             id,
             deadline: deadline - (time_left / 10).min(MARGIN_MAX),
         };
-        let answers = fan_out.ask_all().await;
-        self.settle(&fan_out.aggregation, &answers, shard, deadline).await;
+        let responses = fan_out.ask_all().await;
+        self.settle(&fan_out.aggregation, &responses, shard, deadline).await;
         if deletes {
             let members_gone: Vec<String> = fan_out
                 .members
                 .iter()
-                .zip(&answers)
+                .zip(&responses)
                 .filter(|(_, answer)| answer.status == StatusCode::Ok)
                 .map(|(member, _)| member.clone())
                 .collect();
             self.remove(group, members_gone, shard, deadline).await;
         }
-        fan_out.aggregate(answers)
+        fan_out.aggregate(responses)
     }
 
-    /// Removes members from the group that were deleted through it. If that fails, the group lists addresses without a
-    /// resource, as it may at any time.
+    /// Removes members that were deleted through the group from its member list. If that fails, the group lists
+    /// dangling addresses, which is always allowed.
     async fn remove(&self, group: &Path, members: Vec<String>, shard: &ShardHandle, deadline: Instant) {
         if members.is_empty() {
             return;
@@ -162,9 +164,9 @@ impl Desk {
         let result = tokio::time::timeout_at(deadline.into(), shard.operate(operation)).await;
         if let Ok(Err(error)) = result {
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(%group, error, "members that were deleted stay listed");
+            tracing::warn!(%group, error, "failed to remove deleted members from the group");
         } else if result.is_err() {
-            tracing::warn!(%group, "members that were deleted stay listed: no time was left");
+            tracing::warn!(%group, "timed out removing deleted members from the group");
         }
     }
 }
@@ -172,50 +174,53 @@ impl Desk {
 impl FanOut<'_> {
     /// Sends all requests and returns the responses in the order of the members.
     async fn ask_all(&self) -> Vec<ResponsePrimitive> {
-        let concurrency = self.desk.inner.config.fan_out_concurrency.max(1);
-        let mut answers: Vec<(usize, ResponsePrimitive)> = stream::iter(0..self.members.len())
+        let concurrency = self.router.inner.config.fan_out_concurrency.max(1);
+        let mut responses: Vec<(usize, ResponsePrimitive)> = stream::iter(0..self.members.len())
             .map(|at| async move { (at, self.ask(&self.members[at]).await) })
             .buffer_unordered(concurrency)
             .collect()
             .await;
-        answers.sort_by_key(|(at, _)| *at);
-        answers.into_iter().map(|(_, answer)| answer).collect()
+        responses.sort_by_key(|(at, _)| *at);
+        responses.into_iter().map(|(_, answer)| answer).collect()
     }
 
     async fn ask(&self, member: &str) -> ResponsePrimitive {
         let uri = self.part.uri(member);
-        if self.part.request.onem2m.is_some() && self.desk.local(&uri).is_none() {
-            return Refusal::new(StatusCode::NotImplemented, "oneM2M does not reach members at other SCLs")
-                .into();
+        if self.part.request.onem2m.is_some() && self.router.local(&uri).is_none() {
+            return Refusal::new(
+                StatusCode::NotImplemented,
+                "a oneM2M request cannot be sent to members on other SCLs",
+            )
+            .into();
         }
         let exchange = async {
-            // Requests that expand another group take no permit: they wait for others that need one, which could
-            // deadlock.
-            let expands = self.desk.local(&uri).is_some_and(|path| group::leads_to_members(&path));
-            let _room = if expands { None } else { self.desk.inner.fan_out_permits.acquire().await.ok() };
+            // Requests that expand another group acquire no permit: they wait for subrequests that need one, which
+            // could deadlock.
+            let expands = self.router.local(&uri).is_some_and(|path| group::leads_to_members(&path));
+            let _room = if expands { None } else { self.router.inner.fan_out_permits.acquire().await.ok() };
             let id = group::part_id(self.id, self.group, member);
             let mut request = self.part.request.clone();
-            self.aggregation.for_member(&mut request, &self.desk.reach(&uri));
-            self.desk.call_as(&uri, id, request, self.deadline).await
+            self.aggregation.for_member(&mut request, &self.router.reach(&uri));
+            self.router.call_as(&uri, id, request, self.deadline).await
         };
         match tokio::time::timeout_at(self.deadline.into(), exchange).await {
             Ok(answer) => answer,
             Err(_) => {
-                let status = match self.desk.reach(&uri) {
+                let status = match self.router.reach(&uri) {
                     Location::Here(_) => StatusCode::RequestTimeout,
                     Location::Elsewhere => StatusCode::GatewayTimeout,
                 };
-                Refusal::new(status, "the member did not answer in time").into()
+                Refusal::new(status, "the member did not respond in time").into()
             }
         }
     }
 
-    fn aggregate(&self, answers: Vec<ResponsePrimitive>) -> ResponsePrimitive {
-        let mut room = self.desk.inner.config.fan_out_bytes_max;
+    fn aggregate(&self, responses: Vec<ResponsePrimitive>) -> ResponsePrimitive {
+        let mut room = self.router.inner.config.fan_out_bytes_max;
         let statuses = self
             .members
             .iter()
-            .zip(answers)
+            .zip(responses)
             .map(|(member, answer)| {
                 let status = self.part.status(member, answer, &mut room);
                 ("status", Value::Struct(status))
@@ -241,29 +246,30 @@ impl<'a> MemberRequest<'a> {
         format!("{}{}", member.trim_end_matches('/'), self.suffix)
     }
 
-    /// Returns one member's part of the response. If there is no space left, the content of a RETRIEVE is refused, and
-    /// a write only reports its status.
-    fn status(&self, member: &str, mut answer: ResponsePrimitive, room: &mut usize) -> Struct {
-        let mut document = self.document(&answer);
+    /// Returns one member's entry in the response. If the size limit is reached, a RETRIEVE reports an error instead of
+    /// the content, and a write reports only its status.
+    fn status(&self, member: &str, mut response: ResponsePrimitive, room: &mut usize) -> Struct {
+        let mut document = self.document(&response);
         if document.as_ref().is_some_and(|(_, bytes)| bytes.len() > *room) {
             document = None;
             if self.request.method == Method::Retrieve {
-                let info = "the answers of the members before this one fill the aggregated answer";
-                answer = Refusal::new(StatusCode::Forbidden, info).into();
+                let info = "the aggregated response reached its size limit (request.fan_out_bytes_max)";
+                response = Refusal::new(StatusCode::Forbidden, info).into();
             }
         }
         let text = |text: &str| Value::Text(text.to_owned());
-        let name = match answer.status {
-            // A free string here, unlike in notify (docs/standard/sources.md D-2).
+        let name = match response.status {
+            // The status of a member's entry is a free-form string, unlike the status in `notify`
+            // (docs/standard/sources.md D-2).
             StatusCode::Created => "STATUS_CREATED",
             status => status_name(status),
         };
         let mut fields = vec![("id", text(member)), ("statusCode", text(name))];
-        let format = (!matches!(answer.body, Body::Raw { .. })).then_some(self.format);
-        fields.extend(answer.etag.map(|etag| ("eTag", Value::Text(entity_tag(&etag, format)))));
-        let resource = answer.resource_uri.unwrap_or_else(|| self.uri(member));
+        let format = (!matches!(response.body, Body::Raw { .. })).then_some(self.format);
+        fields.extend(response.etag.map(|etag| ("eTag", Value::Text(entity_tag(&etag, format)))));
+        let resource = response.resource_uri.unwrap_or_else(|| self.uri(member));
         fields.push(("resourceURI", Value::Text(resource)));
-        fields.extend(answer.last_modified.map(|at| ("lastModifiedTime", Value::Datetime(at))));
+        fields.extend(response.last_modified.map(|at| ("lastModifiedTime", Value::Datetime(at))));
         if let Some((content_type, bytes)) = document {
             *room -= bytes.len();
             fields.push(("resultBody", Value::Binary { content_type: Some(content_type), bytes }));
@@ -272,27 +278,27 @@ impl<'a> MemberRequest<'a> {
     }
 
     /// Returns the member's response as it would have been sent over HTTP.
-    fn document(&self, answer: &ResponsePrimitive) -> Option<(String, Bytes)> {
+    fn document(&self, response: &ResponsePrimitive) -> Option<(String, Bytes)> {
         if self.request.onem2m.is_some() {
-            // The edge writes it, in the words of oneM2M.
-            return Some(("application/x-protobuf".to_owned(), convert::response_to_bytes(answer)));
+            // The edge converts the response to its oneM2M representation.
+            return Some(("application/x-protobuf".to_owned(), convert::response_to_bytes(response)));
         }
-        if let Body::Raw { content_type, bytes } = &answer.body {
+        if let Body::Raw { content_type, bytes } = &response.body {
             return Some((content_type.clone(), bytes.clone()));
         }
         let ours = self.format.media_type().to_owned();
-        if let Some(bytes) = encode_body(self.format, &answer.body) {
+        if let Some(bytes) = encode_body(self.format, &response.body) {
             return Some((ours, bytes));
         }
-        match answer.status {
+        match response.status {
             StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::NotModified => None,
-            status => Some((ours, error_info(self.format, status, &answer.info))),
+            status => Some((ours, error_info(self.format, status, &response.info))),
         }
     }
 }
 
-/// Names a child of a root collection that has no name. The name determines the responsible shard, so it must be the
-/// same when the part is repeated.
+/// Names an unnamed child of a root collection. The name determines the responsible shard, so it must be the same when
+/// the subrequest is retried.
 fn name_child(request: &mut RequestPrimitive, id: RequestId, group: &Path) {
     if request.method != Method::Create {
         return;

@@ -1,9 +1,10 @@
 //! Listing of a root collection, whose members are spread over all shards.
 //!
-//! A page queries each shard for its next members after the same name, and ends where the first of these shares ends.
-//! So only one page is in memory, not the collection, and leaders may change between two pages.
+//! For each page, every shard is asked for a batch of its members that follow the previous page in name order, and the
+//! page ends where the first of these batches ends. Only one page is in memory at a time, and leaders may change
+//! between pages.
 
-use super::{Desk, all_shards::unexpected_answer};
+use super::{RequestRouter, all_shards::unexpected_response};
 use banyan_client::RequestError;
 use banyan_model::{
     Body, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value,
@@ -21,7 +22,7 @@ use std::time::Instant;
 /// Minimum number of members requested from a shard, to limit the number of queries.
 const SHARE_MIN: usize = 16;
 
-impl Desk {
+impl RequestRouter {
     /// Completes the response of sclBase's own shard with the members of all shards.
     pub(super) async fn with_members(
         &self,
@@ -48,7 +49,7 @@ impl Desk {
             Listing::Whole => self.all_members(collection, members_max, deadline).await,
             Listing::First => self.page_of_members(collection, None, None, deadline).await,
             Listing::From(ListPlace { list, after }) => {
-                // The lists after the first are those of announcements, which are mostly empty here.
+                // The lists after the first contain announced resources and are usually empty here.
                 let later_list = lists.iter().find(|(name, _)| name == list && after.is_none());
                 let member_type = later_list.map(|(_, member_type)| *member_type);
                 self.page_of_members(collection, after.as_deref(), member_type, deadline).await
@@ -67,7 +68,7 @@ impl Desk {
         response
     }
 
-    /// Returns all members, or fails if there are more than `most`.
+    /// Returns all members, or stops with `more` set if there are more than `members_max`.
     async fn all_members(
         &self,
         collection: &str,
@@ -107,10 +108,10 @@ impl Desk {
                 r#type: member_type.map(|member_type| member_type.name().to_owned()),
             });
             let places = shards.into_iter().map(Into::into).collect();
-            let answers = self.ask_shards(&question, places, deadline).await?;
-            let parts = answers.into_iter().map(|(_, answer)| match answer {
+            let responses = self.ask_shards(&question, places, deadline).await?;
+            let parts = responses.into_iter().map(|(_, answer)| match answer {
                 What::Members(members) => Ok(convert::members(members)?),
-                _ => Err(unexpected_answer()),
+                _ => Err(unexpected_response()),
             });
             Ok(members::joined(parts.collect::<Result<_, _>>()?, share))
         };

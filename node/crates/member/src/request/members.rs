@@ -1,11 +1,11 @@
 //! Checks the members of a group before the group is written (docs/standard/procedures.md 9.1).
 //!
-//! Only the shard of a member, or another SCL, knows whether the member exists and its type. They are queried here,
-//! after the issuer was authorised, so that strangers learn nothing and the subtree's actor does not wait. The results
-//! go into the log together with the write. A member may disappear at any time afterwards: a group guarantees only the
-//! state at the time of writing.
+//! Only a member's shard, or another SCL, knows whether the member exists and what its type is. The queries run here,
+//! so that the subtree's actor does not wait, and after the issuer is authorized, so that unauthorized clients learn
+//! nothing. The results go into the log together with the write. A member may disappear at any time afterward: a group
+//! guarantees only the state at the time of writing.
 
-use super::{Desk, OpenRequest, call::Location, response_of};
+use super::{OpenRequest, RequestRouter, call::Location, response_of};
 use crate::subtree::Write;
 use banyan_codec::status_name;
 use banyan_model::{
@@ -19,7 +19,7 @@ use banyan_proto::convert;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::time::{Duration, Instant};
 
-/// Time reserved for writing the group: a quarter of the remaining time, at most this.
+/// Maximum time reserved for writing the group; the margin is otherwise a quarter of the remaining time.
 const MARGIN_MAX: Duration = Duration::from_secs(1);
 
 /// Returns true if a write sets the members of a group.
@@ -39,11 +39,11 @@ pub(super) fn names_members(request: &RequestPrimitive) -> bool {
     }
 }
 
-/// The group as the request wants it.
+/// The group as the request specifies it.
 struct RequestedGroup<'a> {
     /// Number of existing members in addition to `members`.
     besides: usize,
-    /// Path of the group; `None` if it gets its name when it is written.
+    /// Path of the group; `None` if its name is generated when it is written.
     path: Option<Path>,
     members: &'a [String],
     member_type: &'a str,
@@ -51,17 +51,17 @@ struct RequestedGroup<'a> {
     max: Option<i64>,
 }
 
-impl Desk {
+impl RequestRouter {
     /// Checks the members and writes the group.
     pub(super) fn write_group(&self, open: OpenRequest) {
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let verified = match open.shard.knows(open.id) {
                 Ok(true) => None,
                 Ok(false) => match open.shard.admit(&open.request, open.deadline).await {
                     Ok(Ok((admission, stored))) => {
-                        match desk.verify(&open.request, &admission, stored.as_ref(), open.deadline).await {
-                            Ok(Some(Consistency::Abandon(member))) => return desk.abandon(open, member),
+                        match router.verify(&open.request, &admission, stored.as_ref(), open.deadline).await {
+                            Ok(Some(Consistency::Abandon(member))) => return router.abandon(open, member),
                             Ok(Some(Consistency::Keep(verified))) => Some(verified),
                             Ok(None) => None,
                             Err(refused) => return open.ticket.answer(response_of(&refused)),
@@ -80,12 +80,12 @@ impl Desk {
     /// reason.
     fn abandon(&self, open: OpenRequest, member: String) {
         let OpenRequest { subtree, request, id, shard, responsible, deadline, ticket } = open;
-        let why = format_args!("{member} does not exist or is of another type: the group is abandoned");
+        let why = format_args!("{member} does not exist or has the wrong type; the group is abandoned");
         let refusal = Refusal::attribute("members", why);
         let Some(scl) = self.scl().filter(|_| exists(&request)) else {
             return ticket.answer(response_of(&refusal.into()));
         };
-        // The deletion needs no further right: the issuer accepted it by choosing this strategy.
+        // The deletion needs no further permission: the issuer accepted it by choosing this strategy.
         let group = match request.body {
             Body::Attribute { .. } => request.target.parent().unwrap_or_default(),
             _ => request.target,
@@ -105,7 +105,7 @@ impl Desk {
         shard.write(Write { subtree, request, id, verified: None, deadline, answer });
     }
 
-    /// Checks the members in a request. `None` if there is nothing to check; the validation reports invalid values.
+    /// Checks the members in a request. Returns `None` if there is nothing to check; validation reports invalid values.
     async fn verify(
         &self,
         request: &RequestPrimitive,
@@ -120,18 +120,18 @@ impl Desk {
         group::check_count(count, membership.max)?;
         let members_max = self.inner.config.group_members_max;
         if count > members_max {
-            let info = format!("members: {count}, this SCL allows {members_max}");
+            let info = format!("members: has {count} entries, but this SCL allows at most {members_max}");
             return Err(Refusal::new(StatusCode::Forbidden, info).into());
         }
         let time_left = deadline.saturating_duration_since(Instant::now());
         let until = deadline - (time_left / 4).min(MARGIN_MAX);
         let group = membership.path.as_ref();
-        let desk = self;
+        let router = self;
         let checked_members = &members;
         let entity = &request.requesting_entity;
         let mut facts: Vec<(usize, MemberCheck)> = stream::iter(0..members.len())
             .map(|at| async move {
-                desk.fact(&checked_members[at], entity, group, until).await.map(|fact| (at, fact))
+                router.fact(&checked_members[at], entity, group, until).await.map(|fact| (at, fact))
             })
             .buffer_unordered(self.inner.config.fan_out_concurrency.max(1))
             .try_collect()
@@ -141,8 +141,8 @@ impl Desk {
         Ok(Some(group::consistency(membership.member_type, membership.strategy, members, &facts)))
     }
 
-    /// Returns what is known about a member's address. The outer error means that a shard of this SCL cannot answer
-    /// now, so the request fails.
+    /// Looks up a member's address. An error means that a shard of this SCL is unavailable or that the member contains
+    /// this group, so the request fails.
     async fn fact(
         &self,
         member: &str,
@@ -152,7 +152,7 @@ impl Desk {
     ) -> Result<MemberCheck, ResponsePrimitive> {
         let path = match self.reach(member) {
             Location::Here(path) => path,
-            Location::Elsewhere => return Ok(self.fact_elsewhere(member, entity, until).await),
+            Location::Elsewhere => return Ok(self.check_remote_member(member, entity, until).await),
         };
         let (holder, of) = holder(&path);
         let resource = self.stored(&holder, until).await?;
@@ -160,13 +160,13 @@ impl Desk {
             return Ok(MemberCheck::Unknown);
         }
         let Some(resource) = resource else { return Ok(MemberCheck::Missing) };
-        // Two groups that contain each other would be expanded forever, if it were not for the identifier.
+        // Without the groupRequestIdentifier, two groups that contain each other would be expanded forever.
         let scl = self.scl().ok_or_else(starting)?;
         let is_group = |member: &String| {
             group.is_some_and(|group| scl.local_path(member).is_some_and(|path| path.is_below_or_at(group)))
         };
         if resource.resource_type == ResourceType::Group && group::members(&resource).iter().any(is_group) {
-            let why = format_args!("{member} has this group as its member");
+            let why = format_args!("{member} contains this group, which would create a cycle");
             return Err(Refusal::attribute("members", why).into());
         }
         Ok(match of {
@@ -176,8 +176,8 @@ impl Desk {
         })
     }
 
-    /// Returns true if an entity may see the resource at a path, or the collection that it would be in. For any other
-    /// path the entity receives the same answer whether or not a resource exists.
+    /// Returns true if an entity may see the resource at a path, or its parent collection. For any other path, the
+    /// entity receives the same response whether or not a resource exists.
     async fn may_know(
         &self,
         entity: &Entity,
@@ -214,18 +214,17 @@ impl Desk {
         if let Some(Ok(resource)) = self.inner.shards.owner(path).map(|shard| shard.resource(path)) {
             return Ok(resource.map(|resource| resource.representation));
         }
-        let answer = self.inner.client.access_right(path, until.into()).await;
-        answer.map_err(|error| error.response())
+        let response = self.inner.client.access_right(path, until.into()).await;
+        response.map_err(|error| error.response())
     }
 
-    /// Queries another SCL in the name of the group's issuer, which has rights there that this SCL may not have. The
-    /// other SCL also answers NOT_FOUND to entities without rights, so that does not prove that the resource is
-    /// missing.
-    async fn fact_elsewhere(&self, member: &str, entity: &Entity, until: Instant) -> MemberCheck {
+    /// Queries another SCL on behalf of the issuer, which may have permissions there that this SCL lacks. The other SCL
+    /// also returns NOT_FOUND to unauthorized entities, so that status does not show that the resource is missing.
+    async fn check_remote_member(&self, member: &str, entity: &Entity, until: Instant) -> MemberCheck {
         let request = RequestPrimitive::new(Method::Retrieve, Path::scl_base(), entity.clone());
         let answered = tokio::time::timeout_at(until.into(), self.call(member, request, until)).await;
-        let Ok(answer) = answered else { return MemberCheck::Unknown };
-        match (answer.status, answer.body) {
+        let Ok(response) = answered else { return MemberCheck::Unknown };
+        match (response.status, response.body) {
             (StatusCode::Ok, Body::Representation(found)) => MemberCheck::Is(found.resource_type),
             (StatusCode::Ok, _) => MemberCheck::Exists,
             // Unreachable or not permitted: the member is kept, and is contacted when the group is used.
@@ -234,8 +233,8 @@ impl Desk {
     }
 }
 
-/// Returns the resource that represents a path without a stored resource (at membersContent or below contentInstances),
-/// and the type that it must have.
+/// For a path at or below membersContent or contentInstances, which has no stored resource, returns the group or
+/// container above it and the type that this resource must have. Returns any other path unchanged.
 fn holder(path: &Path) -> (Path, Option<ResourceType>) {
     let collections =
         [(group::MEMBERS_CONTENT, ResourceType::Group), ("contentInstances", ResourceType::Container)];

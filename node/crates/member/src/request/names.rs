@@ -1,9 +1,11 @@
-//! Names of oneM2M below CSEBase: which resource has one, and the claim that comes before a create (docs/decisions/0080).
+//! oneM2M names below CSEBase: name lookup, and the name reservation (claim) that precedes a create
+//! (docs/decisions/0080).
 //!
-//! Invariant: no name is claimed for ever. The deletion of its holder frees it through the outbox, a refused create frees it at
-//! once, and if a leader dies in between, the next create of that name frees it after `claim::LAPSE_MS`.
+//! Invariant: no name stays reserved forever. Deleting its resource releases the name through the outbox, and a
+//! rejected create releases it immediately. If a leader fails in between, the next create of that name releases it
+//! after `claim::LAPSE_MS`.
 
-use super::{Desk, Kind, OpenRequest, RoutedRequest, response_of};
+use super::{Kind, OpenRequest, RequestRouter, RoutedRequest, response_of};
 use crate::{clock, subtree::Write};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive,
@@ -16,28 +18,28 @@ use banyan_proto::convert;
 use futures_util::future::join_all;
 use std::time::{Duration, Instant};
 
-/// Collections of CSEBase, in the order in which a name without a claim is looked for. Clients rely on it.
+/// Collections of CSEBase, in the order in which they are searched for an unreserved name. Clients rely on this order.
 const COLLECTIONS: [&str; 6] =
     ["applications", "containers", "groups", "accessRights", "scls", "subscriptions"];
-/// Pause before a name is asked for again that is about to be used or freed.
+/// Delay before rechecking a name that is about to be used or released.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The state of a name.
 enum Holder {
-    /// No resource has it.
+    /// No resource has the name.
     None,
-    /// A resource has it.
+    /// A resource has the name.
     Resource,
-    /// It is claimed for a resource that does not exist yet, or not any more.
+    /// The name is reserved for a resource that does not exist yet, or no longer exists.
     Absent { token: u64 },
 }
 
-impl Desk {
-    /// Answers which resource has a name; the leader of the name's place does. If none has it but it is claimed, the eTag of the
-    /// refusal is the claim's token.
+impl RequestRouter {
+    /// Looks up the resource that has a name; runs on the leader of the shard that stores the name's reservation. If
+    /// the name is reserved but no resource has it, the eTag of the error response is the reservation's token.
     pub(super) fn answer_name(&self, routed: RoutedRequest) {
         let Some(open) = self.open(routed, Kind::Read) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let name = open.request.target.name().unwrap_or_default();
             let claim = match open.shard.claim(name) {
@@ -47,9 +49,9 @@ impl Desk {
             let claimed = claim.iter().map(|claim| claim.holder.clone());
             let others = COLLECTIONS
                 .map(|collection| Path::scl_base().child(collection).child(address::id_of(collection, name)));
-            let mut holder = desk.first_named(name, claimed, open.deadline).await;
+            let mut holder = router.first_named(name, claimed, open.deadline).await;
             if matches!(holder, Ok(None)) {
-                holder = desk.first_named(name, others, open.deadline).await;
+                holder = router.first_named(name, others, open.deadline).await;
             }
             let response = match (holder, claim) {
                 (Err(failure), _) => failure,
@@ -89,10 +91,10 @@ impl Desk {
         Ok(None)
     }
 
-    /// Creates a child of CSEBase, after its issuer was authorised and its name was claimed.
+    /// Creates a child of CSEBase after authorizing the issuer and reserving the name.
     pub(super) fn create_named(&self, routed: RoutedRequest) {
         let Some(mut open) = self.open(routed, Kind::Write) else { return };
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
             let admission = match open.shard.knows(open.id) {
                 Ok(true) => return open.write(None),
@@ -109,12 +111,12 @@ impl Desk {
             let Body::Representation(child) = &mut open.request.body else { return open.write(None) };
             child.set(extra::CLAIM, Value::Long(token.cast_signed()));
             let name = address::name(&holder, child).to_owned();
-            let claim = match desk.refuse_second_registration(&holder, child, open.deadline).await {
-                Ok(()) => desk.claim(&name, &holder, token, open.deadline).await,
+            let claim = match router.reject_duplicate_registration(&holder, child, open.deadline).await {
+                Ok(()) => router.claim(&name, &holder, token, open.deadline).await,
                 Err(refusal) => Err(refusal),
             };
             match claim {
-                Ok(()) => desk.write_claimed(open, name, token),
+                Ok(()) => router.write_claimed(open, name, token),
                 // An earlier attempt of this request may have been applied meanwhile.
                 Err(refusal) => match open.shard.knows(open.id) {
                     Ok(true) => open.write(None),
@@ -125,7 +127,7 @@ impl Desk {
         });
     }
 
-    async fn refuse_second_registration(
+    async fn reject_duplicate_registration(
         &self,
         holder: &Path,
         child: &Representation,
@@ -133,12 +135,13 @@ impl Desk {
     ) -> Result<(), ResponsePrimitive> {
         if child.resource_type == ResourceType::Application && self.stored(holder, deadline).await?.is_some()
         {
-            return Err(Refusal::new(StatusCode::Conflict, "aei: this AE-ID is registered already").into());
+            return Err(Refusal::new(StatusCode::Conflict, "aei: this AE-ID is already registered").into());
         }
         Ok(())
     }
 
-    /// Claims a name. While another claim has no holder, it waits for half of the time that is left.
+    /// Reserves a name. If the name is reserved for a resource that does not exist, waits for up to half of the
+    /// remaining time.
     async fn claim(
         &self,
         name: &str,
@@ -147,10 +150,10 @@ impl Desk {
         deadline: Instant,
     ) -> Result<(), ResponsePrimitive> {
         let taken = |why: &str| Refusal::new(StatusCode::Conflict, format!("rn: {name} {why}"));
-        let patience = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
+        let timeout = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         loop {
             match self.holder(name, deadline).await? {
-                Holder::Resource => return Err(taken("is taken").into()),
+                Holder::Resource => return Err(taken("is already in use").into()),
                 Holder::Absent { token: other } if other != token => {}
                 Holder::None | Holder::Absent { .. } => {
                     let claim = Operation::ClaimName { name: name.to_owned(), holder: holder.clone(), token };
@@ -159,9 +162,9 @@ impl Desk {
                     }
                 }
             }
-            if Instant::now() >= patience {
+            if Instant::now() >= timeout {
                 return Err(taken(
-                    "is held for another create; if that has failed, the name is free within 30 s",
+                    "is reserved by another create; if that create failed, the name is released within 30 s",
                 )
                 .into());
             }
@@ -172,20 +175,20 @@ impl Desk {
     async fn holder(&self, name: &str, deadline: Instant) -> Result<Holder, ResponsePrimitive> {
         let mut question = RequestPrimitive::new(Method::Retrieve, claim::place(name), Entity(String::new()));
         question.onem2m = Some(Box::new(OneM2mRequest::from(Purpose::Name)));
-        let answer =
+        let response =
             self.inner.client.submit(question, deadline.into()).await.map_err(|error| error.response())?;
-        match (answer.status, answer.etag.as_deref().and_then(|token| token.parse().ok())) {
+        match (response.status, response.etag.as_deref().and_then(|token| token.parse().ok())) {
             (StatusCode::Ok, _) => Ok(Holder::Resource),
             (StatusCode::NotFound, Some(token)) => Ok(Holder::Absent { token }),
             (StatusCode::NotFound, None) => Ok(Holder::None),
-            _ => Err(answer),
+            _ => Err(response),
         }
     }
 
-    /// Writes the resource, and frees its name if it is refused.
+    /// Writes the resource, and releases its name if the write is rejected.
     fn write_claimed(&self, open: OpenRequest, name: String, token: u64) {
         let OpenRequest { subtree, request, id, shard, responsible, deadline, ticket } = open;
-        let desk = self.clone();
+        let router = self.clone();
         let runtime = tokio::runtime::Handle::current();
         let answer = Box::new(move |outcome: Result<bytes::Bytes, _>| {
             let response =
@@ -195,8 +198,12 @@ impl Desk {
             }
             runtime.spawn(async move {
                 let release = Operation::ReleaseName { name: name.clone(), token };
-                if let Err(failure) = desk.operate_on_name(&name, &release, deadline).await {
-                    tracing::debug!(name, why = failure.info, "a name stays claimed until its claim lapses");
+                if let Err(failure) = router.operate_on_name(&name, &release, deadline).await {
+                    tracing::debug!(
+                        name,
+                        why = failure.info,
+                        "failed to release a name; it stays reserved until the reservation expires"
+                    );
                 }
                 ticket.answer(responsible.encode(outcome));
             });
@@ -215,7 +222,7 @@ impl Desk {
     }
 }
 
-/// Returns the token of a request's claim: the same for each of its attempts.
+/// Returns the token of a request's name reservation, which is the same for every retry.
 fn token(id: RequestId, holder: &Path) -> u64 {
     if id.session == 0 { rand::random() } else { group::part_id(id, holder, "its name").session }
 }

@@ -1,11 +1,11 @@
 //! Long polls: the leader of the channel's subtree holds them until the channel has a message
 //! (docs/decisions/0015-a-poll-is-held-by-the-leader-and-confirmed-by-the-edge.md).
 //!
-//! Polls do not count as requests: they have their own limit, wait as long as their edge says, and are repeated if no
-//! message came. A delivered message stays in the channel until the edge confirms that the poller has it
-//! ([`Desk::confirm_message`]).
+//! Polls do not count as requests: they have their own limit, wait as long as their edge specifies, and are repeated if
+//! no message arrives. A delivered message stays in the channel until the edge confirms that the poller has received it
+//! ([`RequestRouter::confirm_message`]).
 
-use super::{Desk, Kind, pending, response_of};
+use super::{Kind, RequestRouter, pending, response_of};
 use crate::subtree::{PollResult, ShardError, ShardHandle};
 use banyan_model::{
     Body, Operation, Path, RequestPrimitive, ResponsePrimitive, StatusCode, channel, placement::ShardId,
@@ -24,14 +24,14 @@ const HOLD_MAX: Duration = Duration::from_secs(30);
 /// Time in milliseconds after which a poller may retry if there was no capacity.
 const RETRY_AFTER_MS: u32 = 1_000;
 
-impl Desk {
+impl RequestRouter {
     pub(super) fn poll(&self, poll: v1::Poll, claimed: ShardId, answer: pending::Answer) {
         let request = match convert::request_from_bytes(poll.request) {
             Ok(request) => request,
             Err(error) => return answer(What::Refused(error.to_string())),
         };
         let Some(channel) = channel::polled_at(&request.target) else {
-            return answer(What::Refused("not where a channel is polled".to_owned()));
+            return answer(What::Refused("the target is not a channel's long polling URI".to_owned()));
         };
         let (responsible, shard) = match self.replica_of(&channel.subtree(), claimed) {
             Ok(replica) => replica,
@@ -39,19 +39,19 @@ impl Desk {
         };
         let Some(permit) = self.take_share(&self.inner.polls, &request.requesting_entity) else {
             self.inner.refused.polls.inc();
-            return answer(no_room("too many polls at this node"));
+            return answer(overloaded_response("too many polls at this node"));
         };
         let hold = Duration::from_millis(poll.hold_ms.into()).min(HOLD_MAX);
-        let desk = self.clone();
+        let router = self.clone();
         crate::task::spawn(async move {
-            let outcome = desk.hold(&shard, &channel, &request, Instant::now() + hold).await;
+            let outcome = router.hold(&shard, &channel, &request, Instant::now() + hold).await;
             drop(permit);
             answer(outcome.unwrap_or_else(|error| responsible.encode(Err(error))));
         });
     }
 
-    /// Waits for a message until `until`. Each round authorises again, so that the poll ends if the channel is deleted,
-    /// the right is revoked or the leadership changes.
+    /// Waits for a message until `until`. Each iteration authorizes again, so that the poll returns if the channel is
+    /// deleted, the permission is revoked or the leader changes.
     async fn hold(
         &self,
         shard: &ShardHandle,
@@ -61,7 +61,7 @@ impl Desk {
     ) -> Result<What, ShardError> {
         let config = &self.inner.config;
         let Some(waiting) = shard.wait_at(channel, config.polls_per_channel_max) else {
-            return Ok(no_room("too many polls at this channel"));
+            return Ok(overloaded_response("too many polls at this channel"));
         };
         loop {
             let mut changed = pin!(waiting.changed());
@@ -100,7 +100,7 @@ impl Desk {
         answer: pending::Answer,
     ) {
         let Some(channel) = taken.channel.map(Path::from) else {
-            return answer(What::Refused("no channel".to_owned()));
+            return answer(What::Refused("the request has no channel".to_owned()));
         };
         let (responsible, shard) = match self.replica_of(&channel.subtree(), claimed) {
             Ok(replica) => replica,
@@ -118,8 +118,9 @@ impl Desk {
     }
 }
 
-/// Answers the poller itself. `Busy` would make the client retry at once, but the poller should wait.
-fn no_room(why: &str) -> What {
+/// Returns a response for the poller itself. `Busy` would make the edge's client retry immediately, but the poller
+/// should back off.
+fn overloaded_response(why: &str) -> What {
     response_of(&ResponsePrimitive {
         info: why.to_owned(),
         retry_after_ms: Some(RETRY_AFTER_MS),

@@ -1,8 +1,9 @@
-//! Rules for the records of keys: how each command changes them. Pure functions with the same result on every replica.
+//! Rules for key records: how each command changes them. These are pure functions with the same result on every
+//! replica.
 //!
 //! Invariants: an sclId belongs to one node; a revoked, retired or expired key never becomes active again, and only its
-//! name remains; a connection ends with its root key or at its own expiry, whichever comes first; the records of a node
-//! and the number of tokens are limited; a repeated command changes nothing and has the same outcome.
+//! name remains; a connection closes with its root key or at its own expiry, whichever comes first; the records per
+//! node and the number of tokens are limited; a repeated command changes nothing and has the same outcome.
 
 use super::storage_keys;
 use banyan_model::security::{IDENTITY_OCTETS_MAX, KeyRef, M2mNodeId};
@@ -13,13 +14,13 @@ use banyan_proto::{
 use bytes::Bytes;
 use prost::Message;
 
-/// Maximum number of root keys of one node, including ended ones.
+/// Maximum number of root keys per node, including those that are no longer valid.
 const KMRS_MAX: usize = 8;
-/// Maximum number of service connections of one node; a further one ends the oldest.
+/// Maximum number of service connections per node; a new one closes the oldest.
 const CONNECTIONS_MAX: usize = 16;
-/// Maximum number of aliases of one node; a further one replaces the oldest.
+/// Maximum number of aliases per node; a new one replaces the oldest.
 const ALIASES_MAX: usize = 8;
-/// Maximum length of an sclId in octets.
+/// Maximum length of an sclId in bytes.
 const SCL_ID_OCTETS_MAX: usize = 128;
 /// Maximum number of records that one sweep removes.
 pub(super) const SWEEP_MAX: usize = 256;
@@ -45,7 +46,7 @@ pub(super) trait Records {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Outcome {
     pub(super) said: v1::KeysOutcome,
-    /// The resulting closures, in order.
+    /// The resulting revocations, in order.
     pub(super) closed: Vec<v1::Closed>,
 }
 
@@ -85,10 +86,10 @@ struct Ledger<'a, R> {
     closed: Vec<v1::Closed>,
 }
 
-use keys_outcome::Kind as Said;
+use keys_outcome::Kind as OutcomeKind;
 
-fn refused(why: impl Into<String>) -> Said {
-    Said::Refused(why.into())
+fn refused(why: impl Into<String>) -> OutcomeKind {
+    OutcomeKind::Refused(why.into())
 }
 
 impl<R: Records> Ledger<'_, R> {
@@ -96,34 +97,34 @@ impl<R: Records> Ledger<'_, R> {
         self.records.put(key, message.encode_to_vec().into());
     }
 
-    fn put_data_key(&mut self, key: &v1::DataKey) -> Result<Said, ConversionError> {
+    fn put_data_key(&mut self, key: &v1::DataKey) -> Result<OutcomeKind, ConversionError> {
         if self.records.get(&storage_keys::data_key())?.is_none() {
             self.put(storage_keys::data_key(), key);
         }
-        Ok(Said::Done(0))
+        Ok(OutcomeKind::Done(0))
     }
 
-    fn rewrap(&mut self, rewrap: v1::RewrapDataKey) -> Result<Said, ConversionError> {
+    fn rewrap(&mut self, rewrap: v1::RewrapDataKey) -> Result<OutcomeKind, ConversionError> {
         let stored: Option<v1::DataKey> = find(self.records, &storage_keys::data_key())?;
         match (stored, rewrap.to) {
-            // The previous leader may have done it already.
+            // The previous leader may have rewrapped the data key already.
             (Some(stored), Some(to)) if stored.kek == rewrap.from_kek => {
                 self.put(storage_keys::data_key(), &to)
             }
             _ => {}
         }
-        Ok(Said::Done(0))
+        Ok(OutcomeKind::Done(0))
     }
 
-    /// Sets the names of a node.
-    fn bind(&mut self, bind: &v1::BindNode) -> Result<Said, ConversionError> {
+    /// Sets the names of a node: its sclId and aliases.
+    fn bind(&mut self, bind: &v1::BindNode) -> Result<OutcomeKind, ConversionError> {
         let node = node_id(&bind.node)?;
         let record: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
         Ok(match self.named(node, record, Some(bind))? {
             Ok(mut record) => {
                 record.barred = false;
                 self.put(storage_keys::node(node), &record);
-                Said::Done(0)
+                OutcomeKind::Done(0)
             }
             Err(why) => refused(why),
         })
@@ -145,7 +146,9 @@ impl<R: Records> Ledger<'_, R> {
         };
         let aliases = bind.map_or(&[][..], |bind| &bind.alias);
         if !names_an_scl(&scl) {
-            return Ok(Err(format!("scl_id: must have 1 to {SCL_ID_OCTETS_MAX} octets and no / ? #")));
+            return Ok(Err(format!(
+                "scl_id: must be 1 to {SCL_ID_OCTETS_MAX} bytes long and not contain /, ? or #"
+            )));
         }
         if M2mNodeId::parse(&scl).is_some_and(|other| other != node) {
             return Ok(Err(format!("scl_id: {scl} is the id of another node")));
@@ -158,14 +161,14 @@ impl<R: Records> Ledger<'_, R> {
         }
         for alias in aliases {
             if alias.is_empty() || alias.len() > IDENTITY_OCTETS_MAX {
-                return Ok(Err(format!("alias: must have 1 to {IDENTITY_OCTETS_MAX} octets")));
+                return Ok(Err(format!("alias: must be 1 to {IDENTITY_OCTETS_MAX} bytes long")));
             }
             if !owner(&storage_keys::alias(alias.as_bytes()), self.records)? {
                 return Ok(Err(format!("alias: {alias} belongs to another node")));
             }
         }
         if aliases.len() > ALIASES_MAX {
-            return Ok(Err(format!("alias: a node has at most {ALIASES_MAX}")));
+            return Ok(Err(format!("alias: a node can have at most {ALIASES_MAX} aliases")));
         }
         // A repeated alias becomes the newest again.
         let mut all = record.alias.clone();
@@ -176,7 +179,7 @@ impl<R: Records> Ledger<'_, R> {
         }
         if !record.scl_id.is_empty() && record.scl_id != scl {
             self.records.delete(storage_keys::scl(&record.scl_id));
-            // Sessions use the name with which they were made.
+            // Existing sessions still use the old sclId, so they must be closed.
             self.close_node(node);
         }
         let owner = Bytes::copy_from_slice(&node.0);
@@ -188,7 +191,7 @@ impl<R: Records> Ledger<'_, R> {
         Ok(Ok(record))
     }
 
-    fn add_kmr(&mut self, add: v1::AddKmr) -> Result<Said, ConversionError> {
+    fn add_kmr(&mut self, add: v1::AddKmr) -> Result<OutcomeKind, ConversionError> {
         let record = add.record.ok_or(ConversionError::Missing("record"))?;
         let node = node_id(&record.node)?;
         let mut of_node: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
@@ -201,22 +204,24 @@ impl<R: Records> Ledger<'_, R> {
                 stored_record.node == record.node && !has_ended(stored_record, self.now)
             };
             let Some(stored_record) = stored_record.filter(is_same) else {
-                return Ok(refused("another key record has this key"));
+                return Ok(refused("this key already belongs to another key record"));
             };
             return Ok(match add.bind {
                 Some(bind) => match self.bind(&bind)? {
-                    Said::Done(_) => Said::Kmr(stored_record.index),
+                    OutcomeKind::Done(_) => OutcomeKind::Kmr(stored_record.index),
                     refused => refused,
                 },
-                None => Said::Kmr(stored_record.index),
+                None => OutcomeKind::Kmr(stored_record.index),
             });
         }
         // An index always refers to the same key, even after its record has been deleted.
         if record.index <= of_node.last_index {
-            return Ok(Said::Taken(true));
+            return Ok(OutcomeKind::Taken(true));
         }
-        if !self.room(node)? {
-            return Ok(refused(format!("the node has {KMRS_MAX} root keys in use")));
+        if !self.make_room(node)? {
+            return Ok(refused(format!(
+                "the node already has the maximum of {KMRS_MAX} active root keys: revoke one"
+            )));
         }
         of_node = match self.named(node, of_node, add.bind.as_ref())? {
             Ok(named) => named,
@@ -225,25 +230,25 @@ impl<R: Records> Ledger<'_, R> {
         (of_node.last_index, of_node.barred) = (of_node.last_index.max(record.index), false);
         self.put(storage_keys::node(node), &of_node);
         self.store_kmr(node, &record);
-        Ok(Said::Kmr(record.index))
+        Ok(OutcomeKind::Kmr(record.index))
     }
 
     fn store_kmr(&mut self, node: M2mNodeId, record: &v1::KmrRecord) {
         let key = storage_keys::kmr(node, record.index);
         self.records.put(storage_keys::fingerprint(&record.fingerprint), key.clone().into());
-        self.records.put(storage_keys::due(dies(record), &key), Bytes::new());
+        self.records.put(storage_keys::due(deletable_at(record), &key), Bytes::new());
         self.put(key, record);
     }
 
     fn remove_kmr(&mut self, key: Vec<u8>, record: &v1::KmrRecord) {
         self.records.delete(storage_keys::fingerprint(&record.fingerprint));
-        self.records.delete(storage_keys::due(dies(record), &key));
+        self.records.delete(storage_keys::due(deletable_at(record), &key));
         self.records.delete(key);
     }
 
-    /// Returns true if there is space for another root key; removes an ended one if necessary, or one that waits for
-    /// its first use.
-    fn room(&mut self, node: M2mNodeId) -> Result<bool, ConversionError> {
+    /// Returns true if there is capacity for another root key. If necessary, evicts a key that is no longer valid, or
+    /// else one that has never been used.
+    fn make_room(&mut self, node: M2mNodeId) -> Result<bool, ConversionError> {
         let keys = self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)?;
         if keys.len() < KMRS_MAX {
             return Ok(true);
@@ -264,28 +269,28 @@ impl<R: Records> Ledger<'_, R> {
         Ok(true)
     }
 
-    fn add_connection(&mut self, add: v1::AddConnection) -> Result<Said, ConversionError> {
+    fn add_connection(&mut self, add: v1::AddConnection) -> Result<OutcomeKind, ConversionError> {
         let mut record = add.record.ok_or(ConversionError::Missing("record"))?;
         let node = node_id(&record.node)?;
         let of_node: v1::NodeRecord = find(self.records, &storage_keys::node(node))?.unwrap_or_default();
         if of_node.barred || of_node.scl_id.is_empty() {
-            return Ok(refused("the node is not known, or its keys were revoked"));
+            return Ok(refused("the M2M node is unknown, or its keys were revoked"));
         }
         if let Some(key) = self.records.get(&storage_keys::fingerprint(&record.fingerprint))? {
             return Ok(match find::<_, v1::ConnectionRecord>(self.records, &key)? {
                 Some(known) if known.node == record.node && known.expires_ms > self.now => {
-                    Said::Connection(known)
+                    OutcomeKind::Connection(known)
                 }
-                _ => refused("another record has this key"),
+                _ => refused("this key already belongs to another record"),
             });
         }
         if self.records.get(&storage_keys::connection(record.connection))?.is_some() {
-            return Ok(Said::Taken(true));
+            return Ok(OutcomeKind::Taken(true));
         }
         if let Some(index) = record.kmr_index {
             let kmr: Option<v1::KmrRecord> = find(self.records, &storage_keys::kmr(node, index))?;
             let Some(kmr) = kmr.filter(|kmr| !has_ended(kmr, self.now)) else {
-                return Ok(refused("the root key is not in use"));
+                return Ok(refused("the root key is unknown or no longer valid"));
             };
             record.expires_ms = record.expires_ms.min(kmr.expires_ms);
             if kmr.state() == KmrState::Pending {
@@ -304,7 +309,7 @@ impl<R: Records> Ledger<'_, R> {
         let of_its_node = storage_keys::connection_of(node, record.created_ms, record.connection);
         self.records.put(of_its_node, Bytes::new());
         self.put(key, &record);
-        Ok(Said::Connection(record))
+        Ok(OutcomeKind::Connection(record))
     }
 
     /// Activates a pending root key at its first use, and retires the earlier ones.
@@ -318,17 +323,17 @@ impl<R: Records> Ledger<'_, R> {
             }
         }
         let key = storage_keys::kmr(node, used.index);
-        self.records.delete(storage_keys::due(dies(&used), &key));
+        self.records.delete(storage_keys::due(deletable_at(&used), &key));
         let active = v1::KmrRecord { state: KmrState::Active.into(), pending_until_ms: 0, ..used };
-        self.records.put(storage_keys::due(dies(&active), &key), Bytes::new());
+        self.records.put(storage_keys::due(deletable_at(&active), &key), Bytes::new());
         self.put(key, &active);
         Ok(())
     }
 
-    fn revoke(&mut self, revoke: &v1::Revoke) -> Result<Said, ConversionError> {
+    fn revoke(&mut self, revoke: &v1::Revoke) -> Result<OutcomeKind, ConversionError> {
         let node = node_id(&revoke.node)?;
         let Some(mut of_node) = find::<_, v1::NodeRecord>(self.records, &storage_keys::node(node))? else {
-            return Ok(refused("the node is not known"));
+            return Ok(refused("the M2M node is unknown"));
         };
         let mut revoked = 0;
         for key in self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)? {
@@ -360,10 +365,10 @@ impl<R: Records> Ledger<'_, R> {
                 self.close_node(node);
             }
         }
-        Ok(Said::Done(revoked))
+        Ok(OutcomeKind::Done(revoked))
     }
 
-    fn sweep(&mut self) -> Result<Said, ConversionError> {
+    fn sweep(&mut self) -> Result<OutcomeKind, ConversionError> {
         let mut swept = 0;
         for due in self.records.keys(storage_keys::due_by(self.now), SWEEP_MAX)? {
             let key = storage_keys::record_of(&due).to_vec();
@@ -387,10 +392,10 @@ impl<R: Records> Ledger<'_, R> {
             }
             swept += 1;
         }
-        Ok(Said::Done(swept))
+        Ok(OutcomeKind::Done(swept))
     }
 
-    /// Closes everything that depends on a root key that has ended.
+    /// Closes everything that depends on a root key that is no longer valid.
     fn close_kmr(&mut self, node: M2mNodeId, index: u32) -> Result<(), ConversionError> {
         self.closed.push(v1::Closed {
             node: node.0.to_vec().into(),
@@ -430,16 +435,16 @@ impl<R: Records> Ledger<'_, R> {
 
 /// Returns the time at which a root key's record may be deleted: at its expiry, or earlier if a pending key was never
 /// used.
-fn dies(record: &v1::KmrRecord) -> i64 {
+fn deletable_at(record: &v1::KmrRecord) -> i64 {
     match record.pending_until_ms {
         0 => record.expires_ms,
         pending => pending.min(record.expires_ms),
     }
 }
 
-/// Returns true if a root key may not be used (any more).
+/// Returns true if a root key is revoked, retired or expired.
 pub(super) fn has_ended(record: &v1::KmrRecord, now: i64) -> bool {
-    !matches!(record.state(), KmrState::Pending | KmrState::Active) || dies(record) <= now
+    !matches!(record.state(), KmrState::Pending | KmrState::Active) || deletable_at(record) <= now
 }
 
 mod tokens;

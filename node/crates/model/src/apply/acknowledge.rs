@@ -1,15 +1,19 @@
 //! Acknowledge: removes delivered entries from a queue.
 
-use super::{Answer, queue, writer::Writer};
+use super::{Answer, queue, writer::CommandContext};
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, TreeView, deferred, dependent::Dependent, key::Key,
     record::Resource,
 };
 
-/// Removes the delivered entries. If the queue is empty then, its counter is removed too, unless the queue belongs to
-/// an existing subscription, to a dependent, which it records, or to a root collection: sclBase's subtree remembers the last
-/// sequence it has seen of the latter.
-pub(super) fn acknowledge<V: TreeView>(writer: &mut Writer<'_, V>, queue: &Path, up_to: u64) -> Answer<V> {
+/// Removes the delivered entries. If that empties the queue, also removes its sequence counter, unless the queue
+/// belongs to an existing subscription, to a dependent shard (which the counter registers), or to a root collection
+/// (sclBase's subtree stores the last sequence number that it received).
+pub(super) fn acknowledge<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    queue: &Path,
+    up_to: u64,
+) -> Answer<V> {
     let entries_remain = queue::remove_until(writer, queue, up_to)?;
     if let Some(place) = deferred::answered(queue).filter(|_| !entries_remain) {
         super::deferred::handle_delivery(writer, &place)?;

@@ -1,6 +1,7 @@
-//! Aggregations of a group: creation, and notifies that arrive at the door (docs/standard/procedures.md 8.7).
+//! Group aggregations: creating them, and queuing the notifications that arrive at their endpoint
+//! (docs/standard/procedures.md 8.7).
 
-use super::{Answer, queue, writer::Writer};
+use super::{Answer, queue, writer::CommandContext};
 use crate::{
     Entity, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, TreeView,
     aggregation::{self, AGGREGATIONS},
@@ -12,12 +13,12 @@ use crate::{
     value::Struct,
 };
 
-/// Delay after which a member may retry a notify that a full aggregation refused, milliseconds.
+/// Delay after which a member may retry a notification that a full aggregation rejected, in milliseconds.
 const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
 /// Creates an aggregation. Idempotent.
 pub(super) fn begin<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     representation: &Representation,
     creator: &Entity,
@@ -33,7 +34,7 @@ pub(super) fn begin<V: TreeView>(
     }
     if writer.tree().resource(path)?.is_none() {
         let representation = representation.clone();
-        writer.rearm(path, None, representation.datetime("expirationTime"));
+        writer.reschedule_expiry(path, None, representation.datetime("expirationTime"));
         let path = path.clone();
         let creator = creator.0.clone();
         writer.count_resources(&path, 1)?;
@@ -49,10 +50,10 @@ pub(super) fn begin<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Queues a member's notify to be sent on. A notify that does not fit is refused: the member keeps it and retries. An
-/// empty aggregation takes a notify of any size.
+/// Queues a member's notification for forwarding. A notification that does not fit is rejected, so the member keeps it
+/// and retries. An empty aggregation accepts a notification of any size.
 pub(super) fn collect<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     message: &Struct,
     limits: QueueLimits,
@@ -61,21 +62,22 @@ pub(super) fn collect<V: TreeView>(
     if subscription.representation.resource_type != ResourceType::Subscription {
         return Ok(Err(Refusal::not_found()));
     }
-    let notifies = aggregation::filled_in(message, &subscription);
-    let octets: u64 = notifies.iter().map(channel::octets).sum();
+    let notifies = aggregation::with_subscription_defaults(message, &subscription);
+    let bytes: u64 = notifies.iter().map(channel::octets).sum();
     let waiting = aggregation::waiting(&writer.staged, path)?;
     let entries = waiting.entries.saturating_add(notifies.len() as u64);
-    let is_full = entries > limits.entries_max || waiting.octets.saturating_add(octets) > limits.octets_max;
+    let is_full = entries > limits.entries_max || waiting.octets.saturating_add(bytes) > limits.octets_max;
     if waiting.entries > 0 && is_full {
         return Ok(Ok(ResponsePrimitive {
-            info: "the aggregation is full: its receiver does not take what waits".to_owned(),
+            info: "the aggregation is full: its receiver is not accepting the queued notifications"
+                .to_owned(),
             retry_after_ms: Some(FULL_RETRY_AFTER_MS),
             ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
         }));
     }
     let mut octets_before = waiting.octets_before;
     for notify in notifies {
-        let octets = channel::octets(&notify);
+        let bytes = channel::octets(&notify);
         let message = Message::Notify {
             contact: aggregation::receiver(&subscription).to_owned(),
             creator: Some(subscription.creator.clone()),
@@ -83,7 +85,7 @@ pub(super) fn collect<V: TreeView>(
             hops: writer.hops,
             notification: Notification::Member { notify, octets_before },
         };
-        octets_before += octets;
+        octets_before += bytes;
         queue::enqueue(writer, path, message, subscription.representation.datetime("delayTolerance"))?;
     }
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))

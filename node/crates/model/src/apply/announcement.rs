@@ -1,13 +1,13 @@
-//! Announcements in the tree: announceTo and the record of announcements change together, and an outbox entry says that
+//! Announcements in the tree: announceTo and the announcement record change together, and an outbox entry signals that
 //! they differ (docs/standard/procedures.md 10; `crate::announce`).
 //!
-//! When an scl is de-registered, resources that name it in announceTo are not searched for, as there is no index of
-//! them. The entry is removed when such a resource is processed the next time.
+//! Deregistering an scl does not update the resources that list it in announceTo, because there is no index of them.
+//! The scl is removed from announceTo the next time such a resource is processed.
 
 use super::{
     Answer, queue,
     subscription::{self, ResourceChange},
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView, Value,
@@ -24,7 +24,7 @@ use crate::{
 
 /// Handles the creation or a change of a resource. SCLs that are new in announceTo are added to the record.
 pub(super) fn handle_change<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     before: Option<&Resource>,
     after: &Resource,
 ) -> Result<(), V::Error> {
@@ -55,7 +55,7 @@ pub(super) fn handle_change<V: TreeView>(
 
 /// Handles the deletion of a resource. An announcement that has expired with it needs no DELETE.
 pub(super) fn handle_deletion<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     resource: &Resource,
 ) -> Result<(), V::Error> {
     if !resource.representation.resource_type.def().announceable {
@@ -72,9 +72,9 @@ pub(super) fn handle_deletion<V: TreeView>(
     if is_over { queue::drop_queue(writer, &resource.path) } else { enqueue_step(writer, &resource.path) }
 }
 
-/// Records the result of a step (AnnouncementDone). Idempotent.
+/// Records the result of an announcement request to one SCL (`Operation::AnnouncementDone`). Idempotent.
 pub(super) fn handle_outcome<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     sequence: u64,
     scl: &str,
@@ -88,10 +88,10 @@ pub(super) fn handle_outcome<V: TreeView>(
     let is_newest = waiting::last(&writer.staged, path)?.is_none_or(|newest| newest.sequence <= sequence);
     match outcome {
         AnnouncementOutcome::Stands(standing) => announced.at[at].stands = Some(standing.clone()),
-        // If announceTo names the SCL again, the announcement is created again: the newer outbox entry still waits.
+        // If announceTo lists the SCL again, the newer outbox entry is still pending and recreates the announcement.
         AnnouncementOutcome::Gone if is_to_be_announced(writer, path, scl)? => announced.at[at].stands = None,
         AnnouncementOutcome::Gone => drop(announced.at.remove(at)),
-        // announceTo has changed since, so the step is tried again.
+        // announceTo has changed in the meantime, so the step is retried.
         AnnouncementOutcome::Refused | AnnouncementOutcome::Kept if !is_newest => return Ok(Ok(ok)),
         AnnouncementOutcome::Refused => drop(relist(writer, path, scl, false)?),
         AnnouncementOutcome::Kept => {
@@ -104,15 +104,19 @@ pub(super) fn handle_outcome<V: TreeView>(
     Ok(Ok(ok))
 }
 
-fn is_to_be_announced<V: TreeView>(writer: &Writer<'_, V>, path: &Path, scl: &str) -> Result<bool, V::Error> {
+fn is_to_be_announced<V: TreeView>(
+    writer: &CommandContext<'_, V>,
+    path: &Path,
+    scl: &str,
+) -> Result<bool, V::Error> {
     let resource = writer.tree().resource(path)?;
     Ok(resource.is_some_and(|resource| wish(writer.scl, &resource.representation).iter().any(|id| id == scl)))
 }
 
-/// Adds an SCL to sclList or removes it, so that sclList shows the actual announcements. Returns true if there is an
-/// original that may be announced.
+/// Adds an SCL to sclList or removes it, so that sclList shows the actual announcements. Returns true if the original
+/// resource still exists, is announceable, and has not deactivated announceTo.
 fn relist<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     scl: &str,
     is_listed: bool,
@@ -150,7 +154,7 @@ fn relist<V: TreeView>(
 
 /// Writes the record, or deletes it if it is empty.
 fn put<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     announced: AnnouncementRecord,
 ) -> Result<(), V::Error> {
@@ -163,9 +167,9 @@ fn put<V: TreeView>(
     Ok(())
 }
 
-/// Queues an entry for the courier. It replaces a waiting one, so that an acknowledgement of the older entry cannot
-/// remove the newer one.
-fn enqueue_step<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Result<(), V::Error> {
+/// Queues an entry for the dispatcher. The entry replaces any pending one, so that an acknowledgment of the older entry
+/// cannot remove the newer one.
+fn enqueue_step<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Result<(), V::Error> {
     queue::remove_until(writer, path, u64::MAX)?;
     queue::enqueue(writer, path, Message::Announce, None)
 }

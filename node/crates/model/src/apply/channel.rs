@@ -1,7 +1,7 @@
-//! The queue of a polled channel: notifies arrive at the contact and leave with the poll
+//! The queue of a polled channel: notifications arrive at the contact and are fetched by polls
 //! (docs/standard/procedures.md 14).
 
-use super::{Answer, Effect, queue, writer::Writer};
+use super::{Answer, Effect, queue, writer::CommandContext};
 use crate::{
     Path, Refusal, ResponsePrimitive, StatusCode, TreeView, channel,
     command::QueueLimits,
@@ -10,12 +10,12 @@ use crate::{
     value::Struct,
 };
 
-/// Delay after which a sender may retry a message that a full queue refused, milliseconds.
+/// Delay after which a sender may retry a message that a full queue rejected, in milliseconds.
 const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
-/// Appends a message. A full queue refuses it; an empty one takes a message of any size.
+/// Appends a message. A full queue rejects it; an empty queue accepts a message of any size.
 pub(super) fn enqueue<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     message: &Struct,
     limits: QueueLimits,
@@ -31,12 +31,12 @@ pub(super) fn enqueue<V: TreeView>(
         Some(state) => state,
         None => ChannelState { next: queue::first_sequence(writer.at), waiting: 0, octets: 0 },
     };
-    let octets = channel::octets(message);
+    let bytes = channel::octets(message);
     let is_full =
-        state.waiting >= limits.entries_max || state.octets.saturating_add(octets) > limits.octets_max;
+        state.waiting >= limits.entries_max || state.octets.saturating_add(bytes) > limits.octets_max;
     if state.waiting > 0 && is_full {
         return Ok(Ok(ResponsePrimitive {
-            info: "the channel is full: its owner does not poll".to_owned(),
+            info: "the channel is full: its owner is not polling".to_owned(),
             retry_after_ms: Some(FULL_RETRY_AFTER_MS),
             ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
         }));
@@ -45,7 +45,7 @@ pub(super) fn enqueue<V: TreeView>(
     writer.staged.put_new(Key::queued(path, state.next), Record::Queued(queued));
     state.next += 1;
     state.waiting += 1;
-    state.octets += octets;
+    state.octets += bytes;
     writer.staged.put(Key::channel(path), Record::Channel(state));
     writer.effect(Effect::ChannelChanged(path.clone()));
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
@@ -53,7 +53,7 @@ pub(super) fn enqueue<V: TreeView>(
 
 /// Removes a message that the owner has received. Idempotent.
 pub(super) fn remove_message<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     sequence: u64,
 ) -> Answer<V> {

@@ -1,9 +1,10 @@
-//! Root collections. Their members are subtrees of their own, so a member's shard reports changes to sclBase's subtree.
+//! Root collections, the collections directly below sclBase. Each member is a separate subtree, so a member's shard
+//! reports changes to sclBase's subtree.
 
 use super::{
     Answer, Effect, queue,
     subscription::{self, ResourceChange, event},
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
@@ -19,7 +20,7 @@ use crate::{
 /// Handles the creation (`is_created`) or deletion of a named child: updates this shard's listing and sends a message to
 /// sclBase's subtree.
 pub(super) fn member_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &'static str,
     member: &Resource,
     is_created: bool,
@@ -46,8 +47,8 @@ pub(super) fn member_changed<V: TreeView>(
         };
         return queue::enqueue(writer, &queue, message, None);
     }
-    // sclBase's shard has been unreachable for long. The newest entry gets the new time; no more information is
-    // needed. It is far from the head, which the courier may be delivering.
+    // The queue is full because sclBase's shard has been unreachable for a long time. Updating the time of the newest
+    // entry is sufficient, and safe: that entry is far from the head, which the dispatcher may be delivering.
     if let Some(mut newest) = waiting::last(&writer.staged, &queue)? {
         newest.at = writer.at;
         writer.staged.put(Key::outbox(&queue, newest.sequence), Record::Outbox(newest));
@@ -55,10 +56,10 @@ pub(super) fn member_changed<V: TreeView>(
     Ok(())
 }
 
-/// Handles the message in sclBase's subtree. Subscribers get the collection without its members: these are in all
-/// shards, and a notify must not wait for every shard.
+/// Applies `Operation::CollectionChanged` in sclBase's subtree. Subscribers get the collection without its members,
+/// because the members are spread over all shards and a notification must not wait for every shard.
 pub(super) fn collection_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &str,
     shard: ShardId,
     sequence: u64,
@@ -81,9 +82,9 @@ pub(super) fn collection_changed<V: TreeView>(
     response
 }
 
-/// Queues the events of children for the subscriptions of oneM2M to CSEBase, and records the change of their collection.
+/// Queues child events for the oneM2M subscriptions to CSEBase, and records the change to the children's collection.
 pub(super) fn members_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &str,
     shard: ShardId,
     changes: &[MemberChange],
@@ -91,7 +92,7 @@ pub(super) fn members_changed<V: TreeView>(
     let newest = writer.tree().pointer(&Key::changed(collection, shard))?.unwrap_or(0);
     for MemberChange { is_created, member, .. } in changes.iter().filter(|change| change.sequence > newest) {
         let kind = if *is_created { EventKind::ChildCreated } else { EventKind::ChildDeleted };
-        event::tell_all(writer, &Path::scl_base(), kind, member, &[])?;
+        event::notify_all(writer, &Path::scl_base(), kind, member, &[])?;
     }
     let sequence = changes.last().map_or(newest, |last| last.sequence);
     collection_changed(writer, collection, shard, sequence, writer.at)

@@ -4,7 +4,7 @@ use super::{
     Answer, Effect, announcement, collection, dependent, name, online,
     subscription::{self, ResourceChange, event},
     update,
-    writer::{Writer, conflict, set_time},
+    writer::{CommandContext, conflict, set_time},
 };
 use crate::{
     Body, Entity, Path, Refusal, Representation, ResourceType, StatusCode, SubtreeRoot, TreeView, Value,
@@ -18,14 +18,14 @@ use crate::{
 /// Writes the resource with its child collections, and notifies the subscribers of the collection that it is created
 /// in.
 pub(super) fn create<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     path: &Path,
     representation: &Representation,
     notify_media: NotifyMedia,
 ) -> Answer<V> {
     let (Some(collection), Some(name)) = (path.parent(), path.name()) else {
-        return Ok(Err(Refusal::new(StatusCode::Conflict, "sclBase exists")));
+        return Ok(Err(Refusal::new(StatusCode::Conflict, "sclBase already exists")));
     };
     let resource_type = representation.resource_type;
     let root = match path.subtree() {
@@ -51,7 +51,7 @@ pub(super) fn create<V: TreeView>(
     }
     match holds::fixed_name(collection_type, resource_type) {
         Some(fixed) if fixed != name => {
-            return Ok(Err(Refusal::attribute("id", format_args!("is {fixed} here"))));
+            return Ok(Err(Refusal::attribute("id", format_args!("must be {fixed} in this collection"))));
         }
         None if holds::is_reserved(collection_type, name) => {
             return Ok(Err(Refusal::attribute("id", format_args!("{name} is reserved"))));
@@ -80,7 +80,7 @@ pub(super) fn create<V: TreeView>(
     set_time(&mut resource.representation, "creationTime", writer.at);
     set_time(&mut resource.representation, "lastModifiedTime", writer.at);
     update::count_members(&mut resource.representation, None);
-    writer.rearm(path, None, resource.representation.datetime("expirationTime"));
+    writer.reschedule_expiry(path, None, resource.representation.datetime("expirationTime"));
     writer.put_resource(resource.clone())?;
     put_children(writer, &resource, path, resource_type)?;
     writer.count_resources(path, 1)?;
@@ -90,7 +90,7 @@ pub(super) fn create<V: TreeView>(
         _ => {}
     }
 
-    dependent::tell_all(writer, None, Some(&resource))?;
+    dependent::notify_all(writer, None, Some(&resource))?;
     announcement::handle_change(writer, None, &resource)?;
     let mut response = writer.response_with(StatusCode::Created, &resource);
     response.resource_uri = Some(writer.scl.address(path));
@@ -110,7 +110,7 @@ pub(super) fn create<V: TreeView>(
 
 /// Updates a collection of the same subtree after one of its children was created or deleted.
 pub(super) fn member_changed<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     collection: &Path,
 ) -> Result<(), V::Error> {
     if let Some(mut parent) = writer.tree().resource(collection)? {
@@ -121,9 +121,10 @@ pub(super) fn member_changed<V: TreeView>(
     Ok(())
 }
 
-/// Creates the child collections of a resource, and theirs. They get its accessRightID (docs/standard/sources.md D-3).
+/// Recursively creates the child collections of a resource. They inherit its accessRightID (docs/standard/sources.md
+/// D-3).
 fn put_children<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     resource: &Resource,
     below: &Path,
     of: ResourceType,

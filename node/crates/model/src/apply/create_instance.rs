@@ -1,5 +1,5 @@
-//! CREATE of a contentInstance (docs/standard/procedures.md 5.2). It must cost the same in a container of ten instances
-//! and in one of ten million.
+//! CREATE of a contentInstance (docs/standard/procedures.md 5.2). The cost must be the same in a container of ten
+//! instances and in one of ten million.
 
 use super::{
     Answer,
@@ -7,7 +7,7 @@ use super::{
     instances::{self, Limits},
     measured, name,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, Writer, conflict},
+    writer::{CommandContext, INSTANCES, conflict},
 };
 use crate::{
     Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value, forwarded,
@@ -18,20 +18,21 @@ use crate::{
     repetition, represent,
 };
 
-/// The id of a new instance, and its place in the order.
+/// The id of a new instance, and its position in the container.
 #[derive(Clone, Copy)]
 pub(super) enum InstanceName<'a> {
-    /// The container generates the id from the next sequence.
+    /// The container generates the id from the next sequence number.
     ByContainer,
-    /// The issuer chose the id; the instance gets the next sequence.
+    /// The issuer chose the id; the instance gets the next sequence number.
     Chosen(&'a str),
-    /// Another container generated the id from this sequence. It is higher than all sequences here and is kept.
+    /// Another container generated the id from this sequence number, which is kept because it is higher than all in
+    /// this container.
     At(u64),
 }
 
-/// Creates one instance, unless it repeats one.
+/// Creates one instance, unless it duplicates a stored instance.
 pub(super) fn create_instance<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     id: Option<&str>,
     representation: &Representation,
@@ -64,10 +65,10 @@ pub(super) fn is_reserved(id: &str) -> bool {
     ResourceType::ContentInstances.def().children.iter().any(|child| child.segment == id)
 }
 
-/// Adds an instance under a free id, evicts the oldest ones until the container is within its limits, and notifies the
-/// subscribers. `sent_time`: the creationTime that it had elsewhere.
+/// Adds an instance under an unused id, evicts the oldest instances until the container is within its limits, and
+/// notifies the subscribers. `sent_time` is the instance's creationTime in its source container.
 pub(super) fn add<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     container: &Path,
     instance_name: InstanceName<'_>,
     sent_time: Option<Timestamp>,
@@ -106,7 +107,8 @@ pub(super) fn add<V: TreeView>(
     }
     let created = creation_time(writer, container, &state, representation, sent_time)?;
     let (span, arrived) = if forwarded::is_marked(representation) {
-        // Readings at the creationTime need no span, which spares the container its order of measurement.
+        // Readings taken at the creationTime need no stored time span, so the container need not track measurement
+        // order for them.
         let span = forwarded::span(representation).filter(|span| *span != MeasuredSpan::at(created));
         (span, arrival_time(writer.at, &state, created))
     } else {
@@ -131,10 +133,10 @@ pub(super) fn add<V: TreeView>(
 
     let due_before = instances::due(writer, container, &state, &limits)?;
     let with_content = readings.is_none_or(|readings| !readings.once);
-    let mut answer =
+    let mut response =
         represent::stored_instance(writer.scl, container, &instance, StatusCode::Created, with_content);
     if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
-        answer.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
+        response.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
     }
     let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
     let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
@@ -149,14 +151,14 @@ pub(super) fn add<V: TreeView>(
     state.change(writer.at.max(arrived));
     instances::evict(writer, container, &mut state, &limits, usize::MAX)?;
     let due_after = instances::due(writer, container, &state, &limits)?;
-    instances::rearm(writer, container, due_before, due_after);
+    instances::reschedule_expiry(writer, container, due_before, due_after);
     writer.put_instances(container, state);
 
     if let Some(instance) = notified_instance {
         subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Instance(&instance))?;
     }
     if let Some(view) = event_view {
-        event::tell_all(writer, container, EventKind::ChildCreated, &view, &[])?;
+        event::notify_all(writer, container, EventKind::ChildCreated, &view, &[])?;
     }
-    Ok(Ok(answer))
+    Ok(Ok(response))
 }

@@ -1,6 +1,6 @@
-//! Deferred requests: accepting, answering and forgetting them (docs/standard/procedures.md 17).
+//! Asynchronous requests: accepting them, storing their responses, and expiring those (docs/standard/procedures.md 17).
 
-use super::{Answer, Effect, queue, writer::Writer};
+use super::{Answer, Effect, queue, writer::CommandContext};
 use crate::{
     Entity, Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
     command::QueueLimits,
@@ -12,26 +12,26 @@ use crate::{
 };
 use bytes::Bytes;
 
-/// Delay after which an entity with too many kept requests may retry, milliseconds.
+/// Delay after which an entity with too many stored requests may retry, in milliseconds.
 const FULL_RETRY_AFTER_MS: u32 = 5_000;
 
-/// Accepts a request: it will be carried out. A repetition of an accepted request is not accepted again.
+/// Accepts a request for later execution. A duplicate of an accepted request is not queued again.
 pub(super) fn defer<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     deferral: &Deferral,
 ) -> Answer<V> {
     let Deferral { place, request, digest, contact, media, lifetime_ms, keep_until, storing, limits, note } =
         deferral;
     if let Some(record) = deferred::find(&writer.staged, place)? {
-        // The answer, if there is one by now, is returned to the next repetition: here it would have another encoding.
+        // If a response exists by now, the next retry gets it. Returning it here would change its encoding.
         return Ok(deferred::known(&record, entity, *digest).map(|_| deferred::accepted()));
     }
     let octets = request.len() as u64;
     let totals = Totals::read(writer, place)?;
     let crowd = [
         (&totals.of_entity, limits.entity, "of this entity"),
-        (&totals.of_shard, limits.shard, "of entities whose requests lie together"),
+        (&totals.of_shard, limits.shard, "of all entities in this shard"),
     ];
     for (queue_totals, limits, owner) in crowd {
         if let Some(full) = full(queue_totals, octets, limits, owner) {
@@ -73,12 +73,12 @@ pub(super) fn defer<V: TreeView>(
     Ok(Ok(deferred::accepted()))
 }
 
-/// Replaces the request by its answer. An existing answer stays as it is.
+/// Replaces the request with its response. An existing response is not changed.
 pub(super) fn handle_answer<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     place: &Path,
     sequence: u64,
-    answer: &Bytes,
+    reply: &Bytes,
 ) -> Answer<V> {
     let response = Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)));
     if writer.staged.get(&Key::outbox(place, sequence))?.is_none() {
@@ -87,7 +87,7 @@ pub(super) fn handle_answer<V: TreeView>(
     queue::drop_queue(writer, place)?;
     let Some(mut record) = deferred::find(&writer.staged, place)? else { return response };
     let before = record.octets;
-    let after = answer.len() as u64;
+    let after = reply.len() as u64;
     if let Some(forwarding) = &record.forwarding {
         writer.staged.delete(Key::lane(place, &forwarding.target, forwarding.rcat, record.number));
         update_category_totals(writer, place, forwarding.rcat, (0, 1), (0, before))?;
@@ -99,7 +99,7 @@ pub(super) fn handle_answer<V: TreeView>(
     let next = totals.of_shard.next;
     totals.write_updated(writer, place, (0, 0), (after, before), next);
     record.octets = after;
-    record.answer = Some(answer.clone());
+    record.answer = Some(reply.clone());
     match deferred::answers(place).filter(|_| record.contact.is_some()) {
         Some(queue) => {
             writer.staged.put(Key::deferred(place), Record::Deferred(record));
@@ -110,26 +110,29 @@ pub(super) fn handle_answer<V: TreeView>(
     response
 }
 
-/// Handles a delivered answer, or one that the contact will never take: it is kept for a repetition of the request.
-pub(super) fn handle_delivery<V: TreeView>(writer: &mut Writer<'_, V>, place: &Path) -> Result<(), V::Error> {
+/// Handles a response that was delivered or is permanently undeliverable: keeps it for retries of the request.
+pub(super) fn handle_delivery<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    place: &Path,
+) -> Result<(), V::Error> {
     if let Some(record) = deferred::find(&writer.staged, place)?.filter(|record| record.expires.is_none()) {
         keep(writer, place, record);
     }
     Ok(())
 }
 
-fn keep<V: TreeView>(writer: &mut Writer<'_, V>, place: &Path, mut record: DeferredRequest) {
+fn keep<V: TreeView>(writer: &mut CommandContext<'_, V>, place: &Path, mut record: DeferredRequest) {
     let lifetime = i64::try_from(record.lifetime_ms).unwrap_or(i64::MAX);
     let expires = Timestamp(writer.at.0.saturating_add(lifetime));
     let expires = expires.max(record.keep_until.unwrap_or(expires));
     record.expires = Some(expires);
     writer.staged.put(Key::deferred(place), Record::Deferred(record));
-    writer.rearm(place, None, Some(expires));
+    writer.reschedule_expiry(place, None, Some(expires));
 }
 
-/// Deletes an answer whose time is over.
+/// Deletes an expired response.
 pub(super) fn forget<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     at: Timestamp,
     place: &Path,
 ) -> Result<(), V::Error> {
@@ -145,16 +148,19 @@ pub(super) fn forget<V: TreeView>(
     Ok(())
 }
 
-/// Returns the refusal if there is no room. An entity with nothing kept may send a request of any size.
-fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -> Option<ResponsePrimitive> {
+/// Returns the rejection if the request would exceed the limits. An entity with no stored requests may send a request
+/// of any size.
+fn full(totals: &RequestTotals, bytes: u64, limits: QueueLimits, owner: &str) -> Option<ResponsePrimitive> {
     let RequestTotals { entries, octets: octets_before, .. } = totals;
-    let octets_after = octets_before.saturating_add(octets);
+    let octets_after = octets_before.saturating_add(bytes);
     let info = if *entries >= limits.entries_max {
-        format!("X-etsi-correlationID: {entries} asynchronous requests {owner} are kept, no more may be")
+        format!(
+            "X-etsi-correlationID: {entries} asynchronous requests {owner} are stored, which is the limit"
+        )
     } else if *entries > 0 && octets_after > limits.octets_max {
         let octets_max = limits.octets_max;
         format!(
-            "X-etsi-correlationID: asynchronous requests {owner} would take {octets_after} octets, {octets_max} are allowed"
+            "X-etsi-correlationID: asynchronous requests {owner} would take {octets_after} bytes, {octets_max} are allowed"
         )
     } else {
         return None;
@@ -166,17 +172,17 @@ fn full(totals: &RequestTotals, octets: u64, limits: QueueLimits, owner: &str) -
     })
 }
 
-/// Updates the totals of a category by entries and octets that were added (the first of each pair) and removed.
+/// Updates the totals of a category. `entries` and `bytes` are pairs of (added, removed).
 fn update_category_totals<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     place: &Path,
     rcat: Rcat,
     entries: (u64, u64),
-    octets: (u64, u64),
+    bytes: (u64, u64),
 ) -> Result<(), V::Error> {
     for key in [Key::stored_of_entity(place, rcat), Key::stored_of_shard(rcat)] {
         let totals = deferred::kept(&writer.staged, &key)?.unwrap_or_default();
-        let totals = updated_totals(totals, entries, octets);
+        let totals = updated_totals(totals, entries, bytes);
         match totals.entries {
             0 => writer.staged.delete(key),
             _ => writer.staged.put(key, Record::Kept(totals)),
@@ -185,10 +191,10 @@ fn update_category_totals<V: TreeView>(
     Ok(())
 }
 
-fn updated_totals(totals: RequestTotals, entries: (u64, u64), octets: (u64, u64)) -> RequestTotals {
+fn updated_totals(totals: RequestTotals, entries: (u64, u64), bytes: (u64, u64)) -> RequestTotals {
     RequestTotals {
         entries: (totals.entries + entries.0).saturating_sub(entries.1),
-        octets: (totals.octets + octets.0).saturating_sub(octets.1),
+        octets: (totals.octets + bytes.0).saturating_sub(bytes.1),
         next: totals.next,
     }
 }
@@ -199,7 +205,7 @@ struct Totals {
 }
 
 impl Totals {
-    fn read<V: TreeView>(writer: &Writer<'_, V>, place: &Path) -> Result<Totals, V::Error> {
+    fn read<V: TreeView>(writer: &CommandContext<'_, V>, place: &Path) -> Result<Totals, V::Error> {
         let first = RequestTotals { next: queue::first_sequence(writer.at), ..RequestTotals::default() };
         Ok(Totals {
             of_entity: deferred::kept(&writer.staged, &Key::kept_of_entity(place))?.unwrap_or_default(),
@@ -207,16 +213,16 @@ impl Totals {
         })
     }
 
-    /// Writes the totals after entries and octets were added (the first of each pair) and removed.
+    /// Writes the updated totals. `entries` and `bytes` are pairs of (added, removed).
     fn write_updated<V: TreeView>(
         self,
-        writer: &mut Writer<'_, V>,
+        writer: &mut CommandContext<'_, V>,
         place: &Path,
         entries: (u64, u64),
-        octets: (u64, u64),
+        bytes: (u64, u64),
         next: u64,
     ) {
-        let updated = |totals, next| RequestTotals { next, ..updated_totals(totals, entries, octets) };
+        let updated = |totals, next| RequestTotals { next, ..updated_totals(totals, entries, bytes) };
         let of_entity = updated(self.of_entity, 0);
         match of_entity.entries {
             0 => writer.staged.delete(Key::kept_of_entity(place)),

@@ -3,7 +3,7 @@
 use super::{
     Answer, create,
     subscription::{self, ResourceChange},
-    writer::Writer,
+    writer::CommandContext,
 };
 use crate::{
     Entity, Execution, Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, TreeView, Value,
@@ -14,14 +14,14 @@ use crate::{
 };
 
 pub(super) fn execute<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     entity: &Entity,
     execution: &Execution,
 ) -> Answer<V> {
     match execution {
         Execution::Command { path, representation } => {
             let response = create::create(writer, entity, path, representation, NotifyMedia::default())?;
-            // The command has only started; an issuer that wants to know its end subscribes to the execInstance.
+            // The command has only started; an issuer that wants the result subscribes to the execInstance.
             Ok(response.map(|response| ResponsePrimitive { status: StatusCode::Accepted, ..response }))
         }
         Execution::Cancel { path } => cancel(writer, path),
@@ -29,15 +29,18 @@ pub(super) fn execute<V: TreeView>(
     }
 }
 
-/// Cancels a running execInstance; a finished one cannot be cancelled.
-fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
+/// Cancels a running execInstance; a finished one cannot be canceled.
+fn cancel<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Answer<V> {
     let mut instance = match writer.tree().resource(path)? {
         Some(found) if found.representation.resource_type == ResourceType::ExecInstance => found,
         _ => return Ok(Err(Refusal::not_found())),
     };
     match instance.representation.text("execStatus") {
         Some("FINISHED") => {
-            return Ok(Err(Refusal::new(StatusCode::Forbidden, "execStatus: FINISHED, nothing runs")));
+            return Ok(Err(Refusal::new(
+                StatusCode::Forbidden,
+                "execStatus: a FINISHED execInstance cannot be canceled",
+            )));
         }
         Some("CANCELLING") => {}
         _ => {
@@ -48,15 +51,18 @@ fn cancel<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Answer<V> {
     Ok(Ok(writer.response_with(StatusCode::Ok, &instance)))
 }
 
-/// Starts an action. The resource above it reports the action, with no progress yet.
-fn begin<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path, attribute: &'static str) -> Answer<V> {
+/// Starts an action. The parent resource reports the action, with a progress of 0.
+fn begin<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path, attribute: &'static str) -> Answer<V> {
     if writer.tree().resource(path)?.is_none() {
         return Ok(Err(Refusal::not_found()));
     }
     let parent = path.parent().unwrap_or_default();
     let Some(mut reporting) = writer.tree().resource(&parent)? else { return Ok(Err(Refusal::not_found())) };
     let Some(status) = action_status(reporting.representation.resource_type) else {
-        return Ok(Err(Refusal::attribute(attribute, "nothing here reports this action")));
+        return Ok(Err(Refusal::attribute(
+            attribute,
+            "the parent resource has no status attribute for this action",
+        )));
     };
     let action = Value::Text(writer.scl.address(&path.child(attribute)));
     let running =
@@ -67,7 +73,7 @@ fn begin<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path, attribute: &'stat
     Ok(Ok(ResponsePrimitive { body: Body::None, ..response }))
 }
 
-fn write<V: TreeView>(writer: &mut Writer<'_, V>, resource: &mut Resource) -> Result<(), V::Error> {
+fn write<V: TreeView>(writer: &mut CommandContext<'_, V>, resource: &mut Resource) -> Result<(), V::Error> {
     writer.touch(resource);
     writer.put_resource(resource.clone())?;
     subscription::notify(writer, &resource.path, ResourceChange::Changed)

@@ -1,6 +1,6 @@
-//! Changes of single members of a group; an UPDATE of the whole group is in `update` (docs/standard/procedures.md 9).
+//! Changes to individual group members; an UPDATE of the whole group is in `update` (docs/standard/procedures.md 9).
 
-use super::{Answer, update, writer::Writer};
+use super::{Answer, update, writer::CommandContext};
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, TreeView, Value,
     group::{self, VerifiedMembers},
@@ -10,9 +10,9 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// Replaces the members and answers with the resulting list.
+/// Replaces the members and responds with the resulting list.
 pub(super) fn update_members<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     verification: &VerifiedMembers,
     conditions: &Conditions,
@@ -32,29 +32,28 @@ pub(super) fn update_members<V: TreeView>(
 
 /// Returns the group whose members are to be changed.
 fn addressed_group<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     path: &Path,
     conditions: &Conditions,
 ) -> Result<Result<Resource, Refusal>, V::Error> {
     Ok(update::addressed_resource(writer, path, conditions)?.and_then(|resource| {
         match resource.representation.resource_type {
             ResourceType::Group => Ok(resource),
-            _ => Err(Refusal::attribute("members", "this is no group")),
+            _ => Err(Refusal::attribute("members", "the resource is not a group")),
         }
     }))
 }
 
-/// A new member after the checks.
+/// A validated new member.
 pub(super) struct NewMember<'a> {
     pub(super) member: &'a str,
     pub(super) member_type: Option<&'a str>,
     pub(super) validated: bool,
 }
 
-/// Adds a member and answers with the address of the entry. The group may have other members by now than when it was
-/// checked.
+/// Adds a member and responds with the address of the entry. The group's members may have changed since validation.
 pub(super) fn add_member<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     new_member: &NewMember<'_>,
     conditions: &Conditions,
@@ -82,9 +81,9 @@ pub(super) fn add_member<V: TreeView>(
     }))
 }
 
-/// Removes members. Idempotent, also for a group that is gone.
+/// Removes members. Idempotent. Responds with STATUS_NOT_FOUND if the group no longer exists.
 pub(super) fn remove_members<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     removed_members: &[String],
 ) -> Answer<V> {

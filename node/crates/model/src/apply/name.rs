@@ -1,6 +1,6 @@
-//! Names of oneM2M, which are unique among all siblings whatever their type (docs/standard/onem2m/requests.md 1).
+//! oneM2M resource names, which are unique among siblings of all types (docs/standard/onem2m/requests.md 1).
 
-use super::{Answer, writer::Writer};
+use super::{Answer, writer::CommandContext};
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, TreeView,
     key::Key,
@@ -8,9 +8,9 @@ use crate::{
     record::{NameClaim, Record},
 };
 
-/// Claims a name below CSEBase. Idempotent by its token.
+/// Reserves a name below CSEBase. Idempotent for the same token.
 pub(super) fn claim<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     name: &str,
     holder: &Path,
     token: u64,
@@ -26,17 +26,17 @@ pub(super) fn claim<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Frees a name, unless another claim has it by now.
-pub(super) fn release<V: TreeView>(writer: &mut Writer<'_, V>, name: &str, token: u64) -> Answer<V> {
+/// Releases a name, unless another reservation now holds it.
+pub(super) fn release<V: TreeView>(writer: &mut CommandContext<'_, V>, name: &str, token: u64) -> Answer<V> {
     if claim::find(&writer.staged, name)?.is_some_and(|claim| claim.token == token) {
         writer.staged.delete(Key::claim(&claim::place(name)));
     }
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Refuses a resource that oneM2M creates if a sibling in the same subtree has its name, and a second polling channel.
+/// Rejects a new oneM2M resource if a sibling in the same subtree has its name, or if it is a second polling channel.
 pub(super) fn check_siblings<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     path: &Path,
 ) -> Result<Result<(), Refusal>, V::Error> {
     let tree = writer.tree();
@@ -52,11 +52,11 @@ pub(super) fn check_siblings<V: TreeView>(
     }
     let channels = path.parent().filter(|collection| collection.name() == Some("notificationChannels"));
     Ok(match channels.map(|channels| view::polling_channel(&tree, &channels)).transpose()?.flatten() {
-        Some(_) => Err(Refusal::new(StatusCode::Conflict, "there is a pollingChannel already")),
+        Some(_) => Err(Refusal::new(StatusCode::Conflict, "a pollingChannel already exists")),
         None => Ok(()),
     })
 }
 
 fn taken(name: &str) -> Refusal {
-    Refusal::new(StatusCode::Conflict, format!("rn: {name} is taken"))
+    Refusal::new(StatusCode::Conflict, format!("rn: {name} is already in use"))
 }

@@ -1,6 +1,6 @@
-//! UPDATE as oneM2M has it: only the attributes that it names change (docs/standard/onem2m/resources.md 1).
+//! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
-use super::{Answer, subscription::event, update, writer::Writer};
+use super::{Answer, subscription::event, update, writer::CommandContext};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
     onem2m::{self, extra, view},
@@ -8,15 +8,18 @@ use crate::{
     tables::Category,
 };
 
-/// Sets the attributes, and removes those whose value is [`Value::Empty`]. Answers with the view of the resource.
+/// Sets the attributes, and removes those whose value is [`Value::Empty`]. Responds with the view of the resource.
 pub(super) fn patch<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     changes: &Representation,
 ) -> Answer<V> {
     let Some(before) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
     if before.representation.resource_type != changes.resource_type {
-        return Ok(Err(Refusal::new(StatusCode::BadRequest, "not the type of the addressed resource")));
+        return Ok(Err(Refusal::new(
+            StatusCode::BadRequest,
+            "the body does not have the type of the addressed resource",
+        )));
     }
     let mut after = before.clone();
     after.representation.patch(changes);
@@ -33,9 +36,10 @@ pub(super) fn patch<V: TreeView>(
     Ok(Ok(ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }))
 }
 
-/// Gives the collections of a resource its new policies. oneM2M does not see them, and they decide who creates a child.
+/// Copies a resource's new policies to its collections. The collections are invisible to oneM2M, but determine who may
+/// create a child.
 fn govern_collections<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     resource: &Resource,
     governed: &Representation,
 ) -> Result<(), V::Error> {

@@ -1,20 +1,21 @@
-//! Subscriptions: their creation, their end, and the notifies that a change causes (docs/standard/procedures.md 8).
+//! Subscriptions: their creation, their termination, and the notifications that a change causes
+//! (docs/standard/procedures.md 8).
 //!
-//! The courier checks before each delivery that the subscriber may still read, and keeps the time between notifies.
-//! This module queues every change, within the bounds of the queue:
+//! The dispatcher checks before each delivery that the subscriber still has read permission, and enforces the interval
+//! between notifications. This module queues every change, within the queue's limits:
 //!
-//! - If the subscription asks for time between its notifies (minimalTimeBetweenNotifications, delayTolerance), and
-//!   always above `STATES_MAX` entries, only the newest state waits: it replaces the previous one.
-//! - New instances are not states: each one is notified. Above `COPIES_MAX` entries they are queued by reference, up to
-//!   a full notify in one entry.
-//! - A subscription that still reaches `ENTRIES_MAX` entries ends, with one last entry that says so.
+//! - If the subscription specifies a delay (minimalTimeBetweenNotifications, delayTolerance), and always above
+//!   `STATES_MAX` entries, notifications of a resource's state are coalesced: the newest replaces the previous one.
+//! - New instances are never dropped by coalescing. Above `COPIES_MAX` entries they are queued by reference, up to a
+//!   full notification per entry.
+//! - A subscription that still reaches `ENTRIES_MAX` entries is terminated, and a final entry reports this.
 
 pub(super) mod event;
 
 use super::{
     Answer, Effect, queue,
     resource_change::{NotifyDecision, notify_decision},
-    writer::{EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget, Writer},
+    writer::{CommandContext, EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget},
 };
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView, admit, aggregation,
@@ -28,10 +29,10 @@ use crate::{
 
 pub(super) use super::resource_change::ResourceChange;
 
-/// Queues a notify for every subscription on this path whose criteria select the change. The tree must show the change
-/// already. Without subscriptions this costs one read.
+/// Queues a notification for every subscription on this path whose criteria select the change. The tree must already
+/// include the change. Without subscriptions this costs one read.
 pub(super) fn notify<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     news: ResourceChange<'_>,
 ) -> Result<(), V::Error> {
@@ -44,14 +45,15 @@ pub(super) fn notify<V: TreeView>(
         return Ok(());
     }
     for subscription in writer.tree().children(&path.child(SUBSCRIPTIONS))? {
-        tell(writer, &watched, &subscription, news)?;
+        notify_one(writer, &watched, &subscription, news)?;
     }
     Ok(())
 }
 
-/// Counts a new subscription and queues its first notify, unless its criteria exclude the present state.
+/// Increments the subscription count of the subscribed-to resource, and queues the new subscription's first
+/// notification unless its criteria exclude the current state.
 pub(super) fn begin<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
 ) -> Result<(), V::Error> {
     let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
@@ -61,20 +63,20 @@ pub(super) fn begin<V: TreeView>(
         writer.effect(Effect::SubscriptionGoverned(subscription.path.clone()));
     }
     match writer.subscription_target(&path)? {
-        Some(watched) => tell(writer, &watched, subscription, ResourceChange::First),
+        Some(watched) => notify_one(writer, &watched, subscription, ResourceChange::First),
         None => Ok(()),
     }
 }
 
-/// Removes a subscription. With a status, a final notify is queued; without one, the queue is removed and the
+/// Removes a subscription. With a status, a final notification is queued; without one, the queue is removed and the
 /// subscriber is not notified.
 pub(super) fn end<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     last: Option<StatusCode>,
 ) -> Result<(), V::Error> {
     let path = &subscription.path;
-    writer.rearm(path, subscription.representation.datetime("expirationTime"), None);
+    writer.reschedule_expiry(path, subscription.representation.datetime("expirationTime"), None);
     writer.delete_resource(subscription);
     writer.count_resources(path, -1)?;
     if let Some(parent) = path.parent()
@@ -86,29 +88,33 @@ pub(super) fn end<V: TreeView>(
     if let Some(watched) = watched_path(path) {
         writer.count_subscription(&watched, false)?;
     }
-    // Only a DELETE is an event: a change must not end, by way of another subscription, one that it is still telling.
+    // Only a DELETE raises a oneM2M child-deleted event. If a termination raised one, that event could terminate a
+    // second subscription for which the original change is still queuing events.
     if last.is_none() {
         event::child(writer, EventKind::ChildDeleted, subscription)?;
     }
     match last {
         _ if is_subscription(&subscription.representation) => {
-            forget_right(writer, path)?;
-            event::farewell(writer, subscription, last)
+            unindex_subscription(writer, path)?;
+            event::enqueue_final(writer, subscription, last)
         }
-        // The subscriber may no longer read the waiting notifies.
+        // The subscriber is no longer allowed to read the pending notifications.
         Some(status @ StatusCode::PermissionDenied) => {
             queue::remove_until(writer, path, u64::MAX)?;
-            farewell(writer, subscription, status)
+            enqueue_final(writer, subscription, status)
         }
-        Some(status) => farewell(writer, subscription, status),
+        Some(status) => enqueue_final(writer, subscription, status),
         None => {
-            forget_right(writer, path)?;
+            unindex_subscription(writer, path)?;
             queue::drop_queue(writer, path)
         }
     }
 }
 
-fn forget_right<V: TreeView>(writer: &mut Writer<'_, V>, subscription: &Path) -> Result<(), V::Error> {
+fn unindex_subscription<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: &Path,
+) -> Result<(), V::Error> {
     for keys in [
         right_entries(&writer.before(), subscription)?,
         // The subscription may have been created by this very command.
@@ -119,9 +125,12 @@ fn forget_right<V: TreeView>(writer: &mut Writer<'_, V>, subscription: &Path) ->
     Ok(())
 }
 
-/// Updates the index after another accessRight came to govern the resource at this path and the collections below it
-/// that have no accessRightID of their own.
-pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path) -> Result<(), V::Error> {
+/// Updates the index of subscriptions by governing accessRight, after a change of the accessRight that governs the
+/// resource at this path and those of its collections that have no accessRightID.
+pub(super) fn reindex_subscriptions<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    path: &Path,
+) -> Result<(), V::Error> {
     for watched in [path.clone(), path.child(INSTANCES), path.child(EXEC_INSTANCES)] {
         let count = match writer.subscription_target(&watched)? {
             Some(SubscriptionTarget::Resource(resource)) => resource.subscriptions,
@@ -132,7 +141,7 @@ pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path
             continue;
         }
         for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
-            forget_right(writer, &subscription.path)?;
+            unindex_subscription(writer, &subscription.path)?;
             for key in right_entries(&writer.tree(), &subscription.path)? {
                 writer.staged.put(key, Record::Pointer(0));
             }
@@ -142,7 +151,7 @@ pub(super) fn governed_anew<V: TreeView>(writer: &mut Writer<'_, V>, path: &Path
     Ok(())
 }
 
-/// Returns the entries of a subscription under the accessRights that govern the watched resource.
+/// Returns a subscription's index keys under the accessRights that govern the subscribed-to resource.
 fn right_entries<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result<Vec<Key>, V::Error> {
     // `<watched>/subscriptions/<s>`
     let Some(watched) = subscription.parent().and_then(|collection| collection.parent()) else {
@@ -152,16 +161,16 @@ fn right_entries<V: TreeView>(tree: &Tree<'_, V>, subscription: &Path) -> Result
     Ok(rights.iter().map(|right| Key::index(Term::Governs(right), subscription)).collect())
 }
 
-/// Queues the final notify. The queue has room for one entry above `ENTRIES_MAX`; if subscriptions are repeatedly
-/// created and deleted while nobody empties the queue, no further entries are added.
-pub(super) fn farewell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+/// Queues the final notification. The queue allows one entry above `ENTRIES_MAX`; if subscriptions are repeatedly
+/// created and deleted while the queue is not drained, no further entries are added.
+pub(super) fn enqueue_final<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     status: StatusCode,
 ) -> Result<(), V::Error> {
-    forget_right(writer, &subscription.path)?;
+    unindex_subscription(writer, &subscription.path)?;
     if is_subscription(&subscription.representation) {
-        return event::farewell(writer, subscription, Some(status));
+        return event::enqueue_final(writer, subscription, Some(status));
     }
     if waiting::has(&writer.staged, &subscription.path, ENTRIES_MAX + 1)? {
         return Ok(());
@@ -174,10 +183,10 @@ pub(super) fn farewell<V: TreeView>(
     enqueue(writer, subscription, last)
 }
 
-/// EndSubscription: ends a subscription because its contact refuses for good or its creator may no longer read.
-/// Idempotent.
+/// EndSubscription: terminates a subscription because its contact permanently rejects notifications or its creator has
+/// lost read permission. Idempotent.
 pub(super) fn end_subscription<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     last: Option<StatusCode>,
 ) -> Answer<V> {
@@ -191,8 +200,8 @@ pub(super) fn end_subscription<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-fn tell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn notify_one<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     watched: &SubscriptionTarget,
     subscription: &Resource,
     news: ResourceChange<'_>,
@@ -203,13 +212,13 @@ fn tell<V: TreeView>(
     match notify_decision(writer, watched, subscription, news)? {
         NotifyDecision::Nothing => Ok(()),
         NotifyDecision::Over(status) => end(writer, subscription, Some(status)),
-        NotifyDecision::This(notification) => promise(writer, subscription, notification),
+        NotifyDecision::This(notification) => enqueue_or_coalesce(writer, subscription, notification),
     }
 }
 
-/// Queues a notify, or replaces the newest waiting one if the new one makes it superfluous.
-fn promise<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+/// Queues a notification, or replaces the newest pending one if the new one supersedes it.
+fn enqueue_or_coalesce<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     notification: Notification,
 ) -> Result<(), V::Error> {
@@ -223,7 +232,7 @@ fn promise<V: TreeView>(
         writer.effect(Effect::SubscriptionEnded(path.clone()));
         return end(writer, subscription, Some(StatusCode::ServiceUnavailable));
     }
-    if !is_long && !waits(subscription) {
+    if !is_long && !is_coalescing(subscription) {
         return enqueue(writer, subscription, notification);
     }
     let mut notification = if is_copied { notification } else { notification.by_reference() };
@@ -237,8 +246,8 @@ fn promise<V: TreeView>(
     enqueue(writer, subscription, notification)
 }
 
-/// Returns true if notifies may be held back and combined.
-fn waits(subscription: &Resource) -> bool {
+/// Returns true if notifications may be delayed and coalesced.
+fn is_coalescing(subscription: &Resource) -> bool {
     let least = subscription.representation.long("minimalTimeBetweenNotifications");
     least.is_some_and(|ms| ms > 0) || tolerance(subscription).is_some()
 }
@@ -248,7 +257,7 @@ fn tolerance(subscription: &Resource) -> Option<Timestamp> {
 }
 
 fn enqueue<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     notification: Notification,
 ) -> Result<(), V::Error> {
@@ -271,7 +280,7 @@ fn notify_of(hops: u32, subscription: &Resource, notification: Notification) -> 
     }
 }
 
-/// Returns the path that a subscription watches; `None` for an aggregation, which watches nothing.
+/// Returns the path of the subscribed-to resource; `None` for an aggregation, which has none.
 fn watched_path(subscription: &Path) -> Option<Path> {
     if aggregation::is_aggregation(subscription) {
         return None;

@@ -5,7 +5,7 @@ use super::{
     instances::{self, Limits},
     online,
     subscription::{self, ResourceChange, event},
-    writer::{INSTANCES, Writer},
+    writer::{CommandContext, INSTANCES},
 };
 use crate::{
     Path, Refusal, Representation, ResourceType, ResponsePrimitive, TreeView, Value, conditions,
@@ -18,14 +18,14 @@ use crate::{
     tables::Mode,
 };
 
-/// Replaces the RW attributes; an optional one that is absent is removed. Attributes that only the SCL writes are kept,
-/// unless the leader added a new value. Attributes that every response must have are kept too, as the leader knows no
-/// default for them.
+/// Replaces the RW attributes; an absent optional attribute is removed. Attributes that only the SCL writes are kept,
+/// unless the leader added a new value. Attributes that are mandatory in responses are also kept, because the leader
+/// has no default for them.
 ///
-/// The answer omits the lists of members, because only a RETRIEVE should pay for reading them. An empty list would mean
+/// The response omits the member lists, because only a RETRIEVE should pay for reading them. An empty list would mean
 /// that there are no members.
 pub(super) fn update<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     representation: &Representation,
     conditions: &Conditions,
@@ -35,7 +35,10 @@ pub(super) fn update<V: TreeView>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     if before.representation.resource_type != representation.resource_type {
-        return Ok(Err(Refusal::new(StatusCode::BadRequest, "not the type of the addressed resource")));
+        return Ok(Err(Refusal::new(
+            StatusCode::BadRequest,
+            "the body does not have the type of the addressed resource",
+        )));
     }
     let mut after = before.clone();
     for attribute in representation.resource_type.def().attributes {
@@ -60,9 +63,9 @@ pub(super) fn update<V: TreeView>(
     Ok(Ok(response))
 }
 
-/// Replaces one attribute and answers with its value, which may have been negotiated.
+/// Replaces one attribute and responds with its value, which may have been negotiated.
 pub(super) fn update_attribute<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     attribute: &'static str,
     value: &Value,
@@ -85,9 +88,9 @@ pub(super) fn update_attribute<V: TreeView>(
     Ok(Ok(response))
 }
 
-/// Sets currentNrOfMembers and memberTypeValidated of a group. The result of a check is in the command
-/// (`memberTypeValidated`). Without it new members count as unchecked, unless there is nothing to check: no members, or
-/// any type allowed.
+/// Sets currentNrOfMembers and memberTypeValidated of a group. The command carries the validation result
+/// (`memberTypeValidated`). Without it, new members count as not validated, unless the group is empty or allows any
+/// type.
 pub(super) fn count_members(group: &mut Representation, before: Option<(&Representation, Option<Value>)>) {
     if group.resource_type != ResourceType::Group {
         return;
@@ -108,9 +111,9 @@ pub(super) fn count_members(group: &mut Representation, before: Option<(&Represe
     group.set("memberTypeValidated", validated);
 }
 
-/// Changes one attribute at an accessor. The answer to an added entry has its address.
+/// Changes one attribute at an accessor. If an entry is added, the response contains its address.
 pub(super) fn edit_attribute<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     path: &Path,
     attribute: &'static str,
     at: &[String],
@@ -134,7 +137,7 @@ pub(super) fn edit_attribute<V: TreeView>(
         Some(value) => after.representation.set(attribute, value),
         None => drop(after.representation.remove(attribute)),
     }
-    // Removing members does not change the result of the check for the others.
+    // Removing members does not change the validation result for the others.
     let validated =
         before.representation.get("memberTypeValidated").filter(|_| *edit == Edit::Remove).cloned();
     count_members(&mut after.representation, Some((&before.representation, validated)));
@@ -159,13 +162,13 @@ fn is_writable(update: Mode) -> bool {
 }
 
 pub(super) fn addressed_resource<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     path: &Path,
     conditions: &Conditions,
 ) -> Result<Result<Resource, Refusal>, V::Error> {
     let Some(resource) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
     if policy::has_hidden_rules(writer.scl, &resource.representation) {
-        let why = "this accessRight has rules that ETSI M2M cannot express; change it by oneM2M";
+        let why = "this accessRight has rules that ETSI M2M cannot express; change it through oneM2M";
         return Ok(Err(Refusal::new(StatusCode::Forbidden, why)));
     }
     let modified = resource.representation.datetime("lastModifiedTime");
@@ -173,7 +176,7 @@ pub(super) fn addressed_resource<V: TreeView>(
     Ok(check.map(|()| resource))
 }
 
-/// Attributes of ETSI M2M, and the extras that say the same in more detail.
+/// ETSI M2M attributes, each with the oneM2M-only attributes that hold the same information in more detail.
 const DETAILS: [(&str, &[&str]); 5] = [
     ("accessRightID", &[extra::POLICIES]),
     ("membersContentAccessRightID", &[extra::MEMBER_POLICIES]),
@@ -182,9 +185,9 @@ const DETAILS: [(&str, &[&str]); 5] = [
     ("aPoC", &["poa", "rr"]),
 ];
 
-/// Writes a resource that ETSI M2M has changed. A new value replaces what oneM2M has said about the same.
+/// Writes a resource that an ETSI M2M request changed. A changed attribute discards its oneM2M-only counterparts.
 pub(super) fn write<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     before: &Resource,
     after: &mut Resource,
 ) -> Result<(), V::Error> {
@@ -196,9 +199,9 @@ pub(super) fn write<V: TreeView>(
     write_named(writer, before, after, &[])
 }
 
-/// Writes the changed resource and everything that follows from the change. `named`: see [`event::updated`].
+/// Writes the changed resource and applies the side effects of the change. `named`: see [`event::updated`].
 pub(super) fn write_named<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     before: &Resource,
     after: &mut Resource,
     named: &[&str],
@@ -206,27 +209,27 @@ pub(super) fn write_named<V: TreeView>(
     let path = &before.path;
     writer.touch(after);
     let expiration = |resource: &Resource| resource.representation.datetime("expirationTime");
-    writer.rearm(path, expiration(before), expiration(after));
+    writer.reschedule_expiry(path, expiration(before), expiration(after));
     writer.put_resource(after.clone())?;
     match after.representation.resource_type {
         ResourceType::AccessRight => writer.effect(Effect::AccessRightChanged(path.clone())),
         ResourceType::M2mPoc => online::refresh(writer, &path.parent().unwrap_or_default())?,
-        of if of.is_container() => keep_limits(writer, before, after)?,
+        of if of.is_container() => enforce_limits(writer, before, after)?,
         _ => {}
     }
-    dependent::tell_all(writer, Some(before), Some(after))?;
+    dependent::notify_all(writer, Some(before), Some(after))?;
     announcement::handle_change(writer, Some(before), after)?;
     let is_changed = |name: &str| before.representation.get(name) != after.representation.get(name);
     if is_changed("accessRightID") || is_changed(extra::POLICIES) {
-        subscription::governed_anew(writer, path)?;
+        subscription::reindex_subscriptions(writer, path)?;
     }
     subscription::notify(writer, path, ResourceChange::Changed)?;
     event::updated(writer, (before, after), named)
 }
 
 /// Evicts the instances that exceed a container's new limits.
-fn keep_limits<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn enforce_limits<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     before: &Resource,
     after: &Resource,
 ) -> Result<(), V::Error> {
@@ -236,7 +239,7 @@ fn keep_limits<V: TreeView>(
     let due_before = instances::due(writer, path, &state, &Limits::of(&before.representation))?;
     let evicted = instances::evict(writer, path, &mut state, &limits, usize::MAX)?;
     let due_after = instances::due(writer, path, &state, &limits)?;
-    instances::rearm(writer, path, due_before, due_after);
+    instances::reschedule_expiry(writer, path, due_before, due_after);
     if evicted > 0 {
         state.change(writer.at);
         writer.put_instances(path, state);

@@ -1,17 +1,17 @@
-//! Finds the slot at which a shard can be cut into halves, by the amount of data or load in its slots.
+//! Finds the slot at which to split a shard in half, by the amount of data or load in its slots.
 
 use crate::path::Slot;
 use std::sync::{Arc, OnceLock};
 
-/// Number of parts in which the slots of a shard are counted.
-const PARTS: usize = 1_024;
+/// Number of histogram buckets.
+const BUCKETS: usize = 1_024;
 
-/// A histogram over a shard's slots in equal parts, so that its size is bounded.
+/// A histogram of a shard's slots. It has a fixed number of equal buckets, so its size is bounded.
 #[derive(Clone, Debug)]
 pub struct SlotHistogram {
     first: Slot,
     last: Slot,
-    /// Shared with its copies, so that a look at an idle shard neither copies nor computes anything.
+    /// Shared between clones, so that inspecting an idle shard neither copies nor computes anything.
     counts: Arc<Counts>,
 }
 
@@ -25,7 +25,7 @@ struct Counts {
 impl SlotHistogram {
     /// Creates an empty histogram for a shard with these slots.
     pub fn new(first: Slot, last: Slot) -> SlotHistogram {
-        let counts = Counts { parts: vec![0; PARTS], total: 0, middle: OnceLock::new() };
+        let counts = Counts { parts: vec![0; BUCKETS], total: 0, middle: OnceLock::new() };
         SlotHistogram { first, last, counts: Arc::new(counts) }
     }
 
@@ -37,9 +37,9 @@ impl SlotHistogram {
     /// Adds an amount to a slot. Slots of other shards are ignored.
     pub fn add(&mut self, slot: Slot, amount: u64) {
         if self.first <= slot && slot <= self.last {
-            let at = u128::from(slot.0 - self.first.0) * PARTS as u128 / self.width();
+            let at = u128::from(slot.0 - self.first.0) * BUCKETS as u128 / self.width();
             let counts = self.counts_mut();
-            counts.parts[usize::try_from(at).unwrap_or(PARTS).min(PARTS - 1)] += amount;
+            counts.parts[usize::try_from(at).unwrap_or(BUCKETS).min(BUCKETS - 1)] += amount;
             counts.total += amount;
         }
     }
@@ -72,19 +72,19 @@ impl SlotHistogram {
         let total = u128::from(self.total());
         let mut below = 0;
         let mut best = None::<((u128, usize), usize, u128)>;
-        for (at, part) in self.counts.parts.iter().enumerate().take(PARTS - 1) {
+        for (at, part) in self.counts.parts.iter().enumerate().take(BUCKETS - 1) {
             below += u128::from(*part);
             let off = (2 * below).abs_diff(total);
             let cut = at + 1;
-            let center = PARTS / 2;
-            // Of equally good cuts, the one nearest the middle of the slots wins.
+            let center = BUCKETS / 2;
+            // Ties go to the split point nearest the middle of the slot range.
             let rank = (off, cut.abs_diff(center));
             if best.is_none_or(|(best_rank, ..)| rank < best_rank) {
                 best = Some((rank, cut, below));
             }
         }
-        let (_, cut, below) = best.unwrap_or(((0, 0), PARTS / 2, 0));
-        let offset = (self.width() * cut as u128).div_ceil(PARTS as u128);
+        let (_, cut, below) = best.unwrap_or(((0, 0), BUCKETS / 2, 0));
+        let offset = (self.width() * cut as u128).div_ceil(BUCKETS as u128);
         let middle = self.first.0.saturating_add(u64::try_from(offset).unwrap_or(u64::MAX));
         let percent = (below * 100).checked_div(total).unwrap_or(50);
         (Slot(middle.min(self.last.0)), u32::try_from(percent).unwrap_or(100))
@@ -100,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_is_cut_where_it_holds_as_much_before_as_behind() {
+    fn a_shard_is_split_at_the_weighted_median() {
         let whole = || SlotHistogram::new(Slot(0), Slot(u64::MAX));
-        assert_eq!(whole().middle(), (Slot(1 << 63), 50), "nothing is there");
+        assert_eq!(whole().middle(), (Slot(1 << 63), 50), "the histogram is empty");
         let mut heavy_end = whole();
         for slot in (0..100).map(|at| u64::MAX / 100 * at) {
             heavy_end.add(Slot(slot), if slot < u64::MAX / 2 { 1 } else { 3 });
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_one_slot_is_not_halved_and_says_so() {
+    fn a_single_heavy_slot_is_reported_as_an_uneven_split() {
         let mut one = SlotHistogram::new(Slot(0), Slot(u64::MAX));
         assert_eq!(one.middle().1, 50);
         let before = one.clone();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fewest_slots_are_cut_between_two() {
+    fn a_small_range_is_split_with_slots_on_both_sides() {
         for (first, last) in [(4, 5), (4, 6), (0, 1_500), (u64::MAX - 1, u64::MAX)] {
             let mut share = SlotHistogram::new(Slot(first), Slot(last));
             share.add(Slot(first), 5);

@@ -24,8 +24,8 @@ fn ask(memory: &Memory, target: &str, change: impl FnOnce(&mut RequestPrimitive)
 
 /// Returns the contents of the instances that a filter selects.
 fn selected(memory: &Memory, filter: FilterCriteria) -> Result<String, StatusCode> {
-    let answer = ask(memory, &format!("{C}/contentInstances"), |request| request.filter = Ok(filter));
-    let Body::Representation(collection) = answer.body else { return Err(answer.status) };
+    let response = ask(memory, &format!("{C}/contentInstances"), |request| request.filter = Ok(filter));
+    let Body::Representation(collection) = response.body else { return Err(response.status) };
     let Some(Value::Struct(list)) = collection.get("contentInstanceCollection") else { panic!("no list") };
     let mut contents = Vec::new();
     for instance in list.all("contentInstance") {
@@ -66,7 +66,7 @@ fn filters_select_instances() {
 }
 
 #[test]
-fn time_filters_find_their_way_over_gaps() {
+fn time_filters_handle_gaps_in_the_sequence() {
     let mut memory = fixture::tree();
     let path = fixture::path(C);
     for gone in [2, 3] {
@@ -85,27 +85,27 @@ fn time_filters_find_their_way_over_gaps() {
 }
 
 #[test]
-fn a_listing_stops_at_its_bound_and_says_how_to_narrow() {
+fn a_listing_over_the_limit_is_rejected_with_a_hint() {
     let mut memory = Memory::default();
     fixture::put(&mut memory, C, ResourceType::Container, &[]);
     fixture::put(&mut memory, "applications/a", ResourceType::Application, &[]);
     for n in 0..=LISTED_INSTANCES_MAX {
         fixture::put_instance(&mut memory, C, None, i64::try_from(n).expect("small"), "x");
     }
-    let answer = ask(&memory, &format!("{C}/contentInstances"), |_| ());
-    assert_eq!(answer.status, StatusCode::Forbidden);
-    assert!(answer.info.contains("createdAfter"), "{}", answer.info);
+    let response = ask(&memory, &format!("{C}/contentInstances"), |_| ());
+    assert_eq!(response.status, StatusCode::Forbidden);
+    assert!(response.info.contains("createdAfter"), "{}", response.info);
     // Reading only the counters is not a listing.
-    let answer = ask(&memory, &format!("{C}/contentInstances/currentNrOfInstances"), |_| ());
+    let response = ask(&memory, &format!("{C}/contentInstances/currentNrOfInstances"), |_| ());
     let count = i64::try_from(LISTED_INSTANCES_MAX + 1).expect("small");
     let expected = Body::Attribute { name: "currentNrOfInstances".to_owned(), value: Value::Long(count) };
-    assert_eq!(answer.body, expected);
+    assert_eq!(response.body, expected);
     let filter = FilterCriteria { created_after: Some(Timestamp(9_998)), ..FilterCriteria::default() };
     assert_eq!(selected(&memory, filter).as_deref(), Ok("x x"));
 }
 
 #[test]
-fn content_is_answered_raw() {
+fn content_is_returned_raw() {
     let memory = fixture::tree();
     for (below, expected) in [
         ("oldest/content", Ok(("text/plain; charset=utf-8", "1"))),
@@ -115,19 +115,19 @@ fn content_is_answered_raw() {
         ("two/content/textContent", Err(StatusCode::NotAcceptable)),
         ("two/content/other", Err(StatusCode::NotFound)),
     ] {
-        let answer = ask(&memory, &format!("{C}/contentInstances/{below}"), |_| ());
-        let found = match &answer.body {
+        let response = ask(&memory, &format!("{C}/contentInstances/{below}"), |_| ());
+        let found = match &response.body {
             Body::Raw { content_type, bytes } => {
                 Ok((content_type.as_str(), std::str::from_utf8(bytes).expect("text")))
             }
-            _ => Err(answer.status),
+            _ => Err(response.status),
         };
         assert_eq!(found, expected, "{below}");
     }
 }
 
 #[test]
-fn partial_addressing_answers_the_attribute_alone() {
+fn partial_addressing_returns_only_the_attribute() {
     let memory = fixture::tree();
     let list = Value::List(vec!["x".into()]);
     for (below, expected) in [
@@ -142,8 +142,8 @@ fn partial_addressing_answers_the_attribute_alone() {
             Ok(Some(fixture::text("/m2m/applications/a/containers/c/contentInstances"))),
         ),
     ] {
-        let answer = ask(&memory, &format!("{C}/{below}"), |_| ());
-        let found = match (answer.status, answer.body) {
+        let response = ask(&memory, &format!("{C}/{below}"), |_| ());
+        let found = match (response.status, response.body) {
             (StatusCode::Ok, Body::Attribute { value, .. }) => Ok(Some(value)),
             (StatusCode::Ok, Body::None) => Ok(None),
             (status, _) => Err(status),
@@ -152,12 +152,12 @@ fn partial_addressing_answers_the_attribute_alone() {
     }
     let accessor =
         FilterCriteria { attribute_accessor: Some("searchStrings".into()), ..FilterCriteria::default() };
-    let answer = ask(&memory, C, |request| request.filter = Ok(accessor));
-    assert_eq!(answer.body, Body::Attribute { name: "searchStrings".into(), value: list });
+    let response = ask(&memory, C, |request| request.filter = Ok(accessor));
+    assert_eq!(response.body, Body::Attribute { name: "searchStrings".into(), value: list });
 }
 
 #[test]
-fn an_accessor_in_the_query_selects_of_an_instance_too() {
+fn an_accessor_in_the_query_also_applies_to_an_instance() {
     let memory = fixture::tree();
     for (target, accessor, expected) in [
         ("latest", "contentSize", "contentSize"),
@@ -165,24 +165,24 @@ fn an_accessor_in_the_query_selects_of_an_instance_too() {
         ("oldest", "content", "text/plain; charset=utf-8"),
         ("oldest", "content/textContent", "text/plain; charset=utf-8"),
         ("two", "colour", "NotFound"),
-        // The path has priority.
+        // An accessor in the path has priority over attributeAccessor.
         ("two/contentSize", "searchStrings", "contentSize"),
     ] {
         let filter =
             FilterCriteria { attribute_accessor: Some(accessor.into()), ..FilterCriteria::default() };
-        let answer =
+        let response =
             ask(&memory, &format!("{C}/contentInstances/{target}"), |request| request.filter = Ok(filter));
-        let found = match answer.body {
+        let found = match response.body {
             Body::Attribute { name, .. } => name,
             Body::Raw { content_type, .. } => content_type,
-            _ => format!("{:?}", answer.status),
+            _ => format!("{:?}", response.status),
         };
         assert_eq!(found, expected, "{target} {accessor}");
     }
 }
 
 #[test]
-fn answers_carry_validators_that_make_the_next_one_short() {
+fn responses_carry_validators_for_conditional_requests() {
     let memory = fixture::tree();
     for target in
         ["", "applications/a", C, &format!("{C}/contentInstances"), &format!("{C}/contentInstances/latest")]
@@ -190,13 +190,13 @@ fn answers_carry_validators_that_make_the_next_one_short() {
         let first = ask(&memory, target, |_| ());
         assert_eq!(first.status, StatusCode::Ok, "{target}");
         assert!(first.last_modified.is_some(), "{target}");
-        let etag = first.etag.expect("every answer has an eTag");
+        let etag = first.etag.expect("every response has an eTag");
         let again = ask(&memory, target, |request| request.conditions.if_none_match = vec![etag.clone()]);
         assert_eq!((again.status, again.body, again.etag), (StatusCode::NotModified, Body::None, Some(etag)));
     }
     let malformed = Refusal::attribute("createdAfter", "not an xs:dateTime");
-    let answer = ask(&memory, C, |request| request.filter = Err(malformed.clone()));
-    assert_eq!((answer.status, answer.info), (StatusCode::BadRequest, malformed.info));
+    let response = ask(&memory, C, |request| request.filter = Err(malformed.clone()));
+    assert_eq!((response.status, response.info), (StatusCode::BadRequest, malformed.info));
 }
 
 #[test]
@@ -245,10 +245,10 @@ fn members_of_root_collections_are_merged_from_parts() {
     assert_eq!(names(Some("a"), 1), ["b"]);
     assert!(names(Some("d"), 10).is_empty());
 
-    let mut answer = ask(&memory, "applications", |_| ());
+    let mut response = ask(&memory, "applications", |_| ());
     let listed = list_members(&memory, &scl, "applications", None, 10).expect("memory reads");
-    members::put_members(&mut answer, listed);
-    let Body::Representation(collection) = answer.body else { panic!("no representation") };
+    members::put_members(&mut response, listed);
+    let Body::Representation(collection) = response.body else { panic!("no representation") };
     let Some(Value::References(members)) = collection.get("applicationCollection") else { panic!("no list") };
     assert_eq!(members.iter().map(|m| m.id.as_str()).collect::<Vec<_>>(), ["a", "b", "d"]);
     assert_eq!(collection.get("applicationAnncCollection"), Some(&Value::References(Vec::new())));
@@ -260,16 +260,16 @@ fn paged(memory: &Memory, target: &str) -> (Vec<String>, usize) {
     let mut pages = 0;
     let mut listing = Listing::First;
     loop {
-        let answer = ask(memory, target, |request| request.listing = listing.clone());
+        let response = ask(memory, target, |request| request.listing = listing.clone());
         pages += 1;
-        let lists = match answer.body {
+        let lists = match response.body {
             Body::Representation(whole) => whole.attributes,
             Body::Attribute { name, value } => {
                 let Listing::From(place) = &listing else { panic!("an attribute first") };
                 assert_eq!(name, place.list);
                 vec![("list", value)]
             }
-            _ => panic!("{}", answer.info),
+            _ => panic!("{}", response.info),
         };
         let before = listed.len();
         for (name, value) in lists {
@@ -281,7 +281,7 @@ fn paged(memory: &Memory, target: &str) -> (Vec<String>, usize) {
             listed.extend(entries.iter().map(|entry| format!("{list} {}", entry.id)));
         }
         assert!(listed.len() - before <= members::PAGE.members);
-        match answer.next {
+        match response.next {
             Some(place) => listing = Listing::From(place),
             None => return (listed, pages),
         }
@@ -318,7 +318,7 @@ fn pages_of_a_listing_show_every_member_once_in_the_list_of_its_type() {
         matches!(last.body, Body::Attribute { value: Value::References(listed), .. } if listed.len() == 333)
     );
     assert_eq!(last.next, None);
-    // A page of a list that was not requested is refused; it is not an empty last page.
+    // A page of a list that was not requested is rejected, not returned as an empty last page.
     let other = ListPlace { list: "containerCollection".into(), after: None };
     let refused = ask(&memory, one, |request| request.listing = Listing::From(other));
     assert_eq!(refused.status, StatusCode::BadRequest);
@@ -333,7 +333,7 @@ fn a_few_members_are_one_page_with_its_validators() {
 }
 
 #[test]
-fn a_page_of_all_shards_ends_where_the_first_of_them_does() {
+fn a_merged_page_ends_at_the_lowest_last_name_of_the_full_parts() {
     let part = |names: &str| -> Vec<Member> {
         let member =
             |id: &str| (ResourceType::Container, NamedReference { id: id.into(), uri: String::new() });
@@ -350,7 +350,7 @@ fn a_page_of_all_shards_ends_where_the_first_of_them_does() {
 }
 
 #[test]
-fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_members() {
+fn a_large_collection_is_listed_in_pages_and_notified_without_its_members() {
     const COUNT: usize = 100_000;
     let mut memory = Memory::default();
     put(&mut memory, "applications/a", ResourceType::Application, &[]);
@@ -367,7 +367,7 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
             .records
             .insert(Key::resource(&at), Record::Resource(record::Resource { path: at, ..one.clone() }));
     }
-    // The whole listing would take megabytes, so an issuer that cannot ask for pages is refused.
+    // The full listing would take megabytes, so an issuer that cannot request pages is rejected.
     let refused = ask(&memory, "applications/a/containers", |_| ());
     assert_eq!(refused.status, StatusCode::Forbidden);
     let (listed, pages) = paged(&memory, "applications/a/containers");
@@ -377,7 +377,7 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
     // Each of the four lists is read separately, past `subscriptions` too.
     assert_eq!(pages, 4 * (COUNT + 1).div_ceil(members::PAGE.members));
 
-    // A notify cannot list so many members, and says only that the collection changed.
+    // A notification cannot list so many members, and reports only that the collection changed.
     let subscription = containers.child("subscriptions").child("s");
     put(&mut memory, "applications/a/containers/subscriptions/s", ResourceType::Subscription, &[]);
     let told = |memory: &Memory| {
@@ -387,7 +387,7 @@ fn a_collection_of_a_hundred_thousand_is_listed_in_pages_and_told_without_its_me
     for n in 100..COUNT {
         memory.records.remove(&Key::resource(&containers.child(format!("c{n}"))));
     }
-    let Notification::Representation(whole) = told(&memory) else { panic!("few members are told") };
+    let Notification::Representation(whole) = told(&memory) else { panic!("a small collection is listed") };
     assert!(
         matches!(whole.get("containerCollection"), Some(Value::References(listed)) if listed.len() == 100)
     );

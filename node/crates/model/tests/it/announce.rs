@@ -1,4 +1,4 @@
-//! Announcements: the requests sent for an announceTo, and the final state at other SCLs that fail at random.
+//! Announcements: the requests that an announceTo causes, and the final state at remote SCLs that fail randomly.
 
 use crate::support::{Shard, delete, path, representation, status};
 use banyan_model::{
@@ -23,7 +23,7 @@ fn link(scl: &str) -> String {
     format!("http://{scl}.example.org/base")
 }
 
-/// `strings` are the searchStrings, `scls` the ids in sclList; with `-` in front, `activated` is FALSE.
+/// `strings` are the searchStrings, and `scls` the ids in sclList. A leading `-` sets `activated` to FALSE.
 fn announceable(of: ResourceType, strings: &str, scls: &str, expires: Option<i64>) -> Representation {
     let mut whole = representation(of, &[("searchStrings", strings)]);
     let ids = scls.trim_start_matches('-').split_whitespace();
@@ -49,50 +49,50 @@ fn update(at: &str, of: ResourceType, strings: &str, scls: &str) -> Operation {
     Operation::Update { path: path(at), representation, conditions: Conditions::default() }
 }
 
-/// The other SCLs.
+/// The simulated remote SCLs.
 #[derive(Default)]
-struct Others {
+struct RemoteScls {
     /// Announcements by URI.
     stored: BTreeMap<String, Representation>,
     /// A description of every request.
     log: Vec<String>,
-    /// Faults of the next requests; all later ones succeed.
-    trouble: VecDeque<Trouble>,
+    /// Faults to inject into the next requests. All later requests succeed.
+    trouble: VecDeque<Fault>,
     is_random: bool,
     /// De-registered SCLs.
     gone: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Trouble {
+enum Fault {
     None,
     /// The request is lost.
     Lost,
-    /// The request is carried out, but its answer is lost.
+    /// The request is executed, but its response is lost.
     AnswerLost,
     Refuses(StatusCode),
 }
 
-impl Others {
+impl RemoteScls {
     fn call(&mut self, method: &str, uri: &str, body: Option<&Representation>) -> ResponsePrimitive {
-        let trouble = self.trouble.pop_front().unwrap_or(Trouble::None);
+        let trouble = self.trouble.pop_front().unwrap_or(Fault::None);
         self.log.push(format!("{method} {uri}"));
         match trouble {
-            Trouble::None => self.carry_out(method, uri, body),
-            Trouble::Lost => ResponsePrimitive::status(StatusCode::ServiceUnavailable),
-            Trouble::AnswerLost => {
-                self.carry_out(method, uri, body);
+            Fault::None => self.execute(method, uri, body),
+            Fault::Lost => ResponsePrimitive::status(StatusCode::ServiceUnavailable),
+            Fault::AnswerLost => {
+                self.execute(method, uri, body);
                 ResponsePrimitive::status(StatusCode::GatewayTimeout)
             }
-            // A refused DELETE leaves its announcement behind for good, so refusals are temporary here.
-            Trouble::Refuses(_) if self.is_random && matches!(method, "DELETE" | "RETRIEVE") => {
+            // A rejected DELETE would leave the announcement behind permanently, so return a transient error instead.
+            Fault::Refuses(_) if self.is_random && matches!(method, "DELETE" | "RETRIEVE") => {
                 ResponsePrimitive::status(StatusCode::ServiceUnavailable)
             }
-            Trouble::Refuses(status) => ResponsePrimitive::status(status),
+            Fault::Refuses(status) => ResponsePrimitive::status(status),
         }
     }
 
-    fn carry_out(&mut self, method: &str, uri: &str, body: Option<&Representation>) -> ResponsePrimitive {
+    fn execute(&mut self, method: &str, uri: &str, body: Option<&Representation>) -> ResponsePrimitive {
         let known = self.stored.contains_key(uri);
         match (method, body) {
             ("CREATE", Some(body)) => self.create(uri, body),
@@ -119,7 +119,7 @@ impl Others {
     fn create(&mut self, collection: &str, body: &Representation) -> ResponsePrimitive {
         let id = body.resource_type.id_attribute().unwrap().field.name;
         let uri = format!("{collection}/{}", body.text(id).unwrap());
-        // Below an application's announcement only if that exists.
+        // A child of an application's announcement requires that announcement to exist.
         let (parent, _) = collection.rsplit_once('/').unwrap();
         if parent.ends_with("Annc") && !self.stored.contains_key(parent) {
             return ResponsePrimitive::status(StatusCode::NotFound);
@@ -128,23 +128,23 @@ impl Others {
             return ResponsePrimitive::status(StatusCode::Conflict);
         }
         self.stored.insert(uri.clone(), body.clone());
-        // Answered as a path; the sender makes it absolute.
+        // The response has only a path, which the sender makes absolute.
         let local = uri.split_once("://").unwrap().1;
         let resource_uri = Some(local[local.find('/').unwrap()..].to_owned());
         ResponsePrimitive { resource_uri, ..ResponsePrimitive::status(StatusCode::Created) }
     }
 }
 
-/// A courier that reads and writes in separate steps, so that the tree can change in between.
+/// A dispatcher that reads and writes in separate steps, so that the tree can change in between.
 impl Shard {
-    /// Returns the queues with an announcement entry, and its sequence.
+    /// Returns the queues that have an announcement entry, with the entry's sequence.
     fn announcing(&self) -> Vec<(Path, u64)> {
         let mut found: Vec<(Path, u64)> = Vec::new();
         self.memory
             .scan(&Range::outboxes(), false, &mut |_, record| {
                 let Record::Outbox(entry) = record else { panic!("an outbox entry") };
                 if entry.message == Message::Announce {
-                    assert!(found.iter().all(|(queue, _)| *queue != entry.queue), "one a resource");
+                    assert!(found.iter().all(|(queue, _)| *queue != entry.queue), "one entry per resource");
                     found.push((entry.queue, entry.sequence));
                 }
                 ControlFlow::Continue(())
@@ -157,15 +157,15 @@ impl Shard {
         announce::plan(&self.tree(), original, ORIGIN).unwrap()
     }
 
-    /// Sends one step; returns the result to record, or `None` if the step must be tried again.
-    fn send(&self, others: &mut Others, step: &Step) -> Option<AnnouncementOutcome> {
+    /// Sends the request of one step. Returns the result to record, or `None` if the step must be retried.
+    fn send(&self, others: &mut RemoteScls, step: &Step) -> Option<AnnouncementOutcome> {
         if others.gone.contains(&step.scl) {
             return Some(step.unregistered());
         }
         let scl = &self.scl;
         let link = link(&step.scl);
         let uri = step.uri(scl, &link);
-        let answer = match &step.action {
+        let response = match &step.action {
             Action::Create { body, .. } => {
                 others.call("CREATE", &step.collection_uri(scl, &link), Some(body))
             }
@@ -174,7 +174,7 @@ impl Shard {
             Action::Find => others.call("RETRIEVE", &uri, None),
             Action::Wait => return None,
         };
-        let verdict = match announce::judge(step, scl, &link, &answer) {
+        let verdict = match announce::judge(step, scl, &link, &response) {
             Verdict::Verify => announce::verify(step, scl, &link, &others.call("RETRIEVE", &uri, None)),
             verdict => verdict,
         };
@@ -191,7 +191,7 @@ impl Shard {
     }
 
     /// Processes one queue once; acknowledges the entry if there is nothing left to do.
-    fn round(&mut self, others: &mut Others, original: &Path, sequence: u64) {
+    fn round(&mut self, others: &mut RemoteScls, original: &Path, sequence: u64) {
         let look = self.look(original);
         if look.steps.is_empty() {
             let queue = original.clone();
@@ -204,8 +204,8 @@ impl Shard {
         }
     }
 
-    /// Works until no entry is waiting.
-    fn settle(&mut self, others: &mut Others) {
+    /// Processes the queues until they are empty.
+    fn settle(&mut self, others: &mut RemoteScls) {
         for _ in 0..1_000 {
             let waiting = self.announcing();
             if waiting.is_empty() {
@@ -215,7 +215,7 @@ impl Shard {
                 self.round(others, &original, sequence);
             }
         }
-        panic!("it does not end: {:?}", others.log);
+        panic!("announcements do not converge: {:?}", others.log);
     }
 
     /// Returns the ids in sclList.
@@ -230,9 +230,9 @@ impl Shard {
     }
 }
 
-/// Applies an operation, works until nothing is waiting, and compares the requests that were sent.
+/// Applies an operation, processes the queues until they are empty, and compares the requests that were sent.
 #[track_caller]
-fn check(shard: &mut Shard, others: &mut Others, operation: Operation, expected: &[&str]) {
+fn check(shard: &mut Shard, others: &mut RemoteScls, operation: Operation, expected: &[&str]) {
     let outcome = shard.apply(operation);
     let refused = format!("{:?}: {}", status(&outcome), outcome.response.info);
     assert!(matches!(status(&outcome), StatusCode::Ok | StatusCode::Created), "{refused}");
@@ -244,9 +244,9 @@ const CONTAINER: ResourceType = ResourceType::Container;
 const GW1: &str = "http://gw1.example.org/base/scls/nscl";
 
 #[test]
-fn an_announcement_is_made_kept_up_to_date_and_deleted() {
+fn an_announcement_is_created_updated_and_deleted() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let created = format!("CREATE {GW1}/containers");
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "gw1"), &[&created]);
     let uri = format!("{GW1}/containers/cAnnc");
@@ -271,18 +271,18 @@ fn an_announcement_is_made_kept_up_to_date_and_deleted() {
 }
 
 #[test]
-fn what_is_created_with_activated_false_is_announced_nowhere() {
+fn a_resource_created_with_activated_false_is_not_announced() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "-gw1"), &[]);
     assert_eq!(shard.listed("containers/c"), "gw1", "stored as it was sent");
     assert!(shard.is_forgotten("containers/c"));
 }
 
 #[test]
-fn an_access_right_and_the_expiration_go_along() {
+fn an_announcement_includes_the_access_right_and_expiration_time() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let mut representation = announceable(CONTAINER, "x", "gw1", Some(60_000));
     representation.set("accessRightID", Value::Text("/m2m/accessRights/r".into()));
     let at = path("containers/c");
@@ -296,10 +296,10 @@ fn an_access_right_and_the_expiration_go_along() {
 #[test]
 fn children_of_an_application_go_below_its_announcement_and_wait_for_it() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("applications/a", ResourceType::Application, "x", "gw1"));
     shard.apply(create("applications/a/containers/c", CONTAINER, "x", "gw1"));
-    // The child may be processed first, if its node is faster.
+    // The dispatcher may process the container's queue before the application's.
     let child = path("applications/a/containers/c");
     assert!(matches!(shard.look(&child).steps[0].action, Action::Wait));
     shard.settle(&mut others);
@@ -317,7 +317,7 @@ fn children_of_an_application_go_below_its_announcement_and_wait_for_it() {
 #[test]
 fn a_child_whose_application_is_not_announced_there_leaves_the_list() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("applications/a", ResourceType::Application, "x", ""));
     let operation = create("applications/a/containers/c", CONTAINER, "x", "gw1 gw2");
     let tried =
@@ -330,9 +330,9 @@ fn a_child_whose_application_is_not_announced_there_leaves_the_list() {
 }
 
 #[test]
-fn an_original_that_expires_takes_announcements_of_the_same_time_along() {
+fn announcements_that_expire_with_the_original_need_no_delete() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let representation = announceable(CONTAINER, "x", "gw1", Some(5_000));
     let at = path("containers/c");
     let operation = Operation::Create { path: at, representation, notify_media: NotifyMedia::Xml };
@@ -343,9 +343,9 @@ fn an_original_that_expires_takes_announcements_of_the_same_time_along() {
 }
 
 #[test]
-fn an_scl_that_went_is_dropped_at_the_next_look() {
+fn a_deregistered_scl_is_dropped_at_the_next_update() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1 gw2"));
     shard.settle(&mut others);
     others.gone.push("gw1".to_owned());
@@ -356,10 +356,10 @@ fn an_scl_that_went_is_dropped_at_the_next_look() {
 }
 
 #[test]
-fn a_lost_answer_is_found_again_and_a_name_that_is_taken_is_a_refusal() {
+fn a_lost_response_is_recovered_and_a_name_conflict_is_a_rejection() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
-    others.trouble.push_back(Trouble::AnswerLost);
+    let mut others = RemoteScls::default();
+    others.trouble.push_back(Fault::AnswerLost);
     let uri = format!("{GW1}/containers/cAnnc");
     let create_it = format!("CREATE {GW1}/containers");
     let found = [&create_it, &create_it, &format!("RETRIEVE {uri}"), &format!("UPDATE {uri}")];
@@ -367,7 +367,7 @@ fn a_lost_answer_is_found_again_and_a_name_that_is_taken_is_a_refusal() {
     check(&mut shard, &mut others, create("containers/c", CONTAINER, "x", "gw1"), &found);
     assert_eq!(shard.listed("containers/c"), "gw1");
 
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     let mut taken = Representation::new(ResourceType::ContainerAnnc);
     taken.set("link", Value::Text("http://other.example.org/m2m/containers/d".into()));
     others.stored.insert(format!("{GW1}/containers/dAnnc"), taken.clone());
@@ -379,14 +379,14 @@ fn a_lost_answer_is_found_again_and_a_name_that_is_taken_is_a_refusal() {
 }
 
 #[test]
-fn a_refused_delete_stays_listed_and_an_announcement_that_vanished_is_made_anew() {
+fn a_rejected_delete_stays_listed_and_a_missing_announcement_is_recreated() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1"));
     shard.settle(&mut others);
     others.log.clear();
     let uri = format!("{GW1}/containers/cAnnc");
-    others.trouble.push_back(Trouble::Refuses(StatusCode::PermissionDenied));
+    others.trouble.push_back(Fault::Refuses(StatusCode::PermissionDenied));
     let denied = format!("DELETE {uri}");
     check(&mut shard, &mut others, update("containers/c", CONTAINER, "x", ""), &[&denied]);
     assert_eq!(shard.listed("containers/c"), "gw1");
@@ -398,15 +398,15 @@ fn a_refused_delete_stays_listed_and_an_announcement_that_vanished_is_made_anew(
 }
 
 #[test]
-fn a_refusal_does_not_undo_a_newer_wish() {
+fn a_rejection_does_not_undo_a_newer_announce_to() {
     let mut shard = Shard::default();
-    let mut others = Others::default();
+    let mut others = RemoteScls::default();
     shard.apply(create("containers/c", CONTAINER, "x", "gw1"));
     let (original, sequence) = shard.announcing().remove(0);
     shard.apply(update("containers/c", CONTAINER, "y", "gw1"));
     shard.tell(&original, sequence, "gw1", AnnouncementOutcome::Refused);
     assert_eq!(shard.listed("containers/c"), "gw1");
-    // An acknowledgement of the older entry does not remove the newer one either.
+    // Acknowledging the older entry does not remove the newer entry either.
     shard.apply(Operation::Acknowledge { queue: original.clone(), up_to: sequence });
     assert_eq!(shard.announcing().len(), 1);
     shard.settle(&mut others);
@@ -423,10 +423,10 @@ enum Event {
     Delete {
         at: usize,
     },
-    /// A courier reads; then the tree changes; then the courier sends requests and records the results. With `forgets`
-    /// another node has become leader by then, and the results are not recorded.
+    /// The dispatcher reads, the tree changes, and then the dispatcher sends the requests and records the results. If
+    /// `forgets` is set, another node has become leader in the meantime, and the results are not recorded.
     Work {
-        trouble: Vec<Trouble>,
+        trouble: Vec<Fault>,
         meanwhile: Option<(usize, usize)>,
         forgets: bool,
     },
@@ -442,10 +442,10 @@ const SCLS: [&str; 4] = ["", "gw1", "gw2", "gw1 gw2"];
 
 fn event() -> impl Strategy<Value = Event> {
     let trouble = prop_oneof![
-        3 => Just(Trouble::None),
-        1 => Just(Trouble::Lost),
-        1 => Just(Trouble::AnswerLost),
-        1 => Just(Trouble::Refuses(StatusCode::PermissionDenied)),
+        3 => Just(Fault::None),
+        1 => Just(Fault::Lost),
+        1 => Just(Fault::AnswerLost),
+        1 => Just(Fault::Refuses(StatusCode::PermissionDenied)),
     ];
     let meanwhile = prop::option::of((0..ORIGINALS.len(), 0..SCLS.len()));
     prop_oneof![
@@ -466,8 +466,8 @@ fn write(shard: &mut Shard, at: usize, strings: usize, scls: usize) {
     shard.apply(operation);
 }
 
-/// Checks that the announcements at other SCLs are exactly those that the tree asks for.
-fn compare(shard: &Shard, others: &Others) {
+/// Checks that the remote SCLs have exactly the announcements that the tree specifies.
+fn compare(shard: &Shard, others: &RemoteScls) {
     let mut wished = BTreeMap::new();
     for (at, _) in ORIGINALS {
         let original = shard.tree().resource(&path(at)).unwrap();
@@ -500,9 +500,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn whatever_happens_it_ends_in_the_wished_state(events in prop::collection::vec(event(), 1..25)) {
+    fn announcements_converge_despite_random_failures(events in prop::collection::vec(event(), 1..25)) {
         let mut shard = Shard::default();
-        let mut others = Others { is_random: true, ..Others::default() };
+        let mut others = RemoteScls { is_random: true, ..RemoteScls::default() };
         for event in events {
             shard.at = Timestamp(shard.at.0 + 1);
             match event {
@@ -527,8 +527,8 @@ proptest! {
         }
         others.trouble.clear();
         shard.settle(&mut others);
-        // Every original is changed once more, to repair announcements that were refused, or deleted together with an
-        // application's.
+        // Update every original once more, to repair announcements that were rejected or deleted together with their
+        // application's announcement.
         for (at, (path, of)) in ORIGINALS.into_iter().enumerate() {
             if let Some(original) = shard.tree().resource(&self::path(path)).unwrap() {
                 let ids = announce::wish(&shard.scl, &original.representation).join(" ");

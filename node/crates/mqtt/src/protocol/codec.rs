@@ -1,4 +1,4 @@
-//! Packets in both versions, by `rmqtt-codec`, which only this module names.
+//! Encodes and decodes the packets of both versions with `rmqtt-codec`.
 
 mod expiry;
 mod five;
@@ -25,7 +25,7 @@ use std::{
 };
 use tokio_util::codec::{Decoder, Encoder};
 
-/// Most topics for which a client may use a number.
+/// Maximum number of topic aliases per client.
 pub(super) const ALIASES_MAX: u16 = 32;
 /// Largest Remaining Length that a packet can have (MQTT 5, 1.5.5).
 const REMAINING_LENGTH_MAX: usize = 268_435_455;
@@ -42,9 +42,9 @@ pub(super) enum Packet {
     },
     /// PUBREL: the second half of QoS 2.
     Release(NonZeroU16),
-    /// PUBACK or PUBCOMP: a message to the client has arrived.
-    Arrived(NonZeroU16),
-    /// PUBREC: the first half of that with QoS 2.
+    /// PUBACK or PUBCOMP: the client has acknowledged a message.
+    Ack(NonZeroU16),
+    /// PUBREC: the first half of a QoS 2 acknowledgement.
     Received(NonZeroU16),
     Subscribe {
         id: NonZeroU16,
@@ -70,7 +70,7 @@ pub(super) enum Answer<'a> {
         limits: Limits,
     },
     Refused(&'a LoginRefusal),
-    /// A CONNACK for a client that is above a limit, with the reason.
+    /// A CONNACK for a client that exceeds a limit, with the reason.
     OverQuota(&'a str),
     Acknowledged {
         receipt: Receipt,
@@ -78,7 +78,7 @@ pub(super) enum Answer<'a> {
     },
     /// PUBCOMP.
     Completed(NonZeroU16),
-    /// A message, with its id unless that is QoS 0.
+    /// A PUBLISH, with its packet id unless the QoS is 0.
     Deliver(&'a Delivery<'a>, Option<NonZeroU16>),
     /// PUBREL.
     Released(NonZeroU16),
@@ -87,7 +87,7 @@ pub(super) enum Answer<'a> {
         answers: &'a [SubscriptionAnswer],
         why: &'a str,
     },
-    /// True for each filter that there was.
+    /// UNSUBACK, with true for each filter that was subscribed.
     Unsubscribed {
         id: NonZeroU16,
         answers: &'a [bool],
@@ -109,7 +109,7 @@ pub(super) enum Codec {
     },
     Five {
         codec: v5::Codec,
-        /// Longest packet that the client takes.
+        /// The client's maximum packet size.
         packet_bytes_max: usize,
     },
 }
@@ -118,14 +118,14 @@ impl Codec {
     /// Reads the CONNECT of a new client, which is the first `length` bytes of the buffer.
     pub(super) fn connect(
         prepared: Prepared,
-        octets: &mut BytesMut,
+        bytes: &mut BytesMut,
         length: usize,
     ) -> Result<(Codec, Login), Fault> {
-        let not_first = || Fault::protocol("the first packet is no CONNECT");
+        let not_first = || Fault::protocol("the first packet is not a CONNECT");
         match prepared.version {
             Version::Three => {
                 let mut codec = v3::Codec::new(0);
-                match codec.decode(octets)? {
+                match codec.decode(bytes)? {
                     Some((v3::Packet::Connect(connect), _)) => {
                         let login = three::login(*connect, prepared)?;
                         let Prepared { is_bridge, is_version_3_1, .. } = prepared;
@@ -136,8 +136,8 @@ impl Codec {
             }
             Version::Five => {
                 let mut codec = v5::Codec::new(0, 0);
-                expiry::replace_zero(&mut octets[..length]);
-                match codec.decode(octets)? {
+                expiry::replace_zero(&mut bytes[..length]);
+                match codec.decode(bytes)? {
                     Some((v5::Packet::Connect(connect), _)) => {
                         let packet_bytes_max = connect.max_packet_size.map(NonZeroU32::get);
                         let packet_bytes_max =
@@ -152,38 +152,38 @@ impl Codec {
     }
 
     /// Reads the complete packet that is the first `length` bytes of the buffer.
-    pub(super) fn read(&mut self, octets: &mut BytesMut, length: usize) -> Result<Packet, Fault> {
+    pub(super) fn read(&mut self, bytes: &mut BytesMut, length: usize) -> Result<Packet, Fault> {
         let broken = || Fault::malformed("a packet");
         match self {
             Codec::Three { codec, is_bridge, is_version_3_1 } => {
                 // MQTT 3.1 sets DUP on a retransmitted PUBREL, SUBSCRIBE or UNSUBSCRIBE; the decoder rejects that.
-                if *is_version_3_1 && matches!(octets[0], 0x6a | 0x8a | 0xaa) {
-                    octets[0] &= !DUP;
+                if *is_version_3_1 && matches!(bytes[0], 0x6a | 0x8a | 0xaa) {
+                    bytes[0] &= !DUP;
                 }
-                three::read(codec.decode(octets)?.ok_or_else(broken)?.0, *is_bridge)
+                three::read(codec.decode(bytes)?.ok_or_else(broken)?.0, *is_bridge)
             }
             Codec::Five { codec, .. } => {
-                expiry::replace_zero(&mut octets[..length]);
-                five::read(codec.decode(octets)?.ok_or_else(broken)?.0)
+                expiry::replace_zero(&mut bytes[..length]);
+                five::read(codec.decode(bytes)?.ok_or_else(broken)?.0)
             }
         }
     }
 
     /// Writes a packet. Returns false, and writes nothing, if the packet exceeds a limit of the client or of the protocol.
-    pub(super) fn write(&mut self, answer: &Answer<'_>, output: &mut BytesMut) -> bool {
-        if let Answer::Deliver(delivery, id) = answer
+    pub(super) fn write(&mut self, response: &Answer<'_>, output: &mut BytesMut) -> bool {
+        if let Answer::Deliver(delivery, id) = response
             && !is_encodable(delivery, *id)
         {
             return false;
         }
         let before = output.len();
         let (written, packet_bytes_max) = match self {
-            Codec::Three { codec, .. } => match three::write(answer) {
+            Codec::Three { codec, .. } => match three::write(response) {
                 Some(packet) => (codec.encode(packet, output), usize::MAX),
                 None => return true,
             },
             Codec::Five { codec, packet_bytes_max } => {
-                (codec.encode(five::write(answer, *packet_bytes_max), output), *packet_bytes_max)
+                (codec.encode(five::write(response, *packet_bytes_max), output), *packet_bytes_max)
             }
         };
         let fits = written.is_ok() && output.len() - before <= packet_bytes_max;
@@ -202,8 +202,9 @@ fn is_encodable(delivery: &Delivery<'_>, id: Option<NonZeroU16>) -> bool {
     length <= REMAINING_LENGTH_MAX && string::is_valid(delivery.topic)
 }
 
-fn password(octets: Bytes) -> Result<Secret, Fault> {
-    let text = String::from_utf8(octets.into()).map_err(|_| Fault::protocol("the password is not UTF-8"))?;
+fn password(bytes: Bytes) -> Result<Secret, Fault> {
+    let text =
+        String::from_utf8(bytes.into()).map_err(|_| Fault::protocol("the password is not valid UTF-8"))?;
     Ok(Secret(text))
 }
 

@@ -1,7 +1,8 @@
-//! Keeps the session of one connection up to date in the tree.
+//! Keeps the persistent session of one connection up to date in the tree. The module `kept` defines the stored form: a
+//! *document* with the subscriptions, and an *amendment* with the changes since the document was written.
 
 use super::{
-    kept::{AMENDED_FROM, Amendment, Document, Intrusion, KeptSubscription, SessionPlace, Watch},
+    kept::{AMENDED_FROM, Amendment, Document, ForeignWrite, KeptSubscription, SessionLocation, Watch},
     subscriptions::{Opened, Subscriptions},
 };
 use crate::protocol::MessageRefusal;
@@ -13,28 +14,29 @@ use std::{
 };
 use tokio::time::{sleep_until, timeout};
 
-/// Pause between two documents while messages are acknowledged. After the death of an edge the messages of this time come again.
+/// Interval between saves while messages are being acknowledged. If the edge crashes, the messages of this interval are
+/// redelivered.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
-/// Interval in which a document is kept for longer.
-const KEEP_EVERY: Duration = Duration::from_secs(60 * 60);
+/// Interval at which the document's expirationTime is extended.
+const RENEW_EVERY: Duration = Duration::from_secs(60 * 60);
 /// Time for an older connection at another edge to publish its will.
-const END_WITHIN: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) struct Keeper {
-    place: SessionPlace,
+pub(super) struct SessionStore {
+    place: SessionLocation,
     pub(super) session_expiry: Duration,
     /// The connection that this one has replaced.
     before: Option<u64>,
-    /// `None` until there is a document.
+    /// `None` until a document exists.
     watch: Option<Watch>,
     saving: Option<BoxFuture<'static, Saved>>,
     saved_at: Instant,
     kept_at: Option<Instant>,
-    /// Number of messages that were settled when the document was made.
+    /// The number of messages that the client had acknowledged when the latest document was built.
     settled: u64,
     /// Revision of the latest document.
     revision: u64,
-    /// Number of subscriptions in the latest document; 0 if it may not be the stored one.
+    /// The number of subscriptions in the latest document, or 0 if the stored document may differ from it.
     document_size: usize,
     /// Filters whose subscriptions have changed since the latest document.
     changed_filters: HashSet<String>,
@@ -54,25 +56,25 @@ struct Saved {
     result: Result<(), MessageRefusal>,
 }
 
-/// The next thing that happens to a session.
-pub(super) enum KeeperNews {
-    /// These subscriptions are stored, or cannot be.
+/// An event of a persistent session.
+pub(super) enum SessionStoreEvent {
+    /// Storing these subscriptions has succeeded or failed.
     Saved(Vec<Opened>, Result<(), MessageRefusal>),
     SaveDue,
     /// The client has connected at another edge.
     Replaced,
 }
 
-/// A session with which a connection begins.
+/// The session with which a connection starts.
 pub(super) struct Resumed {
     /// `None`: the session ends with the connection.
-    pub(super) keeper: Option<Keeper>,
+    pub(super) keeper: Option<SessionStore>,
     pub(super) subscriptions: Vec<KeptSubscription>,
 }
 
-/// Takes over the session of a client, once an older connection at another edge has ended.
-pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: Duration) -> Resumed {
-    let mut keeper = Keeper {
+/// Takes over a client's session, once an older connection on another edge has closed.
+pub(super) async fn resume(place: SessionLocation, is_clean: bool, session_expiry: Duration) -> Resumed {
+    let mut keeper = SessionStore {
         place,
         session_expiry,
         before: None,
@@ -104,17 +106,18 @@ pub(super) async fn resume(place: SessionPlace, is_clean: bool, session_expiry: 
     Resumed { keeper: (!session_expiry.is_zero()).then_some(keeper), subscriptions }
 }
 
-impl Keeper {
+impl SessionStore {
     async fn take_over(&mut self, document: Document) -> Vec<KeptSubscription> {
         let Document { connection, is_connected, mut subscriptions, .. } = document;
         let mut watch = match self.place.watch().await {
             Ok(watch) => watch,
             Err(refusal) => {
-                tracing::debug!(why = refusal.why, "an MQTT session cannot go on");
+                tracing::debug!(why = refusal.why, "failed to resume an MQTT session");
                 return Vec::new();
             }
         };
-        // Not connected yet: if this attempt fails, the next one need not wait for its end.
+        // The new document is marked as not connected, so that if this attempt fails, the next one need not wait for
+        // this connection to close.
         let own = Document {
             connection: self.place.connection,
             is_connected: false,
@@ -122,11 +125,11 @@ impl Keeper {
             revision: 0,
         };
         if let Err(refusal) = self.place.write(&own).await {
-            tracing::debug!(why = refusal.why, "an MQTT session cannot go on");
+            tracing::debug!(why = refusal.why, "failed to resume an MQTT session");
             return Vec::new();
         }
-        // The edge of the older connection may have died.
-        if is_connected && let Ok(newest) = timeout(END_WITHIN, watch.ended(connection)).await {
+        // The edge of the older connection may have crashed.
+        if is_connected && let Ok(newest) = timeout(CLOSE_TIMEOUT, watch.ended(connection)).await {
             subscriptions = newest;
         }
         self.before = Some(connection);
@@ -135,10 +138,10 @@ impl Keeper {
         subscriptions
     }
 
-    /// Waits for what comes next. `settled`: number of messages that the client has acknowledged.
-    pub(super) async fn next(&mut self, settled: u64) -> KeeperNews {
+    /// Waits for the next event. `settled` is the number of messages that the client has acknowledged.
+    pub(super) async fn next(&mut self, settled: u64) -> SessionStoreEvent {
         let due_at = self.due_at(settled);
-        let Keeper { saving, watch, before, .. } = self;
+        let SessionStore { saving, watch, before, .. } = self;
         let saved = async {
             match saving {
                 Some(saving) => saving.await,
@@ -160,34 +163,38 @@ impl Keeper {
         tokio::select! {
             saved = saved => self.finish_saving(saved),
             intrusion = intrusion => match intrusion {
-                Intrusion::Replaced => KeeperNews::Replaced,
-                Intrusion::Overwritten => {
+                ForeignWrite::Replaced => SessionStoreEvent::Replaced,
+                ForeignWrite::Overwritten => {
                     self.document_size = 0;
                     self.has_changed = true;
-                    KeeperNews::SaveDue
+                    SessionStoreEvent::SaveDue
                 }
             },
-            () = due => KeeperNews::SaveDue,
+            () = due => SessionStoreEvent::SaveDue,
         }
     }
 
-    fn finish_saving(&mut self, Saved { is_amendment, watch, confirmed, result }: Saved) -> KeeperNews {
+    fn finish_saving(
+        &mut self,
+        Saved { is_amendment, watch, confirmed, result }: Saved,
+    ) -> SessionStoreEvent {
         self.saving = None;
         self.watch = self.watch.take().or(watch);
         if result.is_err() {
             self.document_size = 0;
             if is_amendment {
-                // A quota may allow no further container. The document does not need one.
+                // A quota may forbid the amendment's container, so fall back to storing the whole document, which needs
+                // no extra container.
                 self.is_amendment_kept = false;
                 self.has_changed = true;
                 self.unconfirmed.extend(confirmed);
-                return KeeperNews::SaveDue;
+                return SessionStoreEvent::SaveDue;
             }
         }
-        KeeperNews::Saved(confirmed, result)
+        SessionStoreEvent::Saved(confirmed, result)
     }
 
-    /// Returns the time for the next document; `None` while the last one is being stored or is up to date.
+    /// Returns the time of the next save, or `None` while a save is in progress or none is needed.
     fn due_at(&self, settled: u64) -> Option<Instant> {
         if self.saving.is_some() {
             return None;
@@ -195,7 +202,7 @@ impl Keeper {
         if self.has_changed {
             return Some(self.saved_at);
         }
-        let kept_until = self.kept_at.map(|kept_at| kept_at + KEEP_EVERY);
+        let kept_until = self.kept_at.map(|kept_at| kept_at + RENEW_EVERY);
         let is_outdated = settled != self.settled || !self.changed_filters.is_empty();
         let progress = is_outdated.then(|| self.saved_at + SAVE_EVERY);
         kept_until.into_iter().chain(progress).min()
@@ -214,7 +221,7 @@ impl Keeper {
         self.changed_filters.insert(filter);
     }
 
-    /// Returns true if it is time for a document.
+    /// Returns true if a save is due.
     pub(super) fn is_due(&self, settled: u64) -> bool {
         self.due_at(settled).is_some_and(|due_at| due_at <= Instant::now())
     }
@@ -255,7 +262,7 @@ impl Keeper {
 
     fn save_document(&mut self, subscriptions: Vec<KeptSubscription>, settled: u64) {
         let now = Instant::now();
-        let keeps = self.kept_at.is_none_or(|kept_at| kept_at + KEEP_EVERY <= now);
+        let keeps = self.kept_at.is_none_or(|kept_at| kept_at + RENEW_EVERY <= now);
         if keeps {
             self.kept_at = Some(now);
             self.is_amendment_kept = false;
@@ -293,7 +300,7 @@ impl Keeper {
         self.saving = Some(saving.boxed());
     }
 
-    /// Stores the session when the connection has ended, so that the next one goes on there.
+    /// Stores the session after the connection has closed, so that the next connection resumes from there.
     pub(super) async fn leave(&mut self, subscriptions: Vec<KeptSubscription>) {
         if let Some(saving) = self.saving.take() {
             let saved = saving.await;
@@ -309,22 +316,22 @@ impl Keeper {
             Document { connection: self.place.connection, is_connected: false, subscriptions, revision: 0 };
         match self.place.write(&document).await {
             Ok(()) => self.place.keep(self.session_expiry, false).await,
-            Err(refusal) => tracing::debug!(why = refusal.why, "an MQTT session is not kept"),
+            Err(refusal) => tracing::debug!(why = refusal.why, "failed to store an MQTT session"),
         }
     }
 
     /// Waits until the client has connected at another edge.
     pub(super) async fn replaced(&mut self) {
         match &mut self.watch {
-            Some(watch) => while watch.intrusion(self.before).await != Intrusion::Replaced {},
+            Some(watch) => while watch.intrusion(self.before).await != ForeignWrite::Replaced {},
             None => pending().await,
         }
     }
 
-    /// Tells the edge at which the client is now that its older connection has ended.
+    /// Notifies the client's new edge that the older connection has closed.
     pub(super) async fn hand_over(self, subscriptions: Vec<KeptSubscription>) {
-        if let Err(refusal) = self.place.say_ended(subscriptions).await {
-            tracing::debug!(why = refusal.why, "another edge is not told that a connection has ended");
+        if let Err(refusal) = self.place.record_closed(subscriptions).await {
+            tracing::debug!(why = refusal.why, "failed to hand over an MQTT session to another edge");
         }
     }
 }

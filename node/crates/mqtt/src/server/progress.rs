@@ -1,41 +1,43 @@
-//! How far the messages of one source have reached the client, so that its next connection goes on there.
+//! Tracks which messages of one source (a watch on one subtree) have reached the client, so that its next connection
+//! resumes from there.
 
 use banyan_client::observe::{Arrival, Position};
 use banyan_model::{Path, Timestamp};
 use std::collections::{HashMap, VecDeque};
 
-/// The place of a message among those of its container.
+/// The position of a message within its container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct MessagePlace {
+pub(super) struct MessagePosition {
     pub(super) time: Timestamp,
     /// Messages can have the same time.
     pub(super) sequence: u64,
 }
 
-impl MessagePlace {
-    pub(super) fn of(arrival: &Arrival) -> MessagePlace {
-        MessagePlace { time: arrival.instance.creation_time, sequence: arrival.instance.sequence }
+impl MessagePosition {
+    pub(super) fn of(arrival: &Arrival) -> MessagePosition {
+        MessagePosition { time: arrival.instance.creation_time, sequence: arrival.instance.sequence }
     }
 }
 
-/// Where a source goes on.
+/// The point from which a source resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Checkpoint {
-    /// The client has everything that was created before.
+    /// The client has received everything that was created before this position.
     pub(super) position: Position,
-    /// And, of these containers, everything up to this message.
-    pub(super) seen: HashMap<Path, MessagePlace>,
-    /// Time of the newest message that it may have got.
+    /// The client has also received everything up to these messages, by container.
+    pub(super) seen: HashMap<Path, MessagePosition>,
+    /// The time of the newest message that the client may have received.
     pub(super) sent_until: Option<Timestamp>,
 }
 
 pub(super) struct Progress {
     checkpoint: Checkpoint,
     /// Messages that the client has not acknowledged, by their number on the connection.
-    under_way: VecDeque<(u64, Path, MessagePlace)>,
-    /// The next position, and the number of the message with which it is reached.
+    under_way: VecDeque<(u64, Path, MessagePosition)>,
+    /// The position that the checkpoint advances to next, and the number of messages that the client must have
+    /// acknowledged for that.
     next: Option<(u64, Position)>,
-    /// The newest one.
+    /// The newest position after `next`, in the same form. Positions in between are skipped.
     last: Option<(u64, Position)>,
 }
 
@@ -44,9 +46,9 @@ impl Progress {
         Progress { checkpoint, under_way: VecDeque::new(), next: None, last: None }
     }
 
-    /// Records a message. `sent`: number of messages that the client got, with this one.
+    /// Records a sent message. `sent` is the number of messages sent to the client, including this one.
     pub(super) fn pass(&mut self, arrival: &Arrival, sent: u64) {
-        let place = MessagePlace::of(arrival);
+        let place = MessagePosition::of(arrival);
         self.under_way.push_back((sent, arrival.container.clone(), place));
         self.checkpoint.sent_until = self.checkpoint.sent_until.max(Some(place.time));
     }
@@ -75,7 +77,7 @@ impl Progress {
     }
 }
 
-/// Returns the time up to which a position has everything of a container.
+/// Returns the time up to which a position covers a container.
 pub(super) fn time_of(position: &Position, container: &Path) -> Option<Timestamp> {
     let slot = container.slot();
     position.times().find(|(last, _)| slot <= *last).map(|(_, time)| time)
@@ -102,18 +104,18 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_the_same_time_are_told_apart() {
+    fn messages_with_the_same_time_are_distinguished() {
         let [mut first, mut second] = [arrival("a", 10), arrival("a", 10)];
         (first.instance.sequence, second.instance.sequence) = (1, 2);
         let mut progress = Progress::new(Checkpoint::default());
         progress.pass(&first, 1);
         progress.settle(1);
         let seen = progress.checkpoint.seen[&first.container];
-        assert!(MessagePlace::of(&first) <= seen && MessagePlace::of(&second) > seen);
+        assert!(MessagePosition::of(&first) <= seen && MessagePosition::of(&second) > seen);
     }
 
     #[test]
-    fn a_session_goes_on_after_what_was_acknowledged() {
+    fn a_session_resumes_after_the_last_acknowledged_message() {
         let at = |time| Position::at(Timestamp(time));
         let mut progress = Progress::new(Checkpoint { position: at(5), ..Checkpoint::default() });
         progress.pass(&arrival("a", 10), 1);
@@ -128,7 +130,7 @@ mod tests {
         progress.pass(&arrival("a", 12), 3);
         progress.reach(at(12), 3);
         progress.settle(3);
-        let seen = [(Path::scl_base().child("a"), MessagePlace { time: Timestamp(12), sequence: 1 })];
+        let seen = [(Path::scl_base().child("a"), MessagePosition { time: Timestamp(12), sequence: 1 })];
         assert_eq!((&progress.checkpoint.position, &progress.checkpoint.seen), (&at(12), &seen.into()));
         // Nothing new for this client.
         progress.reach(at(20), 3);

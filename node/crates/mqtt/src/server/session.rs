@@ -1,18 +1,18 @@
 //! The connection of one client, from its handshake to its will.
 //!
-//! Messages for different containers are stored at the same time, those for one container in their order. Acknowledgements
-//! have the order of the messages. While as many messages as allowed are under way, nothing more is read.
+//! Messages for different containers are stored concurrently, and messages for one container in order. Acknowledgements
+//! are sent in message order. Reading pauses while the in-flight limit is reached.
 
 use super::{
     Cluster, Service,
-    clients::{Dismissal, Seat},
-    keeper::{Keeper, KeeperNews, Resumed, resume},
-    kept::SessionPlace,
+    clients::{ClientRegistration, Takeover},
+    keeper::{Resumed, SessionStore, SessionStoreEvent, resume},
+    kept::SessionLocation,
     link::Link,
-    login::{Newcomer, log_in},
+    login::{AuthenticatedClient, log_in},
     registration::Registration,
-    subscriptions::{Arrived, Due, News, Opened, Subscriptions},
-    turns::Turns,
+    subscriptions::{Arrived, DueMessage, Opened, SubscriptionEvent, Subscriptions},
+    turns::WriteOrder,
     writer::{CREDENTIAL_ENDED, Outcome, Sender},
 };
 use crate::protocol::{
@@ -38,45 +38,46 @@ use std::{
 use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
-/// Time limit for a TLS handshake, and for the header of a balancer.
+/// Timeout for the TLS handshake and the PROXY protocol header.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the cluster to find the session of a client. PubSubClient waits 15 s for the answer.
+/// Timeout for loading a client's session from the cluster. PubSubClient waits 15 s for the CONNACK.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to store what a client has sent before it left.
+/// Timeout for storing what a client sent before it disconnected.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause before memory for the next packet is looked for again.
-const MEMORY_AGAIN: Duration = Duration::from_millis(100);
-/// Interval of the kernel's probes for clients that promise nothing: mobile networks forget silent connections.
+/// Delay before retrying to reserve memory for the next packet.
+const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// TCP keepalive interval for clients without an MQTT keep-alive. Mobile networks drop idle connections.
 const PROBE_EVERY: Duration = Duration::from_secs(120);
-/// Most retained messages that are compared with the newest value, each with its container.
+/// Maximum number of containers per connection whose first retained message is compared with the newest stored value,
+/// to detect a resent duplicate.
 const COMPARISONS_MAX: usize = 10_000;
 
 /// Serves a connection.
 pub(super) async fn serve(service: Arc<Service>, channel: Arc<dyn Channel>, new: NewConnection) {
     let NewConnection { socket, address, half_open } = new;
-    // Options can be set only before the handshake takes the socket, and are needed only after the login.
+    // Socket options are set after the login, when the handshake has consumed the socket, so a duplicate is kept.
     let options = SockRef::from(&socket).try_clone().ok();
     let (stream, peer) = match timeout(HANDSHAKE_TIMEOUT, channel.accept(socket, address)).await {
         Ok(Ok(accepted)) => accepted,
-        Ok(Err(failure)) => return debug!(%address, %failure, "handshake failed"),
-        Err(_) => return debug!(%address, "handshake took too long"),
+        Ok(Err(failure)) => return debug!(%address, %failure, "MQTT transport handshake failed"),
+        Err(_) => return debug!(%address, "MQTT transport handshake timed out"),
     };
     let link = Link::new(stream, Connection::new(service.limits, Instant::now()));
-    // Boxed, so that a silent connection takes no memory for them.
+    // Boxed, so that an idle connection uses no memory for these futures.
     let Some(newcomer) = Box::pin(log_in(&service, link, &peer, half_open)).await else { return };
     let Some(session) = Box::pin(enter(&service, newcomer, peer, options)).await else { return };
     Box::pin(session.run()).await;
 }
 
-/// Lets a client in, once an older connection of it has ended. `None`: the cluster does not find its session in time,
-/// or the session cannot be resumed now.
+/// Accepts a client once its previous connection has closed. Returns `None` if loading its session times out, or the
+/// session cannot be resumed now.
 async fn enter(
     service: &Arc<Service>,
-    newcomer: Newcomer,
+    newcomer: AuthenticatedClient,
     peer: Peer,
     options: Option<Socket>,
 ) -> Option<Session> {
-    let Newcomer { mut link, login, client, credential, cluster } = newcomer;
+    let AuthenticatedClient { mut link, login, client, credential, cluster } = newcomer;
     let id = login.client_id;
     let assigned = id.is_empty().then(|| format!("{:016x}", rand::random::<u64>()));
     let key_id = assigned.clone().unwrap_or_else(|| id.clone());
@@ -89,7 +90,7 @@ async fn enter(
     let mut resumed = Resumed { keeper: None, subscriptions: Vec::new() };
     // A client without an id cannot have a session yet.
     if assigned.is_none() || !login.session_expiry.is_zero() {
-        let place = SessionPlace::new(&cluster.writer, &cluster.client, &sender, &key_id);
+        let place = SessionLocation::new(&cluster.writer, &cluster.client, &sender, &key_id);
         if let Some(place) = place {
             let resuming = timeout(RESUME_TIMEOUT, resume(place, login.is_clean, login.session_expiry));
             resumed = service.stop.run_until_cancelled(resuming).await?.ok()?;
@@ -122,37 +123,37 @@ async fn enter(
         will: None,
         link,
         pending: FuturesOrdered::new(),
-        turns: Turns::default(),
+        turns: WriteOrder::default(),
         compared: HashSet::new(),
         share: Share::default(),
         subscriptions,
         unanswered_subscribes: 0,
         keeper: keeper.map(Box::new),
     };
-    session.will = login.will.filter(|will| session.is_place(&will.message));
+    session.will = login.will.filter(|will| session.has_destination(&will.message));
     Some(session)
 }
 
-/// Lets the kernel notice when a silent client is gone.
+/// Enables TCP keepalive, so that the kernel detects when an idle client is gone.
 fn probe(socket: &Socket) {
     let probes = TcpKeepalive::new().with_time(PROBE_EVERY).with_interval(PROBE_EVERY / 4);
     if let Err(failure) = socket.set_tcp_keepalive(&probes) {
-        debug!(%failure, "a silent client is not probed");
+        debug!(%failure, "failed to enable TCP keepalive");
     }
 }
 
-/// A client that has logged in.
+/// The state of an accepted client.
 struct Session {
     service: Arc<Service>,
     cluster: Arc<Cluster>,
     sender: Arc<Sender>,
-    seat: Seat,
-    /// Message to publish if the client disappears.
+    seat: ClientRegistration,
+    /// The message to publish if the connection is lost.
     will: Option<Will>,
     link: Link,
     /// Messages that are being stored.
     pending: FuturesOrdered<BoxFuture<'static, Stored>>,
-    turns: Turns,
+    turns: WriteOrder,
     /// Containers that got a retained message over this connection.
     compared: HashSet<Path>,
     /// Memory for the packets that are being received.
@@ -161,10 +162,10 @@ struct Session {
     /// Number of SUBSCRIBE packets without a SUBACK. They count against the limit of messages in flight.
     unanswered_subscribes: usize,
     /// `None`: the session ends with the connection.
-    keeper: Option<Box<Keeper>>,
+    keeper: Option<Box<SessionStore>>,
 }
 
-/// A message with what became of it.
+/// A message with its outcome.
 struct Stored {
     topic: String,
     arrived: Instant,
@@ -174,14 +175,14 @@ struct Stored {
     unstored: Option<(Path, Bytes)>,
 }
 
-/// The next thing that happens on a connection.
+/// An event on a connection.
 enum Step {
     Stored(Stored),
-    /// Octets were sent or received.
+    /// Bytes were sent or received.
     Exchanged,
-    /// Of a subscription.
-    News(News),
-    KeeperNews(KeeperNews),
+    /// An event of a subscription.
+    SubscriptionEvent(SubscriptionEvent),
+    SessionStoreEvent(SessionStoreEvent),
     MemoryMayBeFree,
     End(Ending),
 }
@@ -189,11 +190,11 @@ enum Step {
 /// How a connection ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Ending {
-    /// The client said goodbye.
+    /// The client sent a DISCONNECT that discards its will.
     Goodbye,
-    /// The client is gone without a word, or sent something that cannot be understood.
+    /// The connection was lost, or the client violated the protocol or disconnected with its will.
     Lost,
-    Closed(Closing, Option<Dismissal>),
+    Closed(Closing, Option<Takeover>),
 }
 
 impl Ending {
@@ -201,26 +202,27 @@ impl Ending {
     const REVOKED: Ending = Ending::Closed(Closing::Revoked, None);
 }
 
-/// What can be read now.
+/// Whether packets can be read now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reading {
-    /// The next packet.
+    /// The next packet can be read.
     Open,
-    /// Nothing before a message is stored.
+    /// Reading is paused until a message is stored or the client reads its responses.
     Full,
-    /// Nothing before memory is free.
+    /// Reading is paused until memory is available.
     WithoutMemory,
 }
 
 impl Session {
     async fn run(mut self) {
         let ending = self.exchange().await;
-        debug!(client = ?self.seat.key(), ?ending, "MQTT connection ended");
+        debug!(client = ?self.seat.key(), ?ending, "MQTT connection closed");
         self.seat.leave();
         let mut kept = self.subscriptions.kept(self.link.connection.settled());
         // Closes the watches now, since the next connection of the client needs their permits.
         self.subscriptions = Subscriptions::new(false);
-        // What was received counts, also if its sender has left: most devices send a value and close the connection.
+        // Received messages are stored even after a disconnect, because most devices send a value and close the
+        // connection.
         let finishing = async {
             while let Some(stored) = self.pending.next().await {
                 self.acknowledge(stored);
@@ -233,21 +235,21 @@ impl Session {
         if let Ending::Closed(closing, _) = ending {
             self.link.connection.close(closing);
         }
-        let is_elsewhere = matches!(ending, Ending::Closed(_, Some(Dismissal::Elsewhere)));
+        let is_elsewhere = matches!(ending, Ending::Closed(_, Some(Takeover::Elsewhere)));
         let Session { service, cluster, sender, mut seat, will, link, mut keeper, .. } = self;
         let will = will.filter(|_| ending != Ending::Goodbye);
-        // The next connection of the client waits for the will, but not for the end of this one.
+        // The client's next connection waits for the will, but not for this socket to close.
         let is_replaced = matches!(ending, Ending::Closed(Closing::Replaced, _));
         let mut link = Some(link);
         if !is_replaced && let Some(link) = link.take() {
             Box::pin(link.end()).await;
         }
         if let Some(keeper) = keeper.as_mut().filter(|_| !is_elsewhere) {
-            // A later connection goes on from the last document then.
+            // On timeout, a later connection resumes from the last saved document.
             let _ = timeout(FINISH_TIMEOUT, keeper.leave(std::mem::take(&mut kept))).await;
         }
         if let Some(will) = will {
-            let back = come_back(&mut seat, keeper.as_deref_mut());
+            let back = wait_for_reconnect(&mut seat, keeper.as_deref_mut());
             Box::pin(publish(&service, &cluster, &sender, back, will, ending)).await;
         }
         if let Some(keeper) = keeper.filter(|_| is_elsewhere) {
@@ -282,7 +284,7 @@ impl Session {
             }
             last = reading;
             let step = tokio::select! {
-                // Checked first, so that nothing is delivered after it.
+                // The credential is checked first, so that nothing is delivered after it has become invalid.
                 biased;
                 () = &mut credential_ended => {
                     self.service.report(&self.sender, "", CREDENTIAL_ENDED);
@@ -296,18 +298,18 @@ impl Session {
                         return Ending::REVOKED;
                     }
                 }
-                Step::News(news) => {
+                Step::SubscriptionEvent(news) => {
                     self.take(news);
-                    // Sent together.
+                    // Batches the messages that are ready into one write.
                     while self.link.connection.has_room()
                         && let Some(Some(news)) = self.subscriptions.next(true).now_or_never()
                     {
                         self.take(news);
                     }
                 }
-                Step::KeeperNews(KeeperNews::Saved(confirmed, result)) => {
+                Step::SessionStoreEvent(SessionStoreEvent::Saved(confirmed, result)) => {
                     if let Err(refusal) = result {
-                        let why = format!("the session is not kept: {}", refusal.why);
+                        let why = format!("failed to store the session: {}", refusal.why);
                         self.service.report(&self.sender, "", &why);
                     }
                     if self.sender.registration.is_deleted() {
@@ -315,10 +317,12 @@ impl Session {
                     }
                     confirmed.iter().for_each(|opened| self.answer(opened));
                 }
-                Step::KeeperNews(KeeperNews::Replaced) => {
-                    return Ending::Closed(Closing::Replaced, Some(Dismissal::Elsewhere));
+                Step::SessionStoreEvent(SessionStoreEvent::Replaced) => {
+                    return Ending::Closed(Closing::Replaced, Some(Takeover::Elsewhere));
                 }
-                Step::KeeperNews(KeeperNews::SaveDue) | Step::Exchanged | Step::MemoryMayBeFree => {}
+                Step::SessionStoreEvent(SessionStoreEvent::SaveDue)
+                | Step::Exchanged
+                | Step::MemoryMayBeFree => {}
                 Step::End(ending) => return ending,
             }
         }
@@ -326,7 +330,8 @@ impl Session {
 
     async fn step(&mut self, reading: Reading) -> Step {
         let is_open = reading == Reading::Open;
-        // Connections that wait for memory with half a packet each would keep it from all others.
+        // The timeout also runs while waiting for memory. Otherwise connections with half a packet each could starve
+        // all others.
         let silent_at = self.link.connection.lost_at().filter(|_| reading != Reading::Full);
         let lost_at = silent_at.into_iter().chain(self.link.stuck_at()).min();
         let has_room = self.link.connection.has_room();
@@ -348,16 +353,16 @@ impl Session {
             is_alive = self.link.exchange(is_open) => {
                 if is_alive { Step::Exchanged } else { Step::End(Ending::Lost) }
             }
-            Some(news) = self.subscriptions.next(has_room) => Step::News(news),
-            news = keeper => Step::KeeperNews(news),
-            () = sleep(MEMORY_AGAIN), if reading == Reading::WithoutMemory => Step::MemoryMayBeFree,
+            Some(news) = self.subscriptions.next(has_room) => Step::SubscriptionEvent(news),
+            news = keeper => Step::SessionStoreEvent(news),
+            () = sleep(MEMORY_RETRY_DELAY), if reading == Reading::WithoutMemory => Step::MemoryMayBeFree,
             () = silence => Step::End(Ending::Closed(Closing::Silence, None)),
             dismissal = self.seat.dismissed() => Step::End(Ending::Closed(Closing::Replaced, Some(dismissal))),
             () = self.service.stop.cancelled() => Step::End(Ending::Closed(Closing::Stop, None)),
         }
     }
 
-    /// Reads the packets that have arrived, as long as more messages may be under way and there is memory for them.
+    /// Reads the received packets while the in-flight limit and the memory budget allow.
     fn read_packets(&mut self) -> Result<Reading, Ending> {
         loop {
             let in_flight_max = usize::from(self.service.limits.in_flight_max.get());
@@ -376,7 +381,7 @@ impl Session {
             match event {
                 None => {
                     if self.link.connection.unread() == 0 {
-                        // A client that is silent takes no memory from others.
+                        // An idle client holds no part of the memory budget.
                         self.share = Share::default();
                     }
                     return Ok(Reading::Open);
@@ -384,7 +389,7 @@ impl Session {
                 Some(Event::Publish(message, receipt)) => self.store(message, receipt),
                 Some(Event::TooLarge { topic, receipt }) => {
                     let allowed = self.service.limits.packet_bytes_max;
-                    let why = format!("more than {allowed} octets (mqtt.packet_bytes_max)");
+                    let why = format!("packet is larger than {allowed} bytes (mqtt.packet_bytes_max)");
                     let outcome = Outcome::Refused(MessageRefusal::new(RefusalCause::Quota, why));
                     self.pending.push_back(Box::pin(ready(Stored {
                         topic,
@@ -400,13 +405,13 @@ impl Session {
                     self.subscriptions.add(id, subscriptions, &self.cluster, &self.sender, subscriptions_max);
                 }
                 Some(Event::Unsubscribe { id, filters }) => {
-                    let answers: Vec<bool> =
+                    let responses: Vec<bool> =
                         filters.iter().map(|filter| self.subscriptions.remove(filter)).collect();
                     if let Some(keeper) = &mut self.keeper {
-                        let removed = filters.into_iter().zip(&answers).filter(|(_, existed)| **existed);
+                        let removed = filters.into_iter().zip(&responses).filter(|(_, existed)| **existed);
                         removed.for_each(|(filter, _)| keeper.unsubscribe(filter));
                     }
-                    self.link.connection.answer_unsubscribe(id, &answers);
+                    self.link.connection.answer_unsubscribe(id, &responses);
                 }
                 Some(Event::End(end, session_expiry)) => {
                     if let (Some(keeper), Some(session_expiry)) = (&mut self.keeper, session_expiry) {
@@ -422,7 +427,7 @@ impl Session {
         }
     }
 
-    /// Begins to store a message.
+    /// Starts to store a message.
     fn store(&mut self, message: Message, receipt: Receipt) {
         let arrived = Instant::now();
         let cluster = Arc::clone(&self.cluster);
@@ -454,9 +459,9 @@ impl Session {
         self.compared.len() < COMPARISONS_MAX && self.compared.insert(container.clone())
     }
 
-    /// Returns true if the messages of a will's topic have a place. The operator learns now if they have none, since the
-    /// client may never disappear.
-    fn is_place(&self, message: &Message) -> bool {
+    /// Returns true if a will's topic maps to a container. An invalid topic is reported to the operator now, because
+    /// the will may never be published.
+    fn has_destination(&self, message: &Message) -> bool {
         let Cluster { rules, writer, .. } = &*self.cluster;
         match rules.place(writer.scl(), &self.sender.client.entity, &message.topic) {
             Ok(Place::Container { .. }) => true,
@@ -472,7 +477,7 @@ impl Session {
     fn acknowledge(&mut self, stored: Stored) -> bool {
         let Stored { topic, arrived, receipt, outcome, unstored } = stored;
         if let Some((container, payload)) = unstored {
-            self.subscriptions.expect_no_more(&container, &payload);
+            self.subscriptions.forget_own_message(&container, &payload);
         }
         self.service.metrics.times.took(arrived.elapsed());
         self.service.count(&self.sender, &topic, &outcome);
@@ -485,21 +490,21 @@ impl Session {
         true
     }
 
-    fn take(&mut self, news: News) {
+    fn take(&mut self, news: SubscriptionEvent) {
         match news {
-            News::Opened(opened) => {
+            SubscriptionEvent::Opened(opened) => {
                 for (filter, refusal) in &opened.refusals {
                     self.service.report(&self.sender, filter, &refusal.why);
                 }
                 match &mut self.keeper {
-                    // Confirmed once it is stored, so that it survives this edge.
+                    // Confirmed once stored, so that the subscription survives a crash of this edge.
                     Some(keeper) if opened.id.is_some() && !opened.filters.is_empty() => {
                         keeper.subscribe(opened)
                     }
                     _ => self.answer(&opened),
                 }
             }
-            News::Arrived(arrived) => self.deliver(arrived),
+            SubscriptionEvent::Arrived(arrived) => self.deliver(arrived),
         }
     }
 
@@ -511,7 +516,7 @@ impl Session {
         }
     }
 
-    /// Sends messages for which there was no room before.
+    /// Sends messages that were waiting for capacity.
     fn deliver_waiting(&mut self) {
         while self.link.connection.has_room()
             && self.link.connection.may_deliver(QoS::AtLeastOnce)
@@ -521,17 +526,16 @@ impl Session {
         }
     }
 
-    /// Sends a message to the client, or keeps it until the client has acknowledged others.
+    /// Sends a message to the client, or queues it until the client has acknowledged others.
     fn deliver(&mut self, arrived: Box<Arrived>) {
         let connection = &mut self.link.connection;
         let due = self.subscriptions.due(&self.cluster.rules, &arrived);
-        if let Some(Due { topic, is_again, arrival, subscription }) = due {
+        if let Some(DueMessage { topic, is_again, arrival, subscription }) = due {
             if !connection.may_deliver(subscription.qos)
                 && let Some(topic) = connection.give_up()
             {
                 self.service.metrics.deliveries.given_up.inc();
-                let why =
-                    "the client acknowledges newer messages, but not this one: it may be too large for it";
+                let why = "message dropped: the client acknowledges newer messages, but not this one, which may be too large for it";
                 self.service.report(&self.sender, &topic, why);
             }
             if !connection.may_deliver(subscription.qos) {
@@ -551,7 +555,11 @@ impl Session {
                 self.service.metrics.deliveries.sent.inc();
             } else {
                 self.service.metrics.deliveries.too_long.inc();
-                self.service.report(&self.sender, &topic, "the message is longer than its subscriber allows");
+                self.service.report(
+                    &self.sender,
+                    &topic,
+                    "the message exceeds the subscriber's maximum packet size",
+                );
             }
         }
         let connection = &self.link.connection;
@@ -559,8 +567,8 @@ impl Session {
     }
 }
 
-/// Waits until a client that has left is back.
-async fn come_back(seat: &mut Seat, keeper: Option<&mut Keeper>) -> Dismissal {
+/// Waits until a disconnected client reconnects.
+async fn wait_for_reconnect(seat: &mut ClientRegistration, keeper: Option<&mut SessionStore>) -> Takeover {
     let elsewhere = async {
         match keeper {
             Some(keeper) => keeper.replaced().await,
@@ -569,16 +577,16 @@ async fn come_back(seat: &mut Seat, keeper: Option<&mut Keeper>) -> Dismissal {
     };
     tokio::select! {
         dismissal = seat.dismissed() => dismissal,
-        () = elsewhere => Dismissal::Elsewhere,
+        () = elsewhere => Takeover::Elsewhere,
     }
 }
 
-/// Publishes the will of a client, unless it comes back in time.
+/// Publishes a client's will, unless the client reconnects within the will delay.
 async fn publish(
     service: &Service,
     cluster: &Cluster,
     sender: &Sender,
-    back: impl Future<Output = Dismissal>,
+    back: impl Future<Output = Takeover>,
     Will { message, delay }: Will,
     ending: Ending,
 ) {
@@ -588,7 +596,7 @@ async fn publish(
         _ if delay.is_zero() || ending == Ending::REVOKED => None,
         _ => service.stop.run_until_cancelled(timeout(delay, back)).await.and_then(Result::ok),
     };
-    let is_back = matches!(dismissal, Some(Dismissal::Replaced { is_clean: false } | Dismissal::Elsewhere));
+    let is_back = matches!(dismissal, Some(Takeover::Replaced { is_clean: false } | Takeover::Elsewhere));
     if !delay.is_zero() && is_back {
         return;
     }

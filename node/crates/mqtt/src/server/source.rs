@@ -1,6 +1,6 @@
-//! New messages of the containers at or below one path, for one subscription.
+//! A watch on the new messages of the containers at or below one path, for one subscription.
 
-use super::progress::{Checkpoint, MessagePlace};
+use super::progress::{Checkpoint, MessagePosition};
 use crate::protocol::{MessageRefusal, RefusalCause};
 use banyan_client::{
     Client, RequestError,
@@ -12,19 +12,19 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-/// Time for one attempt to find the leaders.
+/// Timeout for one attempt to find the shard leaders.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// The first messages of a source.
 #[derive(Clone, Debug)]
-pub(super) enum Beginning {
+pub(super) enum StartPoint {
     /// The next message.
     Next,
     /// The retained messages.
     Retained,
-    /// Those that an earlier connection has not got.
+    /// The messages that an earlier connection has not received.
     After(Checkpoint),
 }
 
@@ -42,30 +42,31 @@ pub(super) struct Source {
     entity: Entity,
     pub(super) scope: Path,
     observer: Observer,
-    /// Where it has begun.
+    /// The point from which the source started.
     pub(super) beginning: Checkpoint,
 }
 
 impl Source {
-    /// Begins to observe as soon as the cluster can. All messages that are stored from then on will come.
+    /// Opens the watch, and retries until the cluster is available. All messages that are stored from then on are
+    /// delivered.
     ///
     /// # Errors
-    /// A node does not offer this, or is full.
+    /// A node does not support watches, or has reached its limit.
     pub(super) async fn open(
         client: Client,
         scope: Path,
         entity: Entity,
-        beginning: Beginning,
+        beginning: StartPoint,
         when_full: WhenFull,
     ) -> Result<Source, MessageRefusal> {
-        let with_retained = matches!(beginning, Beginning::Retained);
+        let with_retained = matches!(beginning, StartPoint::Retained);
         let checkpoint = match beginning {
-            Beginning::After(checkpoint) => Some(checkpoint),
-            Beginning::Next | Beginning::Retained => None,
+            StartPoint::After(checkpoint) => Some(checkpoint),
+            StartPoint::Next | StartPoint::Retained => None,
         };
         let since = checkpoint.as_ref().map(|checkpoint| checkpoint.position.clone());
         let observation = Observation { scope: scope.clone(), entity: entity.clone(), since };
-        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut observer = loop {
             let deadline = Instant::now() + OPEN_TIMEOUT;
             let opened = if with_retained {
@@ -80,7 +81,7 @@ impl Source {
                     let why = "a node has no capacity for more watches (request.observers_max)";
                     return Err(MessageRefusal::new(RefusalCause::Quota, why));
                 }
-                Err(failure) => debug!(%failure, "an observer is not open yet"),
+                Err(failure) => debug!(%failure, "failed to open a watch; retrying"),
             }
             sleep(backoff.failed(rand::random())).await;
         };
@@ -89,7 +90,7 @@ impl Source {
         Ok(Source { client, entity, scope, observer, beginning })
     }
 
-    /// Waits for the next message. If the future is dropped, it comes with the next call.
+    /// Waits for the next message. This is cancel safe.
     pub(super) async fn next(&mut self) -> Arrival {
         loop {
             if let Some(arrival) = self.next_or_position().await {
@@ -98,16 +99,16 @@ impl Source {
         }
     }
 
-    /// Like [`Source::next`], but returns `None` when only the position has moved on.
+    /// Like [`Source::next`], but returns `None` when only the position has advanced.
     pub(super) async fn next_or_position(&mut self) -> Option<Arrival> {
-        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
             match self.observer.next_news().await {
                 Ok(News::Arrival(arrival)) if self.is_seen(&arrival) => continue,
                 Ok(News::Arrival(arrival)) => return Some(arrival),
                 Ok(News::Position) => return None,
                 Ok(News::Unreadable) => continue,
-                Err(failure) => debug!(%failure, "an observer has ended"),
+                Err(failure) => debug!(%failure, "watch closed; reopening"),
             }
             sleep(backoff.failed(rand::random())).await;
             let observation = Observation {
@@ -117,34 +118,34 @@ impl Source {
             };
             match self.client.observe(observation, Instant::now() + OPEN_TIMEOUT).await {
                 Ok(observer) => self.observer = observer,
-                Err(failure) => debug!(%failure, "an observer is not open again"),
+                Err(failure) => debug!(%failure, "failed to reopen a watch"),
             }
         }
     }
 
-    /// Waits for the next retained message with which it has begun; `None`: it has returned them all.
+    /// Waits for the next of the initial retained messages. Returns `None` after the last one.
     pub(super) async fn next_retained(&mut self) -> Option<Arrival> {
         match self.observer.next_retained().await {
             Ok(arrival) => arrival,
             Err(failure) => {
-                debug!(%failure, "an observer has ended before all retained messages had come");
+                debug!(%failure, "watch closed before all retained messages had arrived");
                 None
             }
         }
     }
 
-    /// Returns true if an earlier connection of the client got the message.
+    /// Returns true if an earlier connection of the client received the message.
     fn is_seen(&self, arrival: &Arrival) -> bool {
         let seen = self.beginning.seen.get(&arrival.container);
-        seen.is_some_and(|seen| MessagePlace::of(arrival) <= *seen)
+        seen.is_some_and(|seen| MessagePosition::of(arrival) <= *seen)
     }
 
-    /// Returns true if an earlier connection of the client may have got the message.
+    /// Returns true if an earlier connection of the client may have received the message.
     pub(super) fn is_again(&self, arrival: &Arrival) -> bool {
         self.beginning.sent_until.is_some_and(|sent| arrival.instance.creation_time <= sent)
     }
 
-    /// Returns where another source goes on after the last message.
+    /// Returns the position from which another source would resume after the last message.
     pub(super) fn position(&mut self) -> Position {
         self.observer.position().clone()
     }

@@ -1,6 +1,7 @@
 //! Stores messages as contentInstances, and creates the containers of their senders.
 //!
-//! A message is tried again until the cluster answers: nearly all devices send it once and never ask what came of it.
+//! A message is retried until the cluster responds, because nearly all devices send it once and never check the
+//! outcome.
 
 use super::registration::Registration;
 use crate::{
@@ -22,11 +23,11 @@ use banyan_program::backoff::doubled;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// Pause before the next attempt if the cluster does not say how long.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Number of attempts after which the operator learns why a write is delayed. An election needs fewer.
+/// Retry delay if the cluster does not specify one.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Maximum retry delay.
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The number of attempts after which a delayed write is reported to the operator. An election needs fewer.
 const ATTEMPTS_UNREPORTED: u32 = 3;
 /// Number of segments in the path of a container directly below an application or an scl.
 const TOP_CONTAINER_SEGMENTS: usize = 4;
@@ -35,52 +36,52 @@ pub(super) const CREDENTIAL_ENDED: &str = "the credential is no longer valid";
 const DELETED: &str = "the client's application was deleted while it was connected";
 
 /// Stores messages in the tree.
-pub(super) struct Writer {
+pub(super) struct MessageWriter {
     forwarder: Forwarder,
     metrics: Arc<MqttMetrics>,
     scl: Scl,
     point: ReferencePoint,
 }
 
-/// A client that has logged in, and its address.
+/// An authenticated client and its address.
 pub(super) struct Sender {
     pub(super) client: Client,
-    /// Its client id; empty if it left that to the server.
+    /// The client id, or empty if the server assigned it.
     pub(super) id: String,
     pub(super) peer: Peer,
     pub(super) credential: CredentialWatch,
     pub(super) registration: Registration,
 }
 
-/// What became of a message.
+/// The outcome of a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
     Stored,
-    /// It is the newest value already.
+    /// The message duplicates a stored value.
     Repeated,
-    /// It is no value.
+    /// The message was dropped on purpose.
     Ignored,
     Refused(MessageRefusal),
     /// The client has lost its access for this reason, and its connection must close.
     Revoked(&'static str),
 }
 
-impl Writer {
+impl MessageWriter {
     pub(super) fn new(
         forwarder: Forwarder,
         cluster: &ClusterContext,
         edge: &EdgeContext,
         metrics: Arc<MqttMetrics>,
-    ) -> Writer {
-        Writer { forwarder, metrics, scl: cluster.scl().clone(), point: edge.point }
+    ) -> MessageWriter {
+        MessageWriter { forwarder, metrics, scl: cluster.scl().clone(), point: edge.point }
     }
 
     pub(super) fn scl(&self) -> &Scl {
         &self.scl
     }
 
-    /// Stores a message in a container. `is_own`: the container belongs to the sender, who may create it. `is_again`: it may
-    /// have come before, since clients send all retained messages with each connection.
+    /// Stores a message in a container. With `is_own`, the container belongs to the sender, which may create it. With
+    /// `is_again`, the message may be a duplicate, because clients resend all retained messages on each connection.
     pub(super) async fn store(
         &self,
         sender: &Sender,
@@ -100,37 +101,37 @@ impl Writer {
             return Outcome::Repeated;
         }
         let instance = || value::store(container, message, sender.client.entity.clone());
-        // An empty message is for those who subscribe now, and there is nobody to keep it for.
-        let answer = if is_own && !message.payload.is_empty() {
+        // An empty message is only for current subscribers, so no container is created for it.
+        let response = if is_own && !message.payload.is_empty() {
             self.create_instance(sender, container, instance).await
         } else {
-            Ok(self.ask(sender, instance).await)
+            Ok(self.send_with_retries(sender, instance).await)
         };
-        match answer {
-            Ok(answer) => match answer.status {
+        match response {
+            Ok(response) => match response.status {
                 StatusCode::Created => Outcome::Stored,
-                // Readings with times of their own, which were sent again.
+                // Resent readings that have their own timestamps.
                 StatusCode::Ok => Outcome::Repeated,
                 StatusCode::NotFound if message.payload.is_empty() => Outcome::Ignored,
-                _ => Outcome::Refused(refusal(answer)),
+                _ => Outcome::Refused(refusal(response)),
             },
             Err(_) if sender.registration.is_deleted() => Outcome::Revoked(DELETED),
             Err(refusal) => Outcome::Refused(refusal),
         }
     }
 
-    /// Stores an instance in a container of the sender, and creates that if it is missing.
+    /// Stores an instance in a container of the sender, and creates the container if it is missing.
     ///
     /// # Errors
-    /// The cluster refuses it.
+    /// The cluster rejects the write.
     pub(super) async fn store_own(
         &self,
         sender: &Sender,
         container: &Path,
         instance: impl Fn() -> RequestPrimitive,
     ) -> Result<(), MessageRefusal> {
-        let answer = self.create_instance(sender, container, instance).await?;
-        if answer.status == StatusCode::Created { Ok(()) } else { Err(refusal(answer)) }
+        let response = self.create_instance(sender, container, instance).await?;
+        if response.status == StatusCode::Created { Ok(()) } else { Err(refusal(response)) }
     }
 
     async fn create_instance(
@@ -141,17 +142,17 @@ impl Writer {
     ) -> Result<ResponsePrimitive, MessageRefusal> {
         // Read before the request: another message of the connection may be creating the application right now.
         let was_registered = sender.registration.is_confirmed();
-        let mut answer = self.ask(sender, &instance).await;
-        if answer.status == StatusCode::NotFound {
+        let mut response = self.send_with_retries(sender, &instance).await;
+        if response.status == StatusCode::NotFound {
             self.create_containers(sender, container, was_registered).await?;
-            answer = self.ask(sender, instance).await;
+            response = self.send_with_retries(sender, instance).await;
         }
-        // The operator's topics lead to many applications, none of which is its own.
-        let is_stored = matches!(answer.status, StatusCode::Created | StatusCode::Ok);
+        // The operator's topics map to many applications, none of which is its own.
+        let is_stored = matches!(response.status, StatusCode::Created | StatusCode::Ok);
         if is_stored && !was_registered && sender.client.entity.0 != self.scl.base {
             sender.registration.confirm();
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Waits until the rate limits allow the sender another message or filter, and counts it.
@@ -161,12 +162,12 @@ impl Writer {
         guard.wait_entity(&self.scl, &sender.client.entity).await;
     }
 
-    /// Returns true if a message has the value that its container got last.
+    /// Returns true if a message's payload equals the newest instance of its container.
     async fn is_newest(&self, sender: &Sender, container: &Path, message: &Message) -> bool {
         let latest = container.child("contentInstances").child("latest");
         let entity = &sender.client.entity;
         let question = || RequestPrimitive::new(Method::Retrieve, latest.clone(), entity.clone());
-        match self.ask(sender, question).await.body {
+        match self.send_with_retries(sender, question).await.body {
             Body::Representation(instance) => {
                 matches!(instance.get("content"), Some(Value::Content(content)) if content.bytes == message.payload)
             }
@@ -174,15 +175,15 @@ impl Writer {
         }
     }
 
-    /// Creates a container and what is missing above it. `was_registered`: a missing application was deleted, and is not
-    /// created again.
+    /// Creates a container and its missing ancestors. With `was_registered`, a missing application has been deleted and
+    /// is not recreated.
     async fn create_containers(
         &self,
         sender: &Sender,
         container: &Path,
         was_registered: bool,
     ) -> Result<(), MessageRefusal> {
-        // From the container up to its application, the resources without their collections.
+        // Collect the paths from the container up to its application, skipping the collections between them.
         let segments = container.segments();
         let first = if segments[0] == "scls" { 4 } else { 2 };
         let resources = (first..=segments.len()).rev().step_by(2);
@@ -190,8 +191,8 @@ impl Writer {
             resources.map(|length| Path::from_segments(segments[..length].to_vec())).collect();
         let mut missing = 0;
         for resource in &resources {
-            match self.ask(sender, || create(resource, sender)).await {
-                answer if is_there(&answer) => break,
+            match self.send_with_retries(sender, || create(resource, sender)).await {
+                answer if exists_after_create(&answer) => break,
                 answer if answer.status != StatusCode::NotFound => return Err(refusal(answer)),
                 _ if was_registered && resource.segments().len() == TOP_CONTAINER_SEGMENTS => {
                     sender.registration.mark_deleted();
@@ -201,16 +202,16 @@ impl Writer {
             }
         }
         for resource in resources[..missing].iter().rev() {
-            let answer = self.ask(sender, || create(resource, sender)).await;
-            if !is_there(&answer) {
+            let answer = self.send_with_retries(sender, || create(resource, sender)).await;
+            if !exists_after_create(&answer) {
                 return Err(refusal(answer));
             }
         }
         Ok(())
     }
 
-    /// Sends a request until the cluster answers.
-    pub(super) async fn ask(
+    /// Retries a request until the cluster gives a definitive response.
+    pub(super) async fn send_with_retries(
         &self,
         sender: &Sender,
         request: impl Fn() -> RequestPrimitive,
@@ -218,30 +219,30 @@ impl Writer {
         let mut attempt = 0;
         loop {
             let request = RequestPrimitive { reference_point: self.point, ..request() };
-            let answer = self.forwarder.exchange(request, &sender.peer).await.response;
-            if !matches!(answer.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout) {
-                return answer;
+            let response = self.forwarder.exchange(request, &sender.peer).await.response;
+            if !matches!(response.status, StatusCode::ServiceUnavailable | StatusCode::RequestTimeout) {
+                return response;
             }
-            sleep(pause(&answer, attempt)).await;
+            sleep(pause(&response, attempt)).await;
             attempt += 1;
             if attempt == ATTEMPTS_UNREPORTED {
                 let Sender { client, id, peer, .. } = sender;
-                let why = format!("delayed: {}", answer.info);
+                let why = format!("delayed: {}", response.info);
                 self.metrics.refusals.add(&client.entity.0, id, peer.address, "", &why);
             }
         }
     }
 }
 
-/// Returns the pause after an answer: the time that it names, and more with each attempt.
-fn pause(answer: &ResponsePrimitive, attempt: u32) -> Duration {
-    let wanted = answer.retry_after_ms.map_or(PAUSE, |ms| Duration::from_millis(ms.into()));
-    doubled(wanted, PAUSE_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
+/// Returns the retry delay: the response's retry time, with exponential backoff and jitter.
+fn pause(response: &ResponsePrimitive, attempt: u32) -> Duration {
+    let wanted = response.retry_after_ms.map_or(RETRY_DELAY, |ms| Duration::from_millis(ms.into()));
+    doubled(wanted, BACKOFF_MAX, attempt.saturating_add(1)).mul_f64(rand::random_range(0.5..1.0))
 }
 
-/// True if a resource exists after the answer to its creation.
-fn is_there(answer: &ResponsePrimitive) -> bool {
-    matches!(answer.status, StatusCode::Created | StatusCode::Conflict)
+/// Returns true if the response to a CREATE shows that the resource exists.
+fn exists_after_create(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::Created | StatusCode::Conflict)
 }
 
 /// Returns the request that creates an application or a container.
@@ -259,11 +260,11 @@ fn create(resource: &Path, sender: &Sender) -> RequestPrimitive {
     }
 }
 
-fn refusal(answer: ResponsePrimitive) -> MessageRefusal {
-    match answer.status {
+fn refusal(response: ResponsePrimitive) -> MessageRefusal {
+    match response.status {
         StatusCode::NotFound => {
-            MessageRefusal::new(RefusalCause::Right, "no such container, or no right to write there")
+            MessageRefusal::new(RefusalCause::Right, "container not found, or no permission to write to it")
         }
-        status => Refusal::new(status, answer.info).into(),
+        status => Refusal::new(status, response.info).into(),
     }
 }

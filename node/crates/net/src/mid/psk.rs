@@ -1,12 +1,12 @@
 //! The server side of TLS-PSK.
 //!
-//! If a peer sends several identities (TLS 1.3), the first known one counts. If none is known, the first one gets a
-//! stand-in key, derived from it and a secret of this process. The handshake then fails exactly as with a wrong key,
-//! with the same alerts and timing, so that nobody can find out which nodes exist.
+//! If a peer sends several identities (TLS 1.3), the first known one is used. If none is known, the first identity gets
+//! a dummy key, derived from the identity and a per-process secret. The handshake then fails exactly as with a wrong
+//! key, with the same alerts and timing, so that a peer cannot enumerate the nodes.
 
 use super::{
     KeyLookup,
-    gate::Gate,
+    gate::HandshakeGate,
     scan::PskIdentities,
     suites::{LEGACY_SUITE, PskError, SUITES, context, export, handshake_error},
 };
@@ -38,11 +38,11 @@ use tokio::{
 use tokio_openssl::SslStream;
 use tracing::debug;
 
-/// Minimum time until a failed handshake is answered: well above the duration of a look-up, and short enough for an
-/// honest peer with a mistyped key.
-const FAILED_AFTER: Duration = Duration::from_millis(50);
+/// Minimum delay before the alert of a failed handshake: well above the duration of a lookup, and short enough for a
+/// legitimate peer with a mistyped key.
+const ALERT_DELAY: Duration = Duration::from_millis(50);
 
-/// Options of the server.
+/// Server options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PskConfig {
     /// Accepts [`LEGACY_SUITE`] from peers that support nothing better. Default: no.
@@ -52,23 +52,23 @@ pub struct PskConfig {
 /// Channel for peers that have a key known to `L`.
 pub struct Psk<L> {
     context: SslContext,
-    answers: Index<Ssl, Arc<Mutex<Answers>>>,
+    answers: Index<Ssl, Arc<Mutex<LookupResults>>>,
     lookup: L,
     stand_in: hmac::Key,
 }
 
-/// Results of the look-ups of one handshake, read by OpenSSL's callback.
+/// The lookup results of one handshake, read by OpenSSL's callback.
 #[derive(Default)]
-struct Answers {
-    answers: Vec<Answer>,
-    /// Index of the answer that OpenSSL used.
+struct LookupResults {
+    answers: Vec<LookupResult>,
+    /// Index of the result that OpenSSL used.
     used_index: Option<usize>,
 }
 
-struct Answer {
+struct LookupResult {
     identity: Vec<u8>,
     key: Key,
-    /// `None` if the key is a stand-in.
+    /// `None` for a dummy key.
     owner: Option<KeyOwner>,
 }
 
@@ -78,13 +78,12 @@ enum Step {
 }
 
 impl<L: KeyLookup> Psk<L> {
-    /// Creates the channel of a listener. The peer waits for its look-up, within the server's time limit for
-    /// handshakes.
+    /// Creates the channel for a listener. Key lookups count toward the server's handshake timeout.
     ///
     /// # Errors
     /// [`PskError`].
     pub fn new(lookup: L, config: PskConfig) -> Result<Psk<L>, PskError> {
-        let answers = Ssl::new_ex_index::<Arc<Mutex<Answers>>>()?;
+        let answers = Ssl::new_ex_index::<Arc<Mutex<LookupResults>>>()?;
         let mut suites = SUITES.to_vec();
         suites.extend(config.legacy.then_some(LEGACY_SUITE));
         let mut context = context(SslMethod::tls_server(), &suites)?;
@@ -103,10 +102,10 @@ impl<L: KeyLookup> Psk<L> {
     }
 
     async fn handshake(&self, socket: TcpStream, address: SocketAddr) -> io::Result<(Box<dyn Stream>, Peer)> {
-        let answers = Arc::new(Mutex::new(Answers::default()));
+        let responses = Arc::new(Mutex::new(LookupResults::default()));
         let mut ssl = Ssl::new(&self.context)?;
-        ssl.set_ex_data(self.answers, Arc::clone(&answers));
-        let mut stream = SslStream::new(ssl, Gate::new(socket))?;
+        ssl.set_ex_data(self.answers, Arc::clone(&responses));
+        let mut stream = SslStream::new(ssl, HandshakeGate::new(socket))?;
         let mut identified_at = None;
         loop {
             let identities = match poll_fn(|context| step(&mut stream, context)).await {
@@ -118,29 +117,31 @@ impl<L: KeyLookup> Psk<L> {
                 }
             };
             identified_at.get_or_insert_with(Instant::now);
-            let answer = self.look_up(identities, address).await;
-            answers.lock().answers.extend(answer);
+            let response = self.look_up(identities, address).await;
+            responses.lock().answers.extend(response);
         }
         stream.get_mut().open();
         // There are no certificates, so a successful handshake used a key, and the peer can only have a known one.
-        let owner =
-            answers.lock().take_owner().ok_or_else(|| io::Error::other("handshake without a known key"))?;
+        let owner = responses
+            .lock()
+            .take_owner()
+            .ok_or_else(|| io::Error::other("handshake completed without a known key"))?;
         let session = Session::new(owner, export(stream.ssl())?);
         let peer = Peer { address, certificates: Vec::new(), secure: true, session: Some(Arc::new(session)) };
         Ok((Box::new(stream), peer))
     }
 
-    /// Looks up the first known identity; if none is known, returns the first one with a stand-in key.
-    async fn look_up(&self, identities: PskIdentities, peer: SocketAddr) -> Option<Answer> {
+    /// Looks up the first known identity. If none is known, returns the first identity with a dummy key.
+    async fn look_up(&self, identities: PskIdentities, peer: SocketAddr) -> Option<LookupResult> {
         // Always computed, so that an unknown identity takes no longer.
         let first = identities.first()?.clone();
         let stand_in = Key::from_slice(hmac::sign(&self.stand_in, &first).as_ref())?;
         for identity in identities {
             if let Some((key, owner)) = self.lookup.key(&identity, peer).await {
-                return Some(Answer { identity, key, owner: Some(owner) });
+                return Some(LookupResult { identity, key, owner: Some(owner) });
             }
         }
-        Some(Answer { identity: first, key: stand_in, owner: None })
+        Some(LookupResult { identity: first, key: stand_in, owner: None })
     }
 }
 
@@ -156,8 +157,11 @@ impl<L> fmt::Debug for Psk<L> {
     }
 }
 
-/// Continues the handshake until it ends or the peer has sent identities.
-fn step(stream: &mut SslStream<Gate<TcpStream>>, context: &mut Context<'_>) -> Poll<io::Result<Step>> {
+/// Drives the handshake until it finishes or the peer has sent identities.
+fn step(
+    stream: &mut SslStream<HandshakeGate<TcpStream>>,
+    context: &mut Context<'_>,
+) -> Poll<io::Result<Step>> {
     let progress = Pin::new(&mut *stream).poll_accept(context);
     if let Some(identities) = stream.get_mut().next_identities() {
         return Poll::Ready(Ok(Step::Identified(identities)));
@@ -165,25 +169,25 @@ fn step(stream: &mut SslStream<Gate<TcpStream>>, context: &mut Context<'_>) -> P
     progress.map(|result| result.map(|()| Step::Done).map_err(handshake_error))
 }
 
-/// Sends the alert of a failed handshake. Its delay is a multiple of [`FAILED_AFTER`] from the time when the identity
-/// arrived, so that it does not reveal the duration of the look-up.
-async fn send_alert(gate: &mut Gate<TcpStream>, identified_at: Option<Instant>) {
+/// Sends the alert of a failed handshake. The alert is delayed to a multiple of [`ALERT_DELAY`] after the identity
+/// arrived, so that it does not reveal the duration of the lookup.
+async fn send_alert(gate: &mut HandshakeGate<TcpStream>, identified_at: Option<Instant>) {
     let Some((socket, alert)) = gate.take_alert() else { return };
     if let Some(start) = identified_at {
-        let steps = start.elapsed().as_nanos() / FAILED_AFTER.as_nanos() + 1;
-        sleep_until(start + FAILED_AFTER * u32::try_from(steps).unwrap_or(u32::MAX)).await;
+        let steps = start.elapsed().as_nanos() / ALERT_DELAY.as_nanos() + 1;
+        sleep_until(start + ALERT_DELAY * u32::try_from(steps).unwrap_or(u32::MAX)).await;
     }
     // Errors do not matter: the peer may be gone.
     if let Err(gone) = socket.write_all(&alert).await {
-        debug!(%gone, "a peer did not wait for its alert");
+        debug!(%gone, "failed to send a TLS alert to a peer");
     }
 }
 
-impl Answers {
-    /// Writes the key of the identity that OpenSSL asks for and returns its length; 0 if the identity is not among the
-    /// answers.
+impl LookupResults {
+    /// Writes the key of the identity that OpenSSL requests, and returns its length, or 0 if the identity was not
+    /// looked up.
     fn write_key(&mut self, identity: &[u8], key: &mut [u8]) -> usize {
-        let index = self.answers.iter().position(|answer| as_c_string(&answer.identity) == identity);
+        let index = self.answers.iter().position(|response| as_c_string(&response.identity) == identity);
         let Some(secret) = index.map(|index| self.answers[index].key.expose()) else { return 0 };
         let Some(target) = key.get_mut(..secret.len()) else { return 0 };
         target.copy_from_slice(secret);
@@ -193,12 +197,12 @@ impl Answers {
 
     /// Returns the owner of the key that was used, and drops the keys.
     fn take_owner(&mut self) -> Option<KeyOwner> {
-        let Answers { mut answers, used_index } = std::mem::take(self);
-        answers.get_mut(used_index?)?.owner.take()
+        let LookupResults { answers: mut responses, used_index } = std::mem::take(self);
+        responses.get_mut(used_index?)?.owner.take()
     }
 }
 
 /// Returns an identity as OpenSSL's callback sees it: a C string, which ends at the first zero.
 fn as_c_string(identity: &[u8]) -> &[u8] {
-    identity.split(|octet| *octet == 0).next().unwrap_or_default()
+    identity.split(|byte| *byte == 0).next().unwrap_or_default()
 }

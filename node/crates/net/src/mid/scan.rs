@@ -2,19 +2,19 @@
 //! TLS 1.3 (RFC 8446 4.2.11), in the ClientKeyExchange in TLS 1.2 (RFC 4279 2, RFC 5489 2; the identity comes first in
 //! both).
 //!
-//! The scan does not validate. At a malformed message it stops and reports no identity: OpenSSL reads the same octets
-//! afterwards and refuses them with the proper alert.
+//! The scan does not validate. It stops at a malformed message and reports no identity; OpenSSL then reads the same
+//! bytes and rejects them with the proper alert.
 //!
-//! Invariants: any octets in any pieces are read without panic; one handshake has identities twice at most (a hello of
-//! TLS 1.3, a key exchange of TLS 1.2), at most [`IDENTITIES_MAX`] each time.
+//! Invariants: no input causes a panic, however it is split. A handshake yields identities at most twice (a TLS 1.3
+//! ClientHello and a TLS 1.2 ClientKeyExchange), and at most [`IDENTITIES_MAX`] each time.
 
 use banyan_model::security::IDENTITY_OCTETS_MAX;
 
-/// Limit of identities in a ClientHello. If it has more, none is looked up and the handshake fails.
+/// Maximum number of identities in a ClientHello. With more, none is looked up and the handshake fails.
 pub(super) const IDENTITIES_MAX: usize = 8;
 
 const RECORD_HEADER: usize = 5;
-const RECORD_OCTETS_MAX: usize = 1 << 14;
+const RECORD_BYTES_MAX: usize = 1 << 14;
 const CHANGE_CIPHER_SPEC: u8 = 20;
 const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;
@@ -24,15 +24,15 @@ const PRE_SHARED_KEY: u16 = 41;
 const SUPPORTED_VERSIONS: u16 = 43;
 const TLS_1_3: [u8; 2] = [3, 4];
 
-/// Identities of one message, in the peer's order, without empty and too long ones; at least one.
+/// The identities of one message in the peer's order, excluding empty and oversized ones. Never empty.
 pub(super) type PskIdentities = Vec<Vec<u8>>;
 
-/// Position in the client's octets.
+/// Parser state for the client's byte stream.
 #[derive(Debug, Default)]
-pub(super) struct Scan {
+pub(super) struct HandshakeScanner {
     header: Vec<u8>,
     kind: u8,
-    /// Octets that are missing of the current record.
+    /// Remaining bytes of the current record.
     left: usize,
     /// The incomplete handshake message.
     message: Vec<u8>,
@@ -40,14 +40,14 @@ pub(super) struct Scan {
     ended: bool,
 }
 
-impl Scan {
-    /// Scans further octets and returns the identities of the messages that they complete.
-    pub(super) fn read(&mut self, mut octets: &[u8]) -> Vec<PskIdentities> {
+impl HandshakeScanner {
+    /// Scans more bytes, and returns the identities of the messages that they complete.
+    pub(super) fn read(&mut self, mut bytes: &[u8]) -> Vec<PskIdentities> {
         let mut identities = Vec::new();
-        while !self.ended && !octets.is_empty() {
+        while !self.ended && !bytes.is_empty() {
             let length = if self.left == 0 { RECORD_HEADER - self.header.len() } else { self.left };
             let part;
-            (part, octets) = octets.split_at(length.min(octets.len()));
+            (part, bytes) = bytes.split_at(length.min(bytes.len()));
             if self.left == 0 {
                 self.header.extend_from_slice(part);
                 self.begin_record();
@@ -68,7 +68,7 @@ impl Scan {
         self.kind = kind;
         self.left = usize::from(u16::from_be_bytes([high, low]));
         let plain = matches!(kind, CHANGE_CIPHER_SPEC | ALERT | HANDSHAKE);
-        self.ended = !plain || major != 3 || self.left == 0 || self.left > RECORD_OCTETS_MAX;
+        self.ended = !plain || major != 3 || self.left == 0 || self.left > RECORD_BYTES_MAX;
     }
 
     fn messages(&mut self, identities: &mut Vec<PskIdentities>) {
@@ -78,7 +78,7 @@ impl Scan {
             let end = 4 + u32::from_be_bytes([0, high, middle, low]) as usize;
             let Some(body) = self.message.get(4..end) else { return };
             match kind {
-                // A second hello answers a HelloRetryRequest and repeats the identities of the first.
+                // A second ClientHello responds to a HelloRetryRequest and repeats the identities of the first.
                 CLIENT_HELLO if self.hellos < 2 => {
                     self.hellos += 1;
                     if self.hellos == 1 {
@@ -144,12 +144,12 @@ fn usable(identities: Vec<&[u8]>) -> Option<PskIdentities> {
     (!identities.is_empty()).then_some(identities)
 }
 
-/// Splits parts off the front, with checked lengths.
+/// A bounds-checked reader for a byte slice.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, octets: usize) -> Option<&'a [u8]> {
-        let (part, rest) = self.0.split_at_checked(octets)?;
+    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        let (part, rest) = self.0.split_at_checked(bytes)?;
         self.0 = rest;
         Some(part)
     }
@@ -159,13 +159,13 @@ impl<'a> Reader<'a> {
     }
 
     fn list8(&mut self) -> Option<&'a [u8]> {
-        let octets = self.take(1)?[0];
-        self.take(octets.into())
+        let bytes = self.take(1)?[0];
+        self.take(bytes.into())
     }
 
     fn list16(&mut self) -> Option<&'a [u8]> {
-        let octets = self.u16()?;
-        self.take(octets.into())
+        let bytes = self.u16()?;
+        self.take(bytes.into())
     }
 }
 

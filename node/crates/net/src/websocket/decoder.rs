@@ -1,4 +1,4 @@
-//! Takes the frames of a client apart, in the buffer into which they were read.
+//! Decodes a client's frames in place, in the read buffer.
 
 use super::frame;
 use bytes::BytesMut;
@@ -8,15 +8,15 @@ use tungstenite::protocol::frame::{
     coding::{CloseCode, Control, Data, OpCode},
 };
 
-/// Longest payload of a control frame.
+/// Maximum payload of a control frame.
 const CONTROL_MAX: u64 = 125;
-/// Octets for a client that does not read, above which its pings are not answered.
+/// Number of unsent bytes above which pings are ignored, because the client is not reading.
 const OUTPUT_MAX: usize = 4 << 10;
 
-/// The place within the frames of a client.
+/// Decoder state for a client's frame stream.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
-    /// The beginning of a header.
+    /// A partial frame header.
     header: Vec<u8>,
     /// The frame that is being read.
     frame: Option<Frame>,
@@ -28,25 +28,25 @@ pub(super) struct Decoder {
 #[derive(Debug)]
 struct Frame {
     opcode: OpCode,
-    /// Its first octet belongs to the next octet of the payload.
+    /// The masking key, rotated so that its first byte applies to the next payload byte.
     mask: [u8; 4],
-    /// Octets of the payload that have not arrived.
+    /// Payload bytes that have not arrived yet.
     missing: u64,
     /// Payload of a control frame.
     control: Vec<u8>,
 }
 
-/// Reason why a connection must end.
+/// The reason why a connection must be closed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Fault {
+pub(super) struct FrameError {
     pub(super) code: CloseCode,
     pub(super) why: &'static str,
 }
 
 impl Decoder {
-    /// Moves the payload to the beginning of the octets, and returns its length. Answers to control frames are appended to
-    /// `output`.
-    pub(super) fn decode(&mut self, octets: &mut [u8], output: &mut BytesMut) -> Result<usize, Fault> {
+    /// Moves the payload to the start of the buffer, and returns its length. Responses to control frames are appended
+    /// to `output`.
+    pub(super) fn decode(&mut self, bytes: &mut [u8], output: &mut BytesMut) -> Result<usize, FrameError> {
         let mut read = 0;
         let mut written = 0;
         loop {
@@ -54,11 +54,11 @@ impl Decoder {
                 self.answer(&frame, output);
                 continue;
             }
-            if self.is_closed || read == octets.len() {
+            if self.is_closed || read == bytes.len() {
                 return Ok(written);
             }
             let Some(frame) = &mut self.frame else {
-                self.header.push(octets[read]);
+                self.header.push(bytes[read]);
                 read += 1;
                 self.frame = begin(&self.header, &mut self.is_fragmented)?;
                 if self.frame.is_some() {
@@ -66,19 +66,19 @@ impl Decoder {
                 }
                 continue;
             };
-            let rest = octets.len() - read;
+            let rest = bytes.len() - read;
             let length = usize::try_from(frame.missing).map_or(rest, |missing| missing.min(rest));
             let payload = read..read + length;
-            for (octet, key) in octets[payload.clone()].iter_mut().zip(frame.mask.iter().cycle()) {
-                *octet ^= key;
+            for (byte, key) in bytes[payload.clone()].iter_mut().zip(frame.mask.iter().cycle()) {
+                *byte ^= key;
             }
             frame.mask.rotate_left(length % 4);
             frame.missing -= length as u64;
             read = payload.end;
             if let OpCode::Control(_) = frame.opcode {
-                frame.control.extend_from_slice(&octets[payload]);
+                frame.control.extend_from_slice(&bytes[payload]);
             } else {
-                octets.copy_within(payload, written);
+                bytes.copy_within(payload, written);
                 written += length;
             }
         }
@@ -100,16 +100,15 @@ impl Decoder {
     }
 }
 
-/// Begins a frame, if its header is complete.
-fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault> {
-    let fault = |why| Fault { code: CloseCode::Protocol, why };
-    let parsed =
-        FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("a frame of an unknown kind"))?;
+/// Starts a frame if its header is complete.
+fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, FrameError> {
+    let fault = |why| FrameError { code: CloseCode::Protocol, why };
+    let parsed = FrameHeader::parse(&mut Cursor::new(header)).map_err(|_| fault("unknown frame opcode"))?;
     let Some((FrameHeader { is_final, rsv1, rsv2, rsv3, opcode, mask }, missing)) = parsed else {
         return Ok(None);
     };
     if rsv1 || rsv2 || rsv3 {
-        return Err(fault("a frame of an extension that was not agreed on"));
+        return Err(fault("frame uses an extension that was not negotiated"));
     }
     let mask = mask.ok_or_else(|| fault("a client must mask its frames"))?;
     if let OpCode::Data(data) = opcode {
@@ -123,10 +122,13 @@ fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Fault
         }
     }
     match opcode {
-        OpCode::Control(_) if !is_final || missing > CONTROL_MAX => Err(fault("a control frame is too long")),
-        OpCode::Data(Data::Text) => {
-            Err(Fault { code: CloseCode::Unsupported, why: "text, not octets (binaryType)" })
+        OpCode::Control(_) if !is_final || missing > CONTROL_MAX => {
+            Err(fault("control frame is fragmented or too long"))
         }
+        OpCode::Data(Data::Text) => Err(FrameError {
+            code: CloseCode::Unsupported,
+            why: "text frames are not supported; send binary frames (binaryType)",
+        }),
         _ => Ok(Some(Frame { opcode, mask, missing, control: Vec::new() })),
     }
 }
@@ -137,22 +139,22 @@ mod tests {
     use proptest::prelude::*;
 
     fn masked(first: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8> {
-        let mut octets = vec![first];
+        let mut bytes = vec![first];
         match payload.len() {
-            length @ 0..126 => octets.push(0x80 | length as u8),
+            length @ 0..126 => bytes.push(0x80 | length as u8),
             length => {
-                octets.push(0x80 | 126);
-                octets.extend((length as u16).to_be_bytes());
+                bytes.push(0x80 | 126);
+                bytes.extend((length as u16).to_be_bytes());
             }
         }
-        octets.extend(mask);
-        octets.extend(payload.iter().zip(mask.iter().cycle()).map(|(octet, key)| octet ^ key));
-        octets
+        bytes.extend(mask);
+        bytes.extend(payload.iter().zip(mask.iter().cycle()).map(|(octet, key)| octet ^ key));
+        bytes
     }
 
     proptest! {
         #[test]
-        fn a_payload_does_not_depend_on_where_its_frames_were_cut(
+        fn the_payload_does_not_depend_on_read_boundaries(
             payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 1..5),
             mask: [u8; 4],
             cut in 1..400_usize,
@@ -165,9 +167,9 @@ mod tests {
             let mut decoder = Decoder::default();
             let mut output = BytesMut::new();
             let mut payload = Vec::new();
-            for octets in frames.chunks_mut(cut) {
-                let length = decoder.decode(octets, &mut output).unwrap();
-                payload.extend_from_slice(&octets[..length]);
+            for bytes in frames.chunks_mut(cut) {
+                let length = decoder.decode(bytes, &mut output).unwrap();
+                payload.extend_from_slice(&bytes[..length]);
             }
             prop_assert_eq!(payload, payloads.concat());
             prop_assert_eq!(output.len(), payloads.len() * 6);
@@ -175,8 +177,8 @@ mod tests {
     }
 
     #[test]
-    fn what_the_standard_forbids_ends_the_connection() {
-        for (octets, code) in [
+    fn protocol_violations_close_the_connection() {
+        for (bytes, code) in [
             (vec![0x82, 1, 0], CloseCode::Protocol),
             (masked(0xc2, b"compressed", [0; 4]), CloseCode::Protocol),
             (masked(0x83, b"reserved", [0; 4]), CloseCode::Protocol),
@@ -190,8 +192,8 @@ mod tests {
             ([masked(0x02, b"half", [0; 4]), masked(0x82, b"another", [0; 4])].concat(), CloseCode::Protocol),
             (masked(0x81, b"text", [0; 4]), CloseCode::Unsupported),
         ] {
-            let fault = Decoder::default().decode(&mut octets.clone(), &mut BytesMut::new()).unwrap_err();
-            assert_eq!(fault.code, code, "{octets:02x?}");
+            let fault = Decoder::default().decode(&mut bytes.clone(), &mut BytesMut::new()).unwrap_err();
+            assert_eq!(fault.code, code, "{bytes:02x?}");
         }
     }
 
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_does_not_read_gets_no_further_answers() {
+    fn a_client_that_does_not_read_gets_no_further_pongs() {
         let mut decoder = Decoder::default();
         let mut output = BytesMut::new();
         for _ in 0..1_000 {

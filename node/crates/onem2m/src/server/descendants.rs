@@ -1,11 +1,11 @@
-//! A resource with what is below it (docs/standard/onem2m/requests.md 5): a search, then a read of each match.
+//! Retrieves a resource with its descendants (docs/standard/onem2m/requests.md 5): a search, then a read of each match.
 
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{Code, OneM2mResponse},
     parameters::Content,
-    read::{Matches, READS_AT_ONCE},
+    read::{CONCURRENT_READS_MAX, Matches},
 };
 use banyan_model::{
     Method, Path, Value,
@@ -16,15 +16,15 @@ use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value as Json, json};
 use std::collections::HashMap;
 
-/// Maximum number of descendants in one answer.
+/// Maximum number of descendants in one response.
 const DESCENDANTS_MAX: usize = 1_000;
-/// Octets of contents after which an answer takes no further descendant.
+/// Total content size in bytes above which no more descendants are added to a response.
 const CONTENT_BYTES_MAX: usize = 8 << 20;
-/// Number of the newest instances of a container that an old client gets. It asks for no further page, and takes the last
-/// instance for the newest.
+/// Number of a container's newest instances that a legacy client receives. Such a client requests no further page, and
+/// assumes that the last instance is the newest.
 const OLD_INSTANCES: usize = 900;
 
-/// A resource in an answer.
+/// A resource in a response.
 struct Descendant {
     path: Path,
     name: String,
@@ -32,17 +32,17 @@ struct Descendant {
 }
 
 impl Call {
-    pub(super) async fn with_descendants(&self, address: &Address) -> Result<Answer, Answer> {
+    pub(super) async fn with_descendants(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let Descendant { path, name, mut attributes } = self.own(address).await?;
         let matches = self.descendants(&path).await?;
         if self.parameters.content == Content::ResourceAndReferences {
             let Matches { all, next_offset } = matches.with_roots_first();
             attributes.insert("ch".to_owned(), self.references(&all).into());
-            return Ok(Answer::ok(json!({ name: attributes })).about(path).continued_at(next_offset));
+            return Ok(OneM2mResponse::ok(json!({ name: attributes })).about(path).continued_at(next_offset));
         }
         let Matches { all, mut next_offset } = matches;
         let reads = stream::iter(all).map(|found| async move { self.readable(&found.path.into()).await });
-        let mut reads = reads.buffered(READS_AT_ONCE).enumerate();
+        let mut reads = reads.buffered(CONCURRENT_READS_MAX).enumerate();
         let (mut descendants, mut bytes) = (Vec::new(), 0);
         while let Some((at, view)) = reads.next().await {
             if bytes > CONTENT_BYTES_MAX {
@@ -63,18 +63,18 @@ impl Call {
             let own = if self.parameters.content == Content::Descendants { Map::new() } else { attributes };
             json!({ name: nested(own, descendants) })
         };
-        Ok(Answer::ok(content).about(path).continued_at(next_offset))
+        Ok(OneM2mResponse::ok(content).about(path).continued_at(next_offset))
     }
 
-    async fn own(&self, address: &Address) -> Result<Descendant, Answer> {
+    async fn own(&self, address: &Address) -> Result<Descendant, OneM2mResponse> {
         if address.is_cse_base() {
             let attributes = self.cse.attributes(self.parameters.is_old);
             return Ok(Descendant { path: Path::scl_base(), name: "m2m:cb".to_owned(), attributes });
         }
         if address.names.iter().any(|name| name == "fopt") || is_fan_out_point(&address.start) {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
-                "rcn: through fopt there are 1, 6 and discovery",
+                "rcn: only 1, 6 and discovery are supported through fopt",
             ));
         }
         let view = self.view(self.read(address).await)?;
@@ -82,7 +82,7 @@ impl Call {
         Ok(Descendant { path, name, attributes })
     }
 
-    async fn descendants(&self, path: &Path) -> Result<Matches, Answer> {
+    async fn descendants(&self, path: &Path) -> Result<Matches, OneM2mResponse> {
         let filter = &self.parameters.filter;
         let mut search = self.request(Method::Retrieve, Purpose::Search);
         if let Some(onem2m) = &mut search.onem2m {
@@ -97,9 +97,9 @@ impl Call {
     }
 }
 
-/// Puts each descendant into the nearest one above it, and the others into `own`.
+/// Nests each descendant in its nearest ancestor among `descendants`, or in `own` if it has none.
 fn nested(mut own: Map<String, Json>, mut descendants: Vec<Descendant>) -> Map<String, Json> {
-    // The deepest first, so that each is complete when it is moved. Siblings keep their order.
+    // Process the deepest first, so that each descendant is complete when it is moved. Siblings keep their order.
     descendants.sort_by_key(|descendant| std::cmp::Reverse(descendant.path.segments().len()));
     let paths: Vec<Path> = descendants.iter().map(|descendant| descendant.path.clone()).collect();
     let mut open: HashMap<Path, Descendant> =
@@ -115,7 +115,7 @@ fn nested(mut own: Map<String, Json>, mut descendants: Vec<Descendant>) -> Map<S
     own
 }
 
-/// Returns the flat lists that the scripts of an older server read.
+/// Returns the descendants as one flat list per type, newest first, as legacy clients expect.
 fn newest_first(descendants: Vec<Descendant>) -> Json {
     let mut lists = Map::new();
     for Descendant { name, attributes, .. } in descendants.into_iter().rev() {

@@ -3,7 +3,7 @@
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{Code, OneM2mResponse},
     names::Location,
     parameters::Operation,
 };
@@ -21,28 +21,29 @@ use banyan_model::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::HashSet;
 
-/// Number of members that are looked up at once.
-const LOOKUPS_AT_ONCE: usize = 32;
-/// Values of `mt` that are no numbers of types.
+/// Number of members that are looked up concurrently.
+const CONCURRENT_LOOKUPS_MAX: usize = 32;
+/// Values of `mt` that are not resource type numbers.
 const MIXED: i64 = 0;
 const OLDEST: i64 = 20_001;
 const LATEST: i64 = 20_002;
 
 impl Call {
-    /// Looks the members up, removes doubles, and applies the group's strategy to those of another type.
+    /// Resolves the members, removes duplicates, and applies the group's consistency strategy to members of the wrong
+    /// type.
     pub(super) async fn resolve_members(
         &self,
         address: &Address,
         group: &mut Representation,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), OneM2mResponse> {
         let stored = match self.parameters.head.operation {
             Operation::Update => Some(self.locate(address).await?),
             _ => None,
         };
         if stored.as_ref().is_some_and(|stored| is_fan_out_point(&stored.path)) {
-            return Err(Answer::refusal(
+            return Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
-                "mid: is changed at the group itself, not through fopt",
+                "mid: cannot be updated through fopt; update the group itself",
             ));
         }
         let terms = stored.as_ref().map_or(&*group, |stored| &stored.view);
@@ -50,16 +51,16 @@ impl Call {
         let ids: Vec<String> =
             extra::references(group, extra::MEMBERS).iter().map(|member| member.id.clone()).collect();
         let lookups = stream::iter(ids)
-            .map(|id| async move { Ok::<_, Answer>((self.locate_reference("mid", &id).await?, id)) });
-        let locations: Vec<_> = lookups.buffered(LOOKUPS_AT_ONCE).try_collect().await?;
+            .map(|id| async move { Ok::<_, OneM2mResponse>((self.locate_reference("mid", &id).await?, id)) });
+        let locations: Vec<_> = lookups.buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;
         let (mut members, mut known, mut is_mixed) = (Vec::new(), HashSet::new(), false);
         for (location, id) in locations {
             match strategy {
                 _ if is_of_type(&location, wanted) => {}
                 Some("ABANDON_GROUP") => {
-                    return Err(Answer::refusal(
+                    return Err(OneM2mResponse::refusal(
                         Code::MEMBER_TYPE_INCONSISTENT,
-                        format!("mid: {id} is not of the type {wanted} in mt"),
+                        format!("mid: {id} is not of type {wanted}, which mt requires"),
                     ));
                 }
                 Some("MODIFY_TYPE") => is_mixed = true,
@@ -86,7 +87,7 @@ fn member_type(group: &Representation) -> i64 {
     group.long("mt").or(shared.map(|(_, number)| *number)).unwrap_or(MIXED)
 }
 
-/// The fan-out point of another group stands for that one's members.
+/// Returns true if a member has the wanted type. Another group's fan-out point has the type of that group's members.
 fn is_of_type(member: &Location, wanted: i64) -> bool {
     let own = Type::of(&member.view).map(|of| of.number);
     match (wanted, member.path.name()) {

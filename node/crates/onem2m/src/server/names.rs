@@ -1,10 +1,10 @@
-//! The way from an address to the cluster. A name below CSEBase is looked up once; the leader of the resource checks it with
-//! every request, so an entry that is out of date costs a second look-up and is never wrong.
+//! Resolves addresses and sends requests to the cluster. A root name is looked up once and cached. The resource's
+//! leader checks the name on every request, so a stale entry costs a second lookup but never gives a wrong result.
 
 use super::{
     Call, Cse,
     address::Address,
-    answer::{Answer, Code},
+    answer::{Code, OneM2mResponse},
 };
 use banyan_http::Handler;
 use banyan_model::{
@@ -15,10 +15,10 @@ use banyan_model::{
 use parking_lot::Mutex;
 use std::collections::HashMap;
 
-/// Number of names in each of the two generations, about 30 MiB.
+/// Maximum number of names in each of the two generations of the `RootNames` cache; about 30 MiB.
 const NAMES_MAX: usize = 100_000;
 
-/// The resources that names below CSEBase have led to lately.
+/// Cache of recently used root names and their resources.
 #[derive(Default)]
 pub(super) struct RootNames(Mutex<[HashMap<String, Path>; 2]>);
 
@@ -50,11 +50,11 @@ impl RootNames {
     }
 }
 
-/// The place of a resource.
+/// A resolved address.
 pub(super) struct Location {
-    /// The end of the address: the resource, or a virtual child of it.
+    /// The path that the address resolves to: the resource, or one of its virtual children.
     pub(super) path: Path,
-    /// The type of the resource and the names on the way to it.
+    /// The type of the resource and the names along its path.
     pub(super) view: Representation,
 }
 
@@ -62,48 +62,54 @@ impl Cse {
     /// Sends a request to an address.
     pub(super) async fn send(&self, address: &Address, request: RequestPrimitive) -> ResponsePrimitive {
         let Some(name) = address.root_name() else {
-            return self.forwarder.handle(aimed(request, address.start.clone(), None, &address.names)).await;
+            return self
+                .forwarder
+                .handle(with_target(request, address.start.clone(), None, &address.names))
+                .await;
         };
         let below = &address.names[1..];
-        // The answer to a non-blocking request comes too late for a second try.
+        // The response to a non-blocking request arrives too late for a retry, so such a request bypasses the cache.
         if let Some(root) = self.root_names.get(name).filter(|_| request.correlation.is_none()) {
-            let response = self.forwarder.handle(aimed(request.clone(), root, Some(name), below)).await;
+            let response = self.forwarder.handle(with_target(request.clone(), root, Some(name), below)).await;
             if response.info != UNKNOWN_NAME {
                 return response;
             }
             self.root_names.remove(name);
         }
         match self.look_up(name).await {
-            Ok(root) => self.forwarder.handle(aimed(request, root, Some(name), below)).await,
-            // Rejecting this one immediately would reveal which names exist. Its stored result is that the name is unknown.
+            Ok(root) => self.forwarder.handle(with_target(request, root, Some(name), below)).await,
+            // Rejecting a non-blocking request immediately would reveal which names exist. Its stored result reports
+            // that the name is unknown.
             Err(refusal)
                 if refusal.status == StatusCode::NotFound
                     && self.hides_resources
                     && request.correlation.is_some() =>
             {
-                self.forwarder.handle(aimed(request, claim::place(name), Some(name), below)).await
+                self.forwarder.handle(with_target(request, claim::place(name), Some(name), below)).await
             }
             Err(refusal) => *refusal,
         }
     }
 
-    /// Returns the child of CSEBase that has a name.
+    /// Returns the path of the child of CSEBase with the given name.
     pub(super) async fn look_up(&self, name: &str) -> Result<Path, Box<ResponsePrimitive>> {
-        let response =
-            self.forwarder.handle(aimed(self.question(Purpose::Name), claim::place(name), None, &[])).await;
+        let response = self
+            .forwarder
+            .handle(with_target(self.question(Purpose::Name), claim::place(name), None, &[]))
+            .await;
         match (response.status, response.resource_uri.as_deref().and_then(|uri| self.scl.local_path(uri))) {
             (StatusCode::Ok, Some(root)) => {
                 self.root_names.insert(name, root.clone());
                 Ok(root)
             }
             (StatusCode::NotFound, _) => {
-                Err(Box::new(Refusal::new(StatusCode::NotFound, format!("there is no {name}")).into()))
+                Err(Box::new(Refusal::new(StatusCode::NotFound, format!("no resource named {name}")).into()))
             }
             _ => Err(Box::new(response)),
         }
     }
 
-    /// Returns a RETRIEVE by this CSE itself.
+    /// Returns a RETRIEVE whose requestingEntity is this CSE.
     pub(super) fn question(&self, purpose: Purpose) -> RequestPrimitive {
         let question =
             RequestPrimitive::new(Method::Retrieve, Path::scl_base(), Entity(self.scl.base.clone()));
@@ -112,7 +118,7 @@ impl Cse {
 }
 
 impl Call {
-    /// Returns a request of the originator; [`Cse::send`] gives it its target.
+    /// Returns a request on behalf of the originator. [`Cse::send`] sets its target.
     pub(super) fn request(&self, method: Method, purpose: Purpose) -> RequestPrimitive {
         let filter = if purpose == Purpose::Search {
             self.parameters.filter.parameters().to_vec()
@@ -131,8 +137,9 @@ impl Call {
         }
     }
 
-    /// Returns where an address leads. Where resources are hidden, it leads nowhere unless the originator may know the resource.
-    pub(super) async fn locate(&self, address: &Address) -> Result<Location, Answer> {
+    /// Resolves an address. If resources are hidden, this fails unless the originator is allowed to know of the
+    /// resource.
+    pub(super) async fn locate(&self, address: &Address) -> Result<Location, OneM2mResponse> {
         let question = if self.cse.hides_resources {
             self.request(Method::Retrieve, Purpose::Location)
         } else {
@@ -148,7 +155,7 @@ impl Call {
         method: Method,
         address: &Address,
         resource: &Representation,
-    ) -> Result<Location, Answer> {
+    ) -> Result<Location, OneM2mResponse> {
         let body = Body::Representation(resource.clone());
         self.locate_by(address, RequestPrimitive { body, ..self.request(method, Purpose::Location) }).await
     }
@@ -158,7 +165,7 @@ impl Call {
         &self,
         address: &Address,
         question: RequestPrimitive,
-    ) -> Result<Location, Answer> {
+    ) -> Result<Location, OneM2mResponse> {
         let response = self.cse.send(address, question).await;
         match (response.resource_uri.as_deref().and_then(|uri| self.cse.scl.local_path(uri)), response.body) {
             (Some(path), Body::Representation(view)) => Ok(Location { path, view }),
@@ -166,24 +173,29 @@ impl Call {
         }
     }
 
-    /// Returns where the address in an attribute leads.
-    pub(super) async fn locate_reference(&self, attribute: &str, address: &str) -> Result<Location, Answer> {
+    /// Resolves an address that is the value of an attribute.
+    pub(super) async fn locate_reference(
+        &self,
+        attribute: &str,
+        address: &str,
+    ) -> Result<Location, OneM2mResponse> {
         let location = async { self.locate(&self.cse.address(address)?).await }.await;
         location.map_err(|refusal| match refusal.code {
-            Code::NOT_FOUND | Code::BAD_REQUEST => {
-                Answer::wrong(format!("{attribute}: {address} leads nowhere: {}", refusal.reason()))
-            }
+            Code::NOT_FOUND | Code::BAD_REQUEST => OneM2mResponse::bad_request(format!(
+                "{attribute}: cannot resolve {address}: {}",
+                refusal.reason()
+            )),
             _ => refusal,
         })
     }
 
-    /// Reads a resource in the name of the originator.
+    /// Reads a resource on behalf of the originator.
     pub(super) async fn read(&self, address: &Address) -> ResponsePrimitive {
         self.cse.send(address, self.request(Method::Retrieve, Purpose::Operation)).await
     }
 }
 
-fn aimed(
+fn with_target(
     mut request: RequestPrimitive,
     target: Path,
     root_name: Option<&String>,
@@ -201,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_in_use_stay_and_the_others_are_forgotten() {
+    fn the_cache_keeps_used_names_and_evicts_the_others() {
         let names = RootNames::default();
         for name in ["used", "unused"] {
             names.insert(name, claim::place(name));

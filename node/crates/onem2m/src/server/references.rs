@@ -1,9 +1,9 @@
-//! Addresses in the attributes of a resource. Each is stored as it was sent, and with what it means.
+//! Addresses in the attributes of a resource. Each address is stored both as it was sent and in resolved form.
 
 use super::{
     Call,
     address::Address,
-    answer::{Answer, Code},
+    answer::{Code, OneM2mResponse},
 };
 use banyan_codec::onem2m::link;
 use banyan_model::{
@@ -14,16 +14,16 @@ use banyan_model::{
 use futures_util::future::try_join_all;
 use tracing::warn;
 
-/// Ends of a URL that choose JSON, the only format there is.
+/// URL suffixes that select JSON, the only supported format.
 const JSON_CHOICES: [&str; 2] = ["?ct=json", "&ct=json"];
 
 impl Call {
-    /// Gives the references of a new resource, or of the changes to the one at an address, their meaning.
+    /// Resolves the references in a new resource, or in an update to the resource at `address`.
     pub(super) async fn resolve_references(
         &self,
         address: &Address,
         resource: &mut Representation,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), OneM2mResponse> {
         for attribute in [extra::POLICIES, extra::MEMBER_POLICIES, extra::TARGETS, extra::END_TARGET] {
             let references @ [_, ..] = extra::references(resource, attribute) else { continue };
             let references = references.iter().map(|NamedReference { id, .. }| async move {
@@ -45,36 +45,38 @@ impl Call {
         Ok(())
     }
 
-    /// Returns the URL of a target of notifications, or the address of its application.
-    pub(super) async fn target(&self, attribute: &str, target: &str) -> Result<String, Answer> {
+    /// Returns the URL of a notification target, or the address of the target application.
+    pub(super) async fn target(&self, attribute: &str, target: &str) -> Result<String, OneM2mResponse> {
         if !target.contains("://") {
-            return self.of_type(attribute, target, (ResourceType::Application, "URL and no AE")).await;
+            return self.of_type(attribute, target, (ResourceType::Application, "a URL or an AE")).await;
         }
         let url = JSON_CHOICES.iter().find_map(|choice| target.strip_suffix(choice)).unwrap_or(target);
         if url.contains(char::is_whitespace) {
-            return Err(Answer::wrong(format!("{attribute}: {target} is no URL")));
+            return Err(OneM2mResponse::bad_request(format!("{attribute}: {target} is not a valid URL")));
         }
         if !event::is_served(url) || url.ends_with("ct=xml") || url.ends_with("ct=cbor") {
             if !self.parameters.is_old || event::is_served(url) {
-                return Err(Answer::refusal(
+                return Err(OneM2mResponse::refusal(
                     Code::NOT_IMPLEMENTED,
-                    format!("{attribute}: notifications are JSON over HTTP or coap://"),
+                    format!("{attribute}: notifications are only sent as JSON over HTTP or coap://"),
                 ));
             }
-            // Devices that subscribe at each start send nothing at all if that is refused.
+            // Accept the target, because devices that subscribe on every start send no data at all if the subscription
+            // is rejected.
             let scheme = url.split(':').next();
             warn!(
                 originator = self.originator.id,
-                scheme, "a target of notifications is kept, but gets none: it is neither HTTP nor coap://"
+                scheme,
+                "notification target accepted but will not be notified: only HTTP and coap:// are supported"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
-            return Err(Answer::wrong(format!("{attribute}: {why}")));
+            return Err(OneM2mResponse::bad_request(format!("{attribute}: {why}")));
         }
         Ok(url.to_owned())
     }
 
-    async fn policy(&self, attribute: &str, address: &str) -> Result<String, Answer> {
-        self.of_type(attribute, address, (ResourceType::AccessRight, "accessControlPolicy")).await
+    async fn policy(&self, attribute: &str, address: &str) -> Result<String, OneM2mResponse> {
+        self.of_type(attribute, address, (ResourceType::AccessRight, "an accessControlPolicy")).await
     }
 
     async fn of_type(
@@ -82,10 +84,10 @@ impl Call {
         attribute: &str,
         address: &str,
         (of, name): (ResourceType, &str),
-    ) -> Result<String, Answer> {
+    ) -> Result<String, OneM2mResponse> {
         let location = self.locate_reference(attribute, address).await?;
         if location.view.resource_type != of {
-            return Err(Answer::wrong(format!("{attribute}: {address} is no {name}")));
+            return Err(OneM2mResponse::bad_request(format!("{attribute}: {address} is not {name}")));
         }
         Ok(self.cse.scl.address(&location.path))
     }

@@ -26,7 +26,7 @@ pub(crate) struct Receiver<T> {
 
 impl<T> Sender<T> {
     fn inner(&self) -> &tokio_watch::Sender<T> {
-        self.inner.as_ref().expect("it is taken in drop only")
+        self.inner.as_ref().expect("the sender is taken only in drop")
     }
 
     fn ring(&self) {
@@ -44,7 +44,7 @@ impl<T> Clone for Sender<T> {
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        // First, because the receivers must see that the last sender is gone.
+        // Drop the sender before waking the receivers, because they must see that the last sender is gone.
         drop(self.inner.take());
         self.ring();
     }

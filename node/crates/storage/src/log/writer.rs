@@ -1,8 +1,8 @@
 //! The log writer: one thread for all groups of the node.
 //!
-//! It takes all waiting operations, writes them as one batch, syncs once, and then runs the callbacks in order of
-//! arrival. Under load operations collect during the previous sync. Only when the machine's cores are short does it wait
-//! for more of them, because larger batches take less processor time.
+//! The writer takes all waiting operations, writes them as one batch, syncs once, and then runs the callbacks in order
+//! of arrival. Under load, operations accumulate during the previous sync. The writer waits for more operations only
+//! under CPU contention, because larger batches use less CPU time.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -27,12 +27,13 @@ use crate::stats::{TimingRecorder, WaitTimer};
 const BATCH_OPS: usize = 4_096;
 const BATCH_BYTES: usize = 16 << 20;
 
-/// Time to wait for more operations when cores are short, and size of the last batch above which others are under way.
-const GATHER: Duration = Duration::from_millis(3);
-const GATHER_ABOVE: usize = 2;
+/// How long to wait for more operations under CPU contention, and the size of the last batch above which more are
+/// expected.
+const LINGER: Duration = Duration::from_millis(3);
+const LINGER_ABOVE: usize = 2;
 
-/// Cached bytes for each record of evictable entries. This limits the records of entries that left memory in other
-/// ways.
+/// The writer's `evictable` list may have one element per this many bytes of cache. The limit is needed because
+/// elements stay in the list when their entries leave the cache through a purge or truncation.
 const CACHE_BYTES_PER_RECORD: usize = 256;
 
 /// Bytes that a queued operation costs in addition to its entries.
@@ -50,7 +51,7 @@ pub(crate) struct Op {
 }
 
 /// The queue of the log writer.
-pub(crate) struct Queue {
+pub(crate) struct LogQueue {
     state: Mutex<State>,
     work: Condvar,
     room: Condvar,
@@ -94,9 +95,9 @@ struct State {
     writer: Option<ThreadId>,
 }
 
-impl Queue {
-    pub(crate) fn new(bytes_max: usize, failure: FailureLatch) -> Queue {
-        Queue {
+impl LogQueue {
+    pub(crate) fn new(bytes_max: usize, failure: FailureLatch) -> LogQueue {
+        LogQueue {
             state: Mutex::default(),
             work: Condvar::new(),
             room: Condvar::new(),
@@ -109,8 +110,8 @@ impl Queue {
         }
     }
 
-    /// Waits until there is room; refuses if nothing will be written any more. Call it without holding a group's lock,
-    /// which the writer needs to make room.
+    /// Waits until the queue has capacity; fails if nothing more will be written. Call without holding a group's lock,
+    /// which the writer needs in order to free capacity.
     pub(super) fn admit(&self) -> Result<(), Fatal> {
         let mut state = self.state.lock();
         // A callback must not wait for the thread that it runs on.
@@ -142,11 +143,11 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns when the log has recorded every round of the state that is on disk. Blocks for one sync.
+    /// Waits until the log has recorded the state writer's last synced round (see `progress.rs`). Blocks for one sync.
     pub(crate) fn record_rounds(&self) -> Result<(), Fatal> {
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let callback: WriteCallback = Box::new(move |written| {
-            // The caller waits for it below.
+            // The send cannot fail, because the caller waits below.
             let _ = sender.send(written);
         });
         let op = Op { writes: Vec::new(), bytes: 0, append: None, callback: Some(callback) };
@@ -161,7 +162,7 @@ impl Queue {
         self.room.notify_all();
     }
 
-    /// Refuses all waiting operations, because the writer is gone.
+    /// Fails all waiting operations, because the writer has exited.
     pub(crate) fn abandon(&self) {
         let mut state = self.state.lock();
         state.closed = true;
@@ -185,8 +186,8 @@ impl Queue {
         &self.counters
     }
 
-    /// Returns the next batch, or `None` if the queue is closed and empty. Once there is an operation, it waits for
-    /// `gather`.
+    /// Returns the next batch, or `None` if the queue is closed and empty. Once an operation has arrived, waits
+    /// `gather` for more.
     fn take(&self, gather: Duration) -> Option<Vec<Op>> {
         let mut state = self.state.lock();
         while state.ops.is_empty() {
@@ -235,18 +236,18 @@ fn closed() -> Fatal {
 /// Runs the log writer's thread. `cache_bytes_max` limits the entries of all groups in memory; `written` is called
 /// after each batch on disk.
 pub(crate) fn run(
-    queue: &Queue,
+    queue: &LogQueue,
     engine: &dyn LogEngine,
     progress: &EngineProgress,
     cache_bytes_max: usize,
     written: &dyn Fn(),
 ) {
     queue.state.lock().writer = Some(std::thread::current().id());
-    let mut writer = Writer::new(cache_bytes_max);
+    let mut writer = LogWriter::new(cache_bytes_max);
     let mut cores = CoreGauge::new();
     let mut gather = Duration::ZERO;
     while let Some(ops) = queue.take(gather) {
-        gather = if cores.are_short() && ops.len() > GATHER_ABOVE { GATHER } else { Duration::ZERO };
+        gather = if cores.are_short() && ops.len() > LINGER_ABOVE { LINGER } else { Duration::ZERO };
         writer.round(queue, engine, progress, ops);
         written();
     }
@@ -254,20 +255,20 @@ pub(crate) fn run(
 }
 
 /// The state of the writer between batches.
-pub(crate) struct Writer {
+pub(crate) struct LogWriter {
     cache_bytes_max: usize,
     /// Appends in the order in which they reached the disk, which is the order in which they may leave memory.
     evictable: VecDeque<(Arc<GroupIndex>, u64)>,
 }
 
-impl Writer {
-    pub(crate) fn new(cache_bytes_max: usize) -> Writer {
-        Writer { cache_bytes_max, evictable: VecDeque::new() }
+impl LogWriter {
+    pub(crate) fn new(cache_bytes_max: usize) -> LogWriter {
+        LogWriter { cache_bytes_max, evictable: VecDeque::new() }
     }
 
     pub(crate) fn round(
         &mut self,
-        queue: &Queue,
+        queue: &LogQueue,
         engine: &dyn LogEngine,
         progress: &EngineProgress,
         mut ops: Vec<Op>,
@@ -300,7 +301,7 @@ impl Writer {
 }
 
 fn write(
-    queue: &Queue,
+    queue: &LogQueue,
     engine: &dyn LogEngine,
     progress: &EngineProgress,
     ops: &mut [Op],
@@ -308,7 +309,7 @@ fn write(
     let begin = Instant::now();
     let counters = &queue.counters;
     let mut writes: Vec<LogWrite> = ops.iter_mut().flat_map(|op| op.writes.drain(..)).collect();
-    if writes.is_empty() && !progress.owes_log() {
+    if writes.is_empty() && !progress.has_unrecorded_round() {
         return Ok(());
     }
     let mut entries_count = 0;

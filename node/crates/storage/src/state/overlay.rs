@@ -106,7 +106,8 @@ impl Changes {
                     done.saved += 1;
                     known.remove();
                 } else {
-                    // The older generation and the file have not changed since the key was put.
+                    // The `new` flag stays valid, because the older generation and the file have not changed since the
+                    // key was put.
                     known.get_mut().value = value;
                     done.added += added;
                     self.bytes += added;
@@ -172,7 +173,7 @@ impl Overlay {
     }
 
     /// Makes copies in progress start again.
-    pub(crate) fn outrun_captures(&self) {
+    pub(crate) fn invalidate_captures(&self) {
         self.generations.read().captures.iter().for_each(|capture| capture.outrun());
     }
 
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capture_notes_only_what_was_copied() {
+    fn a_capture_records_only_keys_that_were_already_copied() {
         let ranges = vec![(b"a".to_vec(), b"f".to_vec()), (b"m".to_vec(), b"p".to_vec())];
         let capture = Capture::new(ranges, 3);
         capture.note(b"a");
@@ -337,6 +338,6 @@ mod tests {
         capture.note(b"b");
         assert!(capture.overrun());
         let dirty: Vec<_> = capture.take_dirty().into_iter().collect();
-        assert!(dirty.is_empty(), "a copy that was overrun begins again: {dirty:?}");
+        assert!(dirty.is_empty(), "a copy that was overrun restarts: {dirty:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! MQTT 3.1.1 clients. The caller decides when a message is acknowledged, and sets all timeouts.
 //!
-//! An operation fails if the connection ends, or if the server rejects it or sends an unexpected packet.
+//! An operation fails if the connection closes, or if the server rejects the operation or sends an unexpected packet.
 
 use std::collections::VecDeque;
 use std::io;
@@ -131,7 +131,8 @@ impl Connection {
         Ok(id)
     }
 
-    /// Waits for this response to the client's last packet. Deliveries may come before it.
+    /// Waits for the response to the client's last packet, and checks its first byte and body. Messages from the server
+    /// may arrive before it.
     async fn expect(&mut self, first: u8, body: &[u8]) -> io::Result<()> {
         loop {
             if let Some(received) = self.handle_packet().await? {

@@ -1,6 +1,7 @@
 //! Limits the time for which notifications wait for an observer that no edge can reach, such as one whose DTLS session has ended.
 //!
-//! The node offers each retry of such a job to all edges, so each edge can measure the absence without shared state.
+//! The node offers each retry of an undelivered notification to all edges, so each edge can measure the absence without
+//! shared state.
 
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -13,7 +14,7 @@ const ABSENCE_MAX: Duration = Duration::from_secs(2 * super::FRESH_SECONDS as u6
 const RETRY_WITHIN: Duration = Duration::from_secs(120);
 const ABSENCES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
 
-/// The absent observers, by the addresses of their subscriptions.
+/// The absent observers, by subscription address.
 pub(super) struct Absences(Mutex<LruCache<String, Absence>>);
 
 struct Absence {

@@ -1,5 +1,5 @@
-//! The lines that a client has asked for: readings or summaries, from the first one that it does not have to the last one that
-//! it wants.
+//! Produces the lines of a readings response, where a line is a reading or a summary of readings. Skips the lines that
+//! earlier responses contained, and stops at the client's limit.
 
 use super::merge::Merge;
 use banyan_codec::readings::{Reading, Summarizer, Summary};
@@ -9,27 +9,27 @@ use banyan_model::{
     readings::{ReadingsOrder, ReadingsPage, ReadingsPlace, ReadingsQuery},
 };
 
-/// The most that a node sends at once.
+/// Maximum size of a page from a node.
 #[derive(Clone, Copy)]
 struct PageSize {
     instances: u32,
-    /// The page ends with the instance that reaches this number.
+    /// Size in bytes. The instance that reaches this size is the last one on the page.
     octets: u32,
 }
 
-/// For answers of any length.
+/// Page size for responses of any length.
 const LONG: PageSize = PageSize { instances: 1_000, octets: 256 << 10 };
-/// For a single reading. The readings of an instance are complete once the next one is there, too.
+/// Page size for a single reading. An instance's readings are final only once the next instance has arrived too.
 const SHORT: PageSize = PageSize { instances: 2, octets: 8 << 10 };
-/// Octets of a reading with its name and time.
-const READING_OCTETS: u32 = 100;
+/// Estimated size in bytes of a reading with its name and time.
+const READING_BYTES: u32 = 100;
 
-/// Maximum number of readings that a response holds at a time.
+/// Maximum number of readings that a response buffers at a time.
 const HELD_MAX: usize = 200_000;
-/// Number of readings that a short response may hold beyond its lines.
+/// Number of readings that a short response may buffer in addition to its lines.
 const HELD_SPARE: usize = 1_000;
 
-/// Returns the number of readings to hold: a response with few lines needs only the first ones.
+/// Returns the number of readings to buffer: a response with few lines needs only the first ones.
 fn held_max(selection: &Selection) -> usize {
     let Selection { every, newest, limit, skip, .. } = selection;
     let lines = newest.iter().chain(limit).min().filter(|_| every.is_none());
@@ -38,14 +38,14 @@ fn held_max(selection: &Selection) -> usize {
 }
 
 impl PageSize {
-    /// Returns the size of the first page. It grows if that is too short.
+    /// Returns the size of the first page. Later pages are larger.
     fn first(selection: &Selection) -> PageSize {
         let Selection { names, every, newest, limit, skip, .. } = selection;
         let lines = newest.iter().chain(limit).min().filter(|_| names.is_empty() && every.is_none());
         let lines = lines.and_then(|lines| u32::try_from(lines.saturating_add(*skip)).ok());
         lines.map_or(LONG, |lines| PageSize {
             instances: LONG.instances.min(SHORT.instances.saturating_add(lines)),
-            octets: LONG.octets.min(SHORT.octets.max(lines.saturating_mul(READING_OCTETS))),
+            octets: LONG.octets.min(SHORT.octets.max(lines.saturating_mul(READING_BYTES))),
         })
     }
 
@@ -55,33 +55,33 @@ impl PageSize {
     }
 }
 
-/// Makes lines of the pages with a container's instances.
+/// Converts pages of a container's instances into lines.
 pub(super) struct Selected {
     selection: Selection,
     order: ReadingsOrder,
     merge: Merge,
     summarizer: Option<Summarizer>,
-    /// Place of the next page.
+    /// Position of the next page.
     after: Option<ReadingsPlace>,
     page_size: PageSize,
     window: Window,
 }
 
-/// The part of the lines that belongs to this answer.
+/// The range of lines that belongs to this response.
 struct Window {
-    /// Lines at the beginning that are left out.
+    /// Number of leading lines to skip.
     skip: u64,
-    /// Lines that this answer may still have.
+    /// Number of lines that still fit into this response.
     room: u64,
-    /// Lines that the client still wants, in this answer and the next ones.
+    /// Number of lines that the client still wants, in this response and the following ones.
     wanted: u64,
-    /// Time of the present line, and the different one before it.
+    /// Time of the current line, and the last different time before it.
     time: Option<Timestamp>,
     earlier_time: Option<Timestamp>,
-    /// Lines of that time so far, with those that are left out.
+    /// Number of lines with the current time so far, including skipped ones.
     same_time: u64,
     is_complete: bool,
-    /// Time of the first line that has no room.
+    /// Time of the first line that does not fit.
     next_time: Option<Timestamp>,
 }
 
@@ -148,12 +148,12 @@ impl Selected {
         lines
     }
 
-    /// Returns true if there are no further lines in this answer.
+    /// Returns true if this response has no further lines.
     pub(super) fn is_complete(&self) -> bool {
         self.window.is_complete
     }
 
-    /// Returns the selection of the lines after this answer, if it has reached its limit.
+    /// Returns the selection for the lines after this response, if the response reached its limit.
     pub(super) fn next(&self) -> Option<NextLines> {
         let Window { next_time, time, earlier_time, same_time, wanted, .. } = self.window;
         let next_time = next_time?;
@@ -161,7 +161,8 @@ impl Selected {
         let is_split = time == Some(next_time);
         let (since, until) = match self.order {
             ReadingsOrder::OldestFirst => (since.max(Some(next_time)), until),
-            // The time of the line before, because a summary has readings after its own time.
+            // The exclusive `until` comes from a line that was already returned, not from `next_time`, because a
+            // summary covers readings after its own time.
             ReadingsOrder::NewestFirst => (since, if is_split { earlier_time } else { time }.or(until)),
         };
         Some(NextLines {

@@ -42,41 +42,41 @@ async fn members_are_subscribed_to_with_the_group_as_their_contact() {
     let (node, other) = group_of(Some("http://nscl.example.net")).await;
     let create = subscribe(&[("id", "s")]);
     let id = new_id();
-    let answer = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
-    let codes: Vec<String> = parts(&answer).into_iter().map(|(_, code, _)| code).collect();
+    let reply = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
+    let codes: Vec<String> = parts(&reply).into_iter().map(|(_, code, _)| code).collect();
     assert_eq!(codes, ["STATUS_CREATED", "STATUS_CREATED", "STATUS_OK"]);
 
     let all = aggregations(&node);
     let [aggregation] = all.as_slice() else { panic!("{all:?}") };
-    let door = format!("http://nscl.example.net/m2m{aggregation}/collect");
+    let endpoint = format!("http://nscl.example.net/m2m{aggregation}/collect");
     for member in ["a", "b"] {
         let one = stored(&node, &format!("/containers/{member}/contentInstances/subscriptions/s")).await;
-        assert_eq!(one.text("contact"), Some(door.as_str()));
+        assert_eq!(one.text("contact"), Some(endpoint.as_str()));
         assert_eq!((one.get("aggregateURI"), one.get("delayTolerance")), (None, None));
     }
-    let Body::Representation(far) = &other.asked()[0].1.body else { panic!("nothing asked") };
-    assert_eq!(far.text("contact"), Some(door.as_str()));
+    let Body::Representation(far) = &other.asked()[0].1.body else { panic!("no subscription was sent") };
+    assert_eq!(far.text("contact"), Some(endpoint.as_str()));
 
     let own = stored(&node, &aggregation.to_string()).await;
     assert_eq!(own.text("contact"), Some("http://na.example.org/n"));
     assert_eq!(own.text("aggregateURI"), Some("http://na.example.org/aggregate"));
     assert_eq!(own.datetime("delayTolerance"), Some(Timestamp(4_000_000_000_000)));
 
-    // Repeated at a leader that has no memory of the first request.
-    node.desk.inner.fan_outs.forget_all();
+    // Retry at a leader that has no record of the first request.
+    node.router.inner.fan_outs.forget_all();
     let again = response(node.send(&create, id, DEADLINE_MS).await.unwrap());
-    assert_eq!(parts(&again), parts(&answer));
-    assert_eq!(aggregations(&node), all, "it is begun once");
+    assert_eq!(parts(&again), parts(&reply));
+    assert_eq!(aggregations(&node), all, "the aggregation is created once");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_members_notify_waits_in_the_group_and_a_repetition_adds_nothing() {
+async fn member_notifications_are_queued_in_the_group_and_deduplicated() {
     let (node, _) = group_of(None).await;
     node.ask(&subscribe(&[("id", "s")])).await;
     let aggregation = aggregations(&node).remove(0);
-    let door = format!("/m2m{aggregation}/collect");
+    let endpoint = format!("/m2m{aggregation}/collect");
     let one = stored(&node, "/containers/a/contentInstances/subscriptions/s").await;
-    assert_eq!(one.text("contact"), Some(door.as_str()), "without an address for others by its path");
+    assert_eq!(one.text("contact"), Some(endpoint.as_str()), "without a public URI, the contact is a path");
 
     let shard = node.shard_of("/groups/g");
     let notify = banyan_codec::notify_body(
@@ -89,17 +89,17 @@ async fn what_members_notify_waits_in_the_group_and_a_repetition_adds_nothing() 
     notify.requesting_entity = Entity("/m2m/applications/any-member".to_owned());
     let id = banyan_model::outbox::delivery_id(&path_of("/containers/a/subscriptions/s"), 3, 3);
     for _ in 0..2 {
-        let taken = node.desk.call_as(&door, id, notify.clone(), Instant::now() + PATIENCE).await;
+        let taken = node.router.call_as(&endpoint, id, notify.clone(), Instant::now() + PATIENCE).await;
         assert_eq!(taken.status, StatusCode::Ok, "{}", taken.info);
     }
     assert_eq!(shard.outbox(&aggregation, 10).unwrap().len(), 1);
-    assert!(node.desk.may_notify(&aggregation).await.unwrap());
-    let read = node.desk.call(&door, retrieve("/"), Instant::now() + PATIENCE).await;
+    assert!(node.router.may_notify(&aggregation).await.unwrap());
+    let read = node.router.call(&endpoint, retrieve("/"), Instant::now() + PATIENCE).await;
     assert_eq!(read.status, StatusCode::MethodNotAllowed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_aggregation_is_changed_and_ends_with_its_subscriptions() {
+async fn an_aggregation_is_updated_and_deleted_with_its_subscriptions() {
     let (node, _) = group_of(None).await;
     node.ask(&subscribe(&[])).await;
     let aggregation = aggregations(&node).remove(0);
@@ -127,7 +127,7 @@ async fn an_aggregation_is_changed_and_ends_with_its_subscriptions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_no_member_takes_leaves_no_aggregation() {
+async fn a_subscription_that_no_member_accepts_leaves_no_aggregation() {
     let (node, _) = node_with(|shards, _| shards.policy.aggregations_per_group_max = 1).await;
     node.create_container("a").await;
     created_group(&node, "g", &["/m2m/containers/a"]).await;

@@ -1,11 +1,11 @@
-//! Events for subscriptions of oneM2M (docs/standard/onem2m/procedures.md 4). A change and its events are one write set.
+//! Events for oneM2M subscriptions (docs/standard/onem2m/procedures.md 4). A change and its events are one write set.
 //!
-//! A queue has the bounds of one of notifies: above `COPIES_MAX` entries a new instance waits by reference, and at `ENTRIES_MAX`
-//! the subscription ends.
+//! An event queue has the same limits as a notification queue: above `COPIES_MAX` entries a new instance is queued by
+//! reference, and at `ENTRIES_MAX` the subscription is terminated.
 
 use crate::apply::{
     Effect, queue, subscription,
-    writer::{SUBSCRIPTIONS, Writer},
+    writer::{CommandContext, SUBSCRIPTIONS},
 };
 use crate::{
     Path, Representation, ResourceType, StatusCode, TreeView, Value,
@@ -23,7 +23,7 @@ use crate::{
 
 /// Queues the events of an update. `named`: attributes that count as changed even if they have their old value.
 pub(in crate::apply) fn updated<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     (before, after): (&Resource, &Resource),
     named: &[&str],
 ) -> Result<(), V::Error> {
@@ -35,12 +35,13 @@ pub(in crate::apply) fn updated<V: TreeView>(
         of.attributes.iter().filter(|attribute| is_changed(attribute.stored) || is_changed(attribute.name));
     let changed: Vec<String> = changed.map(|attribute| attribute.name.to_owned()).collect();
     let view = view::of_resource(&writer.tree(), after.clone())?;
-    tell_all(writer, &after.path, EventKind::Updated, &view, &changed)
+    notify_all(writer, &after.path, EventKind::Updated, &view, &changed)
 }
 
-/// Queues the events of a child that was created or is about to be deleted. Children of CSEBase are told by `collection`.
+/// Queues the events for a child that was created or is about to be deleted. The module `collection` handles the
+/// children of CSEBase.
 pub(in crate::apply) fn child<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     kind: EventKind,
     child: &Resource,
 ) -> Result<(), V::Error> {
@@ -54,12 +55,12 @@ pub(in crate::apply) fn child<V: TreeView>(
         return Ok(());
     }
     let view = view::of_resource(&writer.tree(), child.clone())?;
-    tell_all(writer, &parent, kind, &view, &[])
+    notify_all(writer, &parent, kind, &view, &[])
 }
 
-/// Queues an event for each subscription of a resource that wants it.
-pub(in crate::apply) fn tell_all<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+/// Queues an event for each matching subscription of a resource.
+pub(in crate::apply) fn notify_all<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     watched: &Path,
     kind: EventKind,
     view: &Representation,
@@ -71,25 +72,25 @@ pub(in crate::apply) fn tell_all<V: TreeView>(
             && !is_itself()
             && event::selects(writer.scl, &subscription.representation, kind, view, changed)
         {
-            let has_room = tell(writer, &subscription, kind, view, changed)?;
+            let has_room = notify_one(writer, &subscription, kind, view, changed)?;
             count(writer, subscription, has_room)?;
         }
     }
     Ok(())
 }
 
-/// Queues the last events of a subscription that has ended with this status.
-pub(in crate::apply) fn farewell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+/// Queues the final events of a subscription that was terminated with this status.
+pub(in crate::apply) fn enqueue_final<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     status: Option<StatusCode>,
 ) -> Result<(), V::Error> {
     match status {
-        // Its creator wants nothing more, or may not have it.
+        // The creator has unsubscribed, or has lost the permission to receive events.
         None | Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
         Some(StatusCode::Deleted) if event::asks_for(&subscription.representation, EventKind::Deleted) => {
             if let Some(view) = view::at(&writer.tree(), &address::parent(&subscription.path))? {
-                tell(writer, subscription, EventKind::Deleted, &view, &[])?;
+                notify_one(writer, subscription, EventKind::Deleted, &view, &[])?;
             }
         }
         Some(_) => {}
@@ -102,9 +103,9 @@ pub(in crate::apply) fn farewell<V: TreeView>(
     Ok(())
 }
 
-/// Removes the waiting events of a subscription's targets, except for those that it keeps.
+/// Removes the pending events for a subscription's targets, except for `kept_targets`.
 pub(in crate::apply) fn drop_queues<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     kept_targets: &[&str],
 ) -> Result<(), V::Error> {
@@ -114,9 +115,9 @@ pub(in crate::apply) fn drop_queues<V: TreeView>(
     targets.try_for_each(|target| queue::drop_queue(writer, &event::queue(path, representation, target)))
 }
 
-/// Removes a queue whose target takes nothing, and ends its subscription unless that has ended before.
+/// Removes a queue whose target accepts no deliveries, and terminates its subscription if that still exists.
 pub(in crate::apply) fn give_up<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     queue: &Path,
 ) -> Result<(), V::Error> {
     let Some(Message::Event(last)) = waiting::last(&writer.staged, queue)?.map(|entry| entry.message) else {
@@ -133,8 +134,8 @@ pub(in crate::apply) fn give_up<V: TreeView>(
 }
 
 /// Queues an event for each target. Returns false if a queue is full.
-fn tell<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+fn notify_one<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
     kind: EventKind,
     view: &Representation,
@@ -156,7 +157,7 @@ fn tell<V: TreeView>(
             kind == EventKind::ChildCreated && view.resource_type == ResourceType::ContentInstance;
         let place = view.text(extra::ADDRESS).filter(|_| is_long && is_new_instance);
         let resource = match place.and_then(|address| writer.scl.local_path(address)) {
-            // The address is all that this subscription wants.
+            // The subscription requests only the address.
             _ if representation.long("nct") == Some(3) => EventResource::View(view::reduced(view, &[])),
             Some(instance) => EventResource::Stored(instance),
             None => EventResource::View(view.clone()),
@@ -168,9 +169,10 @@ fn tell<V: TreeView>(
     Ok(has_room)
 }
 
-/// Counts a notification of a subscription, and ends it if that was its last one.
+/// Decrements the subscription's expiration counter. Terminates the subscription if the counter runs out or a queue is
+/// full.
 fn count<V: TreeView>(
-    writer: &mut Writer<'_, V>,
+    writer: &mut CommandContext<'_, V>,
     mut subscription: Resource,
     has_room: bool,
 ) -> Result<(), V::Error> {
@@ -190,7 +192,7 @@ fn count<V: TreeView>(
 
 /// Returns an event without a resource.
 fn event_of<V: TreeView>(
-    writer: &Writer<'_, V>,
+    writer: &CommandContext<'_, V>,
     subscription: &Resource,
     target: &str,
     kind: EventKind,

@@ -30,8 +30,11 @@ fn rows(state: &SledState, reverse: bool) -> Vec<(Vec<u8>, Bytes)> {
 
 fn check(state: &SledState, expected: &Rows, round: usize) {
     let expected: Vec<_> = expected.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-    assert!(rows(state, false) == expected, "after batch {round}");
-    assert!(rows(state, true).into_iter().rev().eq(expected), "after batch {round}, in reverse");
+    assert!(rows(state, false) == expected, "a forward scan returns the wrong rows after batch {round}");
+    assert!(
+        rows(state, true).into_iter().rev().eq(expected),
+        "a reverse scan returns the wrong rows after batch {round}"
+    );
 }
 
 #[test]
@@ -50,7 +53,7 @@ fn batches_of_any_shape_leave_the_rows_that_they_wrote() {
                 let deletes = rng.random_range(0..3) == 0;
                 let step = rng.random_range(1..4_usize);
                 for number in (first..first + rng.random_range(1..400)).step_by(step) {
-                    // Keys of different lengths with a common beginning, as resources have.
+                    // Keys of different lengths with a common prefix, like resource keys.
                     let mut key =
                         [&container.to_be_bytes()[..], b"container/", &number.to_be_bytes()].concat();
                     key.extend(std::iter::repeat_n(b'x', number as usize % 30));

@@ -1,4 +1,4 @@
-//! A shard that is split and merged again while it is written to, compared with one that stays whole: in the end both hold
+//! Compares a shard that is split and merged again during writes with one that stays whole. In the end, both must hold
 //! the same records.
 
 #![allow(clippy::unwrap_used)]
@@ -6,7 +6,7 @@
 use super::*;
 use crate::subtree::state::split_state::{
     ELSEWHERE,
-    tests::{AT, NEW, OLD, One, operation, part},
+    tests::{AT, NEW, OLD, TestReplica, operation, part},
 };
 use banyan_model::{
     Command, Entity, Path, RequestId, Timestamp,
@@ -16,19 +16,19 @@ use banyan_model::{
 use banyan_storage::Store;
 use rand::{SeedableRng, rngs::StdRng};
 
-/// The whole shard, and the one that was split from its like, each with a store of its own.
+/// An unsplit shard, and the two halves of an identical shard in a separate store.
 struct Pair {
-    whole: One,
-    old: One,
-    new: One,
+    whole: TestReplica,
+    old: TestReplica,
+    new: TestReplica,
     requests: u64,
 }
 
 impl Pair {
     fn new(stores: &[Store; 2], rng: &mut StdRng) -> Pair {
         let shard = Shard::founded(OLD, Slot(0), Slot(u64::MAX), Vec::new());
-        let whole = One::of(&stores[0], &shard);
-        let old = One::of(&stores[1], &shard);
+        let whole = TestReplica::of(&stores[0], &shard);
+        let old = TestReplica::of(&stores[1], &shard);
         let mut requests = 0;
         for _ in 0..150 {
             requests += 1;
@@ -44,7 +44,7 @@ impl Pair {
             old.apply(&part(voters()));
         }
         old.state.make_durable().unwrap();
-        let new = One::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new()));
+        let new = TestReplica::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new()));
         old.apply(&part(v1::Part { born: true, ..Default::default() }));
         Pair { whole, old, new, requests }
     }
@@ -58,11 +58,11 @@ impl Pair {
             assert!(slot >= AT);
             reply = self.new.apply(&entry);
         }
-        // Nobody has the slots of a closed shard yet: its client tries again.
+        // No shard serves the slots of a closed shard yet, so the client retries.
         if reply == ELSEWHERE {
             self.requests -= 1;
         } else {
-            assert_eq!(reply, self.whole.apply(&entry), "an answer");
+            assert_eq!(reply, self.whole.apply(&entry), "the response");
         }
     }
 }
@@ -82,9 +82,9 @@ fn step(since: u64, kind: MergeStepKind) -> Bytes {
 }
 
 /// Returns the time of the newest message to sclBase's subtree.
-fn last_message(one: &One) -> Option<Timestamp> {
+fn last_message(one: &TestReplica) -> Option<Timestamp> {
     let state = one.state.view();
-    let work = Work { shard: OLD, state: &state, maxima: (1, 1) };
+    let work = StepContext { shard: OLD, state: &state, maxima: (1, 1) };
     let queue = Path::parse("/applications").unwrap();
     let Some(Record::Pointer(next)) = work.record(&Key::outbox_next(&queue)).unwrap() else { return None };
     match work.record(&Key::outbox(&queue, next - 1)).unwrap() {
@@ -94,16 +94,16 @@ fn last_message(one: &One) -> Option<Timestamp> {
 }
 
 #[test]
-fn two_shards_become_what_the_whole_one_would_be() {
+fn a_merged_shard_equals_one_that_was_never_split() {
     for seed in 0..20 {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let open = |at: usize| Store::open(&folders[at].path().join("data"), Default::default()).unwrap();
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let open = |at: usize| Store::open(&dirs[at].path().join("data"), Default::default()).unwrap();
         let stores = [open(0), open(1)];
         let mut pair = Pair::new(&stores, rng);
         (0..100).for_each(|_| pair.write(rng));
 
-        // The first attempt is given up, and a late repetition of its steps changes nothing.
+        // The first attempt is aborted, and late duplicates of its steps change nothing.
         pair.new.apply(&step(3, MergeStepKind::Close));
         pair.new.apply(&step(3, MergeStepKind::Reopen));
         (0..20).for_each(|_| pair.write(rng));
@@ -119,17 +119,17 @@ fn two_shards_become_what_the_whole_one_would_be() {
             pair.write(rng);
             steps += 1;
         }
-        assert!(steps > 10, "{steps} steps: everything was copied at once");
-        // The closed shard is removed; whoever does not know that may still ask for the last step.
+        assert!(steps > 10, "{steps} steps: everything was copied in one step");
+        // The closed shard is removed, but a caller that does not know this may still request the last step.
         pair.new.state.clear(&[view::of_group(NEW)]).unwrap();
         pair.old.apply(&take);
         (0..100).for_each(|_| pair.write(rng));
 
         let (whole, whole_slots) = pair.whole.rows(OLD);
         let (old, old_slots) = pair.old.rows(OLD);
-        assert!(old_slots == whole_slots, "seed {seed}: what stands under the slots");
+        assert!(old_slots == whole_slots, "seed {seed}: the records under the slots");
         for key in whole.keys().chain(old.keys()) {
-            // Its messages to sclBase's subtree have other numbers.
+            // Messages to sclBase's subtree have different sequence numbers.
             let is_message = matches!(key[0], b'o' | b'p');
             if !is_message || RecordOwner::of(key) != Some(RecordOwner::Shard) {
                 let text = String::from_utf8_lossy(key);
@@ -138,13 +138,13 @@ fn two_shards_become_what_the_whole_one_would_be() {
         }
         assert!(whole.len() > 100, "{}", whole.len());
         assert_eq!(last_message(&pair.old), last_message(&pair.whole), "seed {seed}: a message");
-        let newest = |one: &One| one.state.view().get(&view::newest_key(OLD)).unwrap();
+        let newest = |one: &TestReplica| one.state.view().get(&view::newest_key(OLD)).unwrap();
         assert_eq!(newest(&pair.old), newest(&pair.whole), "seed {seed}: the time");
     }
 }
 
 #[test]
-fn requests_of_both_shards_keep_who_accepted_them() {
+fn requests_keep_their_accepting_shard_after_a_merge() {
     let shard = Shard::founded(OLD, Slot(0), Slot(99), Vec::new());
     let all = |from, shard| Acceptor { from, shard, slots: None };
     let territory = Territory {

@@ -1,5 +1,5 @@
-//! A shard that is split while it is written to, compared with one that is not: together the two halves hold the same
-//! records as the whole shard, and each only its own.
+//! Compares a shard that is split during writes with one that is not. Together the two halves must hold the same
+//! records as the whole shard, and each half only its own.
 
 #![allow(clippy::unwrap_used)]
 
@@ -27,18 +27,18 @@ const APPLICATIONS: u32 = 24;
 pub(in crate::subtree::state) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A replica over its own store, or over that of the shard from which it was split.
-pub(in crate::subtree::state) struct One {
+pub(in crate::subtree::state) struct TestReplica {
     pub(in crate::subtree::state) replica: Arc<dyn Replica>,
     pub(in crate::subtree::state) state: GroupState,
 }
 
-impl One {
-    pub(in crate::subtree::state) fn of(store: &Store, shard: &Shard) -> One {
+impl TestReplica {
+    pub(in crate::subtree::state) fn of(store: &Store, shard: &Shard) -> TestReplica {
         let id = "nscl".to_owned();
         let base = "/m2m".to_owned();
         let scl = Arc::new(Scl { id, base, authorities: Vec::new(), founded_at: Timestamp(1) });
         let state = store.state(GroupId(shard.id.0));
-        One { replica: SimulatedReplica::new(shard.clone(), scl, state.clone()).replica(), state }
+        TestReplica { replica: SimulatedReplica::new(shard.clone(), scl, state.clone()).replica(), state }
     }
 
     pub(in crate::subtree::state) fn apply(&self, entry: &Bytes) -> Bytes {
@@ -82,8 +82,8 @@ fn create(path: Path, of: ResourceType, attributes: &[(&'static str, Value)]) ->
     Operation::Create { path, representation, notify_media: NotifyMedia::Xml }
 }
 
-/// A random operation of an application. `may_defer`: numbers of asynchronous requests are specific to a shard, so they
-/// only match while the shard is whole.
+/// Returns a random operation of an application. `may_defer` allows asynchronous requests, whose numbers are specific
+/// to a shard and therefore match only before the split.
 pub(in crate::subtree::state) fn operation(rng: &mut StdRng, may_defer: bool) -> Operation {
     let application = path(&format!("/applications/a{}", rng.random_range(0..APPLICATIONS)));
     let container = application.child("containers").child("c");
@@ -133,7 +133,7 @@ pub(in crate::subtree::state) fn part(part: v1::Part) -> Bytes {
 }
 
 #[test]
-fn two_halves_hold_what_the_whole_shard_would() {
+fn the_two_halves_hold_the_same_records_as_an_unsplit_shard() {
     for seed in 0..20 {
         check(seed);
     }
@@ -141,13 +141,13 @@ fn two_halves_hold_what_the_whole_shard_would() {
 
 fn check(seed: u64) {
     let rng = &mut StdRng::seed_from_u64(seed);
-    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let config = banyan_storage::Config::default;
-    let stores = [0, 1].map(|at: usize| Store::open(&folders[at].path().join("data"), config()).unwrap());
+    let stores = [0, 1].map(|at: usize| Store::open(&dirs[at].path().join("data"), config()).unwrap());
     let shard = Shard::founded(OLD, Slot(0), Slot(u64::MAX), Vec::new());
-    let whole = One::of(&stores[0], &shard);
-    let old = One::of(&stores[1], &shard);
-    let mut new: Option<One> = None;
+    let whole = TestReplica::of(&stores[0], &shard);
+    let old = TestReplica::of(&stores[1], &shard);
+    let mut new: Option<TestReplica> = None;
     let mut sent = Vec::new();
     let mut requests = 0;
     let mut steps = 0;
@@ -155,7 +155,7 @@ fn check(seed: u64) {
     let now =
         || Territory::read(OLD, &old.state.view()).unwrap().map_or(SplitProgress::Done, |t| t.progress());
     while requests < 400 || progress != SplitProgress::Done {
-        // A split begins after a quarter of the writes, and continues beside the rest.
+        // The split starts after a quarter of the writes and runs concurrently with the rest.
         if requests >= 100 && rng.random_ratio(1, 3) {
             let step = match progress {
                 SplitProgress::Ready(_) if requests >= 250 => {
@@ -172,7 +172,7 @@ fn check(seed: u64) {
             if matches!(progress, SplitProgress::Parted(_)) && !was_parted {
                 // As a node does before it starts the new replica.
                 old.state.make_durable().unwrap();
-                new = Some(One::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new())));
+                new = Some(TestReplica::of(&stores[1], &Shard::founded(NEW, AT, Slot(u64::MAX), Vec::new())));
             }
             continue;
         }
@@ -191,22 +191,22 @@ fn check(seed: u64) {
             }
             (reply, _) => reply,
         };
-        assert_eq!(reply, expected, "seed {seed}: an answer");
+        assert_eq!(reply, expected, "seed {seed}: the response");
         sent.push((slot, entry, reply, new.is_some()));
     }
-    let new = new.expect("it was parted");
-    assert!(steps > 10, "{steps} steps: everything was copied at once");
+    let new = new.expect("the shard was split");
+    assert!(steps > 10, "{steps} steps: everything was copied in one step");
 
     // A repeated request that was applied before the split gets the same reply from the shard that now owns its slot.
     for (slot, entry, reply, _) in sent.iter().rev().take(15) {
         let owner = if *slot >= AT { &new } else { &old };
-        assert_eq!(owner.apply(entry), *reply, "seed {seed}: a repetition");
+        assert_eq!(owner.apply(entry), *reply, "seed {seed}: a retry");
     }
 
     let ((all, all_slots), (left, left_slots), (right, right_slots)) =
         (whole.rows(OLD), old.rows(OLD), new.rows(NEW));
     let both: Rows = left_slots.into_iter().chain(right_slots).collect();
-    assert!(both == all_slots, "seed {seed}: what stands under the slots");
+    assert!(both == all_slots, "seed {seed}: the records under the slots");
     let mut seen = [0; 2];
     for key in all.keys().chain(left.keys()).chain(right.keys()) {
         let expected = all.get(key);
@@ -235,9 +235,9 @@ fn check(seed: u64) {
         }
     }
     assert!(seen.iter().all(|count| *count > 20), "{seen:?}");
-    let kept = |one: &One, shard: ShardId| {
+    let kept = |one: &TestReplica, shard: ShardId| {
         let state = one.state.view();
-        let work = Work { shard, state: &state, maxima: (1, 1) };
+        let work = StepContext { shard, state: &state, maxima: (1, 1) };
         work.kept(&Key::kept_of_shard()).unwrap().unwrap_or_default()
     };
     let whole = kept(&whole, OLD);

@@ -104,7 +104,7 @@ fn the_best_network_that_may_be_used_carries_a_request() {
 }
 
 #[test]
-fn a_network_rests_after_failures_and_the_next_one_takes_its_place() {
+fn a_network_is_blocked_after_failures_and_the_next_one_is_used() {
     let policies = two_networks();
     let policy = policies.of(&Entity("/m2m".into()), &fixture::scl()).unwrap();
     assert_eq!(policy.rests("night", 2), None);
@@ -157,7 +157,9 @@ fn a_category_has_a_delay_and_limits() {
     assert_eq!(policy.limits(rcat(0)), QueueLimits { entries_max: 10, octets_max: 2_048 });
     assert_eq!(policy.limits(rcat(3)).octets_max, 1 << 20);
     assert_eq!(policy.limits(rcat(7)), UNLIMITED);
-    for (text, expected) in [("999999999999999T", Some(u64::MAX)), ("7X", None), ("M", None), ("", None)] {
+    for (text, expected) in
+        [("999999999999999T", Some(u64::MAX)), ("7X", None), ("M", None), ("", None), ("7é", None)]
+    {
         assert_eq!(octets(text), expected, "{text}");
     }
 }

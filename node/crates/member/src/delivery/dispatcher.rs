@@ -1,11 +1,11 @@
-//! The courier of one shard: schedules its queues.
+//! The dispatcher of one shard, which schedules the shard's outbox queues.
 
 use super::{
     Config, Counters, DeliveryFailures, Edges,
     attempt::{QueueAction, attempt},
     counters::Queues,
     source::{LeaderState, Source},
-    tries::Tries,
+    tries::FailedAttempts,
 };
 use crate::subtree::Due;
 use banyan_model::{Path, deferred, dependent::Dependent};
@@ -24,15 +24,15 @@ use tokio::{
 
 /// Maximum number of messages to other subtrees in flight. They need no edge, so they do not wait for one.
 const MESSAGES_MAX: usize = 64;
-/// Pause before looking again for a confirmed lease.
-const NOT_YET: Duration = Duration::from_millis(200);
-/// Longest wait before a queue is looked at again.
+/// Delay before checking again whether the leader lease is confirmed.
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum delay before a queue is checked again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Longest `Retry-After` that is accepted from a contact.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// State shared by all couriers of a node.
-pub(super) struct CourierContext {
+/// State shared by all dispatchers of a node.
+pub(super) struct DispatcherContext {
     pub(super) config: Config,
     pub(super) edges: Edges,
     pub(super) counters: Arc<Counters>,
@@ -42,10 +42,10 @@ pub(super) struct CourierContext {
     requests: Arc<Semaphore>,
 }
 
-impl CourierContext {
-    pub(super) fn new(config: Config) -> CourierContext {
+impl DispatcherContext {
+    pub(super) fn new(config: Config) -> DispatcherContext {
         let edges = Edges::default();
-        CourierContext {
+        DispatcherContext {
             notifies: Arc::new(Semaphore::new(config.deliveries_max.clamp(1, Semaphore::MAX_PERMITS))),
             messages: Arc::new(Semaphore::new(MESSAGES_MAX)),
             requests: Arc::new(Semaphore::new(config.carry_out_max.clamp(1, Semaphore::MAX_PERMITS))),
@@ -56,59 +56,59 @@ impl CourierContext {
         }
     }
 
-    /// Returns the pause after this number of consecutive failures, with a random factor between 0.75 and 1.25.
+    /// Returns the backoff after `failures` consecutive failures, with a jitter factor between 0.75 and 1.25.
     pub(super) fn pause(&self, failures: u32) -> Duration {
         let pause = backoff::doubled(self.config.retry_min, self.config.retry_max, failures);
         pause.mul_f64(rand::random_range(0.75..1.25))
     }
 }
 
-pub(super) struct Courier<S> {
+pub(super) struct Dispatcher<S> {
     source: Arc<S>,
-    context: Arc<CourierContext>,
+    context: Arc<DispatcherContext>,
     queues: BTreeMap<Path, Queue>,
-    /// Queues by due time: notifies, messages, and requests to be carried out. Each kind has its own limit, so that no
-    /// kind delays the others.
+    /// Queues by due time, separately for notifications, messages and asynchronous requests. Each kind has its own
+    /// concurrency limit, so that no kind delays the others.
     notifies: BTreeSet<(Instant, Path)>,
     messages: BTreeSet<(Instant, Path)>,
     requests: BTreeSet<(Instant, Path)>,
     running: JoinSet<QueueAction>,
     paths: HashMap<Id, Path>,
-    /// Time of the next look for queues that could not be listed before.
+    /// When to retry listing the queues, if they could not be listed before.
     look: Option<Instant>,
 }
 
 /// A queue that may hold entries.
 #[derive(Default)]
 struct Queue {
-    tries: Tries,
-    /// Failures since a try was brought forward: the pause grows with them.
+    tries: FailedAttempts,
+    /// Failures since the last early retry (see `try_again`). The backoff grows with this count.
     pauses: u32,
-    /// Number of tries that were brought forward and failed.
+    /// Number of early retries that failed.
     hastened: u32,
-    /// When the last try failed, unless the contact said when to come again.
+    /// When the last attempt failed. `None` if the contact specified a retry delay.
     failed: Option<Instant>,
     running: bool,
-    /// Entries that were added during a delivery, or during the pause between two notifies.
+    /// Due time of the entries that were added during a delivery, or during the interval between two notifications.
     more: Option<Due>,
-    /// Time of the next try, and the reason for waiting.
-    waits: Option<(Instant, Waits)>,
+    /// Time of the next attempt, and the reason for waiting.
+    waits: Option<(Instant, WaitReason)>,
 }
 
 /// Reason why a queue waits.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Waits {
-    /// It waits for its turn, or for the pause after a failure.
+enum WaitReason {
+    /// The queue waits for its turn, or backs off after a failure.
     Turn,
-    /// It waits for the subscription's minimum time between two notifies.
+    /// The queue waits for the subscription's minimum time between two notifications.
     Pause,
-    /// Its entries may be delayed.
+    /// The queue's entries may be delayed.
     Held,
 }
 
-impl<S: Source> Courier<S> {
-    pub(super) fn new(source: Arc<S>, context: Arc<CourierContext>) -> Courier<S> {
-        Courier {
+impl<S: Source> Dispatcher<S> {
+    pub(super) fn new(source: Arc<S>, context: Arc<DispatcherContext>) -> Dispatcher<S> {
+        Dispatcher {
             source,
             context,
             queues: BTreeMap::new(),
@@ -121,8 +121,8 @@ impl<S: Source> Courier<S> {
         }
     }
 
-    /// Delivers until it is dropped, or `deliveries` closes. When the node stops, deliveries in flight finish and no
-    /// further ones start.
+    /// Delivers entries until the future is dropped or `deliveries` closes. When the node stops, in-flight deliveries
+    /// finish and no new ones start.
     pub(super) async fn run<T>(
         mut self,
         mut deliveries: watch::Receiver<T>,
@@ -187,16 +187,17 @@ impl<S: Source> Courier<S> {
         let now = Instant::now();
         let before = self.source.leading();
         let queues = self.source.take_queues();
-        // A leadership that has just begun may not list its queues yet: look again soon.
+        // A newly elected leader may be unable to list its queues yet, so check again soon.
         self.look = match (before, self.source.leading()) {
             (_, LeaderState::No) | (LeaderState::Ready, LeaderState::Ready) => None,
-            _ => Some(now + NOT_YET),
+            _ => Some(now + LEASE_POLL_INTERVAL),
         };
         for (path, due) in queues {
             match self.queues.get_mut(&path) {
                 Some(queue) if queue.running => queue.more = Some(queue.more.unwrap_or_default().and(due)),
-                // A newer announcement may concern other SCLs than the one that the queue waits for.
-                Some(_) if announces(&path) => self.schedule(now, path, Waits::Turn),
+                // The new entry may concern SCLs other than the one whose failure caused the backoff, so try
+                // immediately.
+                Some(_) if announces(&path) => self.schedule(now, path, WaitReason::Turn),
                 Some(queue) => {
                     if let Some((at, waits)) = queue.waits
                         && let Some(sooner) = self.sooner(now, at, waits, due)
@@ -206,46 +207,47 @@ impl<S: Source> Courier<S> {
                 }
                 None => {
                     self.queues.insert(path.clone(), Queue::default());
-                    self.schedule(now, path, Waits::Turn);
+                    self.schedule(now, path, WaitReason::Turn);
                 }
             }
         }
     }
 
-    /// Tries queues whose subscriber is back, the first pause after a failure kept. Each time that this is in vain, one
-    /// more failure must come before it counts again: a contact may be gone for good while its subscriber lives.
+    /// Retries early the queues whose subscriber is reachable again, but no sooner than `retry_min` after the last
+    /// failure. Each failed early retry raises by one the number of failures required before the next, because a
+    /// contact may be permanently gone while its subscriber is active.
     fn try_again(&mut self, queues: &[Path]) {
         let now = Instant::now();
         for path in queues {
             let Some(queue) = self.queues.get_mut(path) else { continue };
-            let (Some(failed), Some((at, Waits::Turn))) = (queue.failed, queue.waits) else { continue };
+            let (Some(failed), Some((at, WaitReason::Turn))) = (queue.failed, queue.waits) else { continue };
             if queue.pauses <= queue.hastened {
                 continue;
             }
             (queue.pauses, queue.hastened) = (0, queue.hastened + 1);
             let sooner = (failed + self.context.config.retry_min).max(now);
             if sooner < at {
-                self.schedule(sooner, path.clone(), Waits::Turn);
+                self.schedule(sooner, path.clone(), WaitReason::Turn);
             }
         }
     }
 
-    /// Returns the earlier time at which a waiting queue must be tried because of added entries; `None` to keep its
-    /// time.
-    fn sooner(&self, now: Instant, at: Instant, waits: Waits, due: Due) -> Option<Instant> {
+    /// Returns the new time at which to check a waiting queue if its added entries are due before `at`, or `None` to
+    /// keep its schedule.
+    fn sooner(&self, now: Instant, at: Instant, waits: WaitReason, due: Due) -> Option<Instant> {
         let by = due.by.map(|by| now + self.source.until(by).min(WAIT_MAX));
         let sooner = match waits {
-            // New entries do not shorten the pause after a failure.
-            Waits::Turn => None,
-            Waits::Pause => by,
-            Waits::Held if due.soon => Some(now),
-            Waits::Held => by,
+            // New entries do not shorten the backoff after a failure.
+            WaitReason::Turn => None,
+            WaitReason::Pause => by,
+            WaitReason::Held if due.soon => Some(now),
+            WaitReason::Held => by,
         };
         sooner.filter(|sooner| *sooner < at)
     }
 
-    /// Sets the time of a queue; replaces the time of a queue that waits already.
-    fn schedule(&mut self, at: Instant, path: Path, waits: Waits) {
+    /// Schedules a queue, replacing its previous due time if it has one.
+    fn schedule(&mut self, at: Instant, path: Path, waits: WaitReason) {
         let Some(queue) = self.queues.get_mut(&path) else { return };
         let before = queue.waits.replace((at, waits));
         let queues = self.queues_like(&path);
@@ -258,8 +260,8 @@ impl<S: Source> Courier<S> {
         queues.insert(waiting);
     }
 
-    /// Wakes the announcements below an application: they are created below the application's own announcement and wait
-    /// for it.
+    /// Wakes the announcement queues below an application. They wait until the application is announced, because their
+    /// announced resources are created below its announced resource.
     fn wake_children(&mut self, application: &Path, now: Instant) {
         let soon = Due { soon: true, by: None };
         let below = self.queues.range_mut(application.clone()..).skip(1);
@@ -274,12 +276,12 @@ impl<S: Source> Courier<S> {
             })
             .collect();
         for child in children {
-            self.schedule(now, child, Waits::Turn);
+            self.schedule(now, child, WaitReason::Turn);
         }
     }
 
-    /// Returns the schedule for this kind of queue. A queue of messages has the path of a root collection or belongs to a
-    /// dependent.
+    /// Returns the schedule for this kind of queue. A message queue has the path of a root collection or belongs to a
+    /// dependent shard.
     fn queues_like(&mut self, path: &Path) -> &mut BTreeSet<(Instant, Path)> {
         match path.segments().len() {
             1 => &mut self.messages,
@@ -309,7 +311,7 @@ impl<S: Source> Courier<S> {
         let (id, next) = match result {
             Ok(finished) => finished,
             Err(panic) => {
-                tracing::error!(shard = self.source.shard().0, %panic, "a delivery failed in itself");
+                tracing::error!(shard = self.source.shard().0, %panic, "delivery task panicked");
                 (panic.id(), QueueAction::Failed { retry_after: None })
             }
         };
@@ -326,28 +328,28 @@ impl<S: Source> Courier<S> {
             QueueAction::Lost if self.source.leading() == LeaderState::No => {
                 self.queues.remove(&path);
             }
-            QueueAction::Lost => self.schedule(now + NOT_YET, path, Waits::Turn),
+            QueueAction::Lost => self.schedule(now + LEASE_POLL_INTERVAL, path, WaitReason::Turn),
             QueueAction::Rest if more.is_none() => {
                 self.queues.remove(&path);
             }
-            QueueAction::Rest => self.schedule(now, path, Waits::Turn),
+            QueueAction::Rest => self.schedule(now, path, WaitReason::Turn),
             QueueAction::Again(pause) => {
-                (queue.tries, queue.pauses, queue.hastened) = (Tries::default(), 0, 0);
+                (queue.tries, queue.pauses, queue.hastened) = (FailedAttempts::default(), 0, 0);
                 if is_application(&path) {
                     self.wake_children(&path, now);
                 }
-                self.wait(now, now + pause, path, Waits::Pause, more);
+                self.wait(now, now + pause, path, WaitReason::Pause, more);
             }
-            QueueAction::Held(held) => self.wait(now, now + held.min(WAIT_MAX), path, Waits::Held, more),
+            QueueAction::Held(held) => self.wait(now, now + held.min(WAIT_MAX), path, WaitReason::Held, more),
             QueueAction::Tried(pause) => {
                 queue.tries.fail(false);
-                self.schedule(now + pause, path, Waits::Turn);
+                self.schedule(now + pause, path, WaitReason::Turn);
             }
             QueueAction::Failed { .. } | QueueAction::Refused { .. }
                 if more.is_some() && announces(&path) =>
             {
                 queue.tries.fail(is_refusal);
-                self.schedule(now, path, Waits::Turn);
+                self.schedule(now, path, WaitReason::Turn);
             }
             QueueAction::Failed { retry_after } | QueueAction::Refused { retry_after } => {
                 queue.tries.fail(is_refusal);
@@ -355,19 +357,19 @@ impl<S: Source> Courier<S> {
                 queue.failed = retry_after.is_none().then_some(now);
                 let pause = self.context.pause(queue.pauses);
                 let requested_pause = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-                self.schedule(now + pause.max(requested_pause), path, Waits::Turn);
+                self.schedule(now + pause.max(requested_pause), path, WaitReason::Turn);
             }
         }
     }
 
-    fn wait(&mut self, now: Instant, at: Instant, path: Path, waits: Waits, more: Option<Due>) {
+    fn wait(&mut self, now: Instant, at: Instant, path: Path, waits: WaitReason, more: Option<Due>) {
         let sooner = more.and_then(|due| self.sooner(now, at, waits, due));
         self.schedule(sooner.unwrap_or(at), path, waits);
     }
 }
 
-/// Returns true for a queue of announcements, which has the path of the original. A queue of notifies has the path of a
-/// subscription, and that of a request the path of its place.
+/// Returns true for an announcement queue, which has the path of the original resource. A notification queue has the
+/// path of its subscription, and the queue of an asynchronous request has the path at which the request is stored.
 fn announces(queue: &Path) -> bool {
     let [.., collection, _] = queue.segments() else { return false };
     collection != "subscriptions"

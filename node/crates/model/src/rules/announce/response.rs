@@ -1,45 +1,46 @@
-//! Interprets the answers of other SCLs to announcement requests.
+//! Interprets other SCLs' responses to announcement requests.
 
 use super::{Action, AnnouncementOutcome, LiveAnnouncement, Step};
 use crate::{Body, ResponsePrimitive, Scl, StatusCode, Uri};
 
-/// The next action after an answer.
+/// The next action after a response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// The step is finished.
     Done(AnnouncementOutcome),
-    /// The id is taken at the other SCL: RETRIEVE it to see if this announcement has it, then call [`verify`].
+    /// The id is in use at the other SCL: RETRIEVE the resource to check if it is this announcement, then call
+    /// [`verify`].
     Verify,
-    /// Try again later.
+    /// Retry later.
     Again,
 }
 
-/// Returns true for a refusal that need not be the other SCL's own: a proxy gives it while the SCL is away. An SCL gives
-/// a reason (errorInfo), an error page has none.
-pub fn is_doubtful(answer: &ResponsePrimitive) -> bool {
+/// Returns true for an error response that may come from a proxy while the other SCL is unreachable. An SCL includes a
+/// reason (errorInfo); a proxy's error page does not.
+pub fn is_doubtful(response: &ResponsePrimitive) -> bool {
     let is_refusal = matches!(
-        answer.status,
+        response.status,
         StatusCode::BadRequest
             | StatusCode::PermissionDenied
             | StatusCode::Forbidden
             | StatusCode::NotFound
             | StatusCode::MethodNotAllowed
     );
-    is_refusal && answer.info.is_empty()
+    is_refusal && response.info.is_empty()
 }
 
-/// Interprets the answer to a step's request, which was sent to the SCL whose sclBase is `link`.
-pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> Verdict {
+/// Interprets the response to a step's request, which was sent to the SCL whose sclBase is `link`.
+pub fn judge(step: &Step, scl: &Scl, link: &str, response: &ResponsePrimitive) -> Verdict {
     let ok = matches!(
-        answer.status,
+        response.status,
         StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted
     );
-    match (&step.action, answer.status) {
+    match (&step.action, response.status) {
         (_, status) if is_transient(status) => Verdict::Again,
         (Action::Wait, _) => Verdict::Again,
         (Action::Create { sent, .. }, _) if ok => {
-            let uri = match &answer.resource_uri {
-                Some(uri) => of_authority(link, uri),
+            let uri = match &response.resource_uri {
+                Some(uri) => resolve_uri(link, uri),
                 None => step.uri(scl, link),
             };
             Verdict::Done(AnnouncementOutcome::Stands(LiveAnnouncement { uri, ..sent.clone() }))
@@ -48,43 +49,44 @@ pub fn judge(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> 
         (Action::Create { .. }, _) => Verdict::Done(AnnouncementOutcome::Refused),
         // Another resource is there, or none is visible: nothing to delete.
         (Action::Find, _) => Verdict::Done(
-            existing_announcement(step, scl, link, answer)
+            existing_announcement(step, scl, link, response)
                 .map_or(AnnouncementOutcome::Gone, AnnouncementOutcome::Stands),
         ),
         (Action::Update { .. } | Action::Delete { .. }, StatusCode::NotFound) => {
             Verdict::Done(AnnouncementOutcome::Gone)
         }
-        // A refused UPDATE is not repeated: the answer would be the same.
+        // A rejected UPDATE is not retried, because the response would be the same.
         (Action::Update { sent, .. }, _) => Verdict::Done(AnnouncementOutcome::Stands(sent.clone())),
         (Action::Delete { .. }, _) if ok => Verdict::Done(AnnouncementOutcome::Gone),
         (Action::Delete { .. }, _) => Verdict::Done(AnnouncementOutcome::Kept),
     }
 }
 
-/// Interprets a RETRIEVE after a CREATE got a CONFLICT: the id belongs to this announcement, created by an attempt
-/// whose answer was lost, or to another resource.
-pub fn verify(step: &Step, scl: &Scl, link: &str, answer: &ResponsePrimitive) -> Verdict {
-    match answer.status {
+/// Interprets the RETRIEVE that follows a CONFLICT on CREATE. The id belongs either to this announcement, created by an
+/// attempt whose response was lost, or to another resource.
+pub fn verify(step: &Step, scl: &Scl, link: &str, response: &ResponsePrimitive) -> Verdict {
+    match response.status {
         status if is_transient(status) => Verdict::Again,
         // It was deleted or expired in between; the next CREATE decides.
         StatusCode::NotFound => Verdict::Again,
         _ => Verdict::Done(
-            existing_announcement(step, scl, link, answer)
+            existing_announcement(step, scl, link, response)
                 .map_or(AnnouncementOutcome::Refused, AnnouncementOutcome::Stands),
         ),
     }
 }
 
-/// Returns the announcement in the answer to a RETRIEVE, if it links to the original. Its other content does not
-/// matter: an UPDATE or a DELETE follows.
+/// Returns the announcement in a RETRIEVE response, if it links to the original. Its other content does not matter,
+/// because an UPDATE or a DELETE follows.
 fn existing_announcement(
     step: &Step,
     scl: &Scl,
     link: &str,
-    answer: &ResponsePrimitive,
+    response: &ResponsePrimitive,
 ) -> Option<LiveAnnouncement> {
-    let Body::Representation(announcement) = &answer.body else { return None };
-    let is_it = answer.status == StatusCode::Ok && announcement.text("link") == Some(step.original.as_str());
+    let Body::Representation(announcement) = &response.body else { return None };
+    let is_it =
+        response.status == StatusCode::Ok && announcement.text("link") == Some(step.original.as_str());
     is_it.then(|| LiveAnnouncement { uri: step.uri(scl, link), digest: 0, expiration: None })
 }
 
@@ -108,7 +110,7 @@ impl Step {
     }
 }
 
-/// Returns true for failures that may pass: of the network or the moment.
+/// Returns true for transient failures, which are worth retrying.
 fn is_transient(status: StatusCode) -> bool {
     matches!(
         status,
@@ -121,7 +123,7 @@ fn is_transient(status: StatusCode) -> bool {
 }
 
 /// Returns a resourceURI of the other SCL; a relative one gets the authority at which that SCL was reached.
-fn of_authority(link: &str, uri: &str) -> String {
+fn resolve_uri(link: &str, uri: &str) -> String {
     if !uri.starts_with('/') {
         return uri.to_owned();
     }

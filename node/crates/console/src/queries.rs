@@ -1,6 +1,6 @@
-//! Questions to the members of the cluster, the same as those of `banyan ctl`.
+//! Queries to the cluster members, the same ones that `banyan ctl` sends.
 //!
-//! However many people use the console, each question is sent at most once in [`FRESH`].
+//! Regardless of the number of users, each query is sent at most once per [`CACHE_TTL`].
 
 use crate::{
     cache::Cache,
@@ -23,24 +23,24 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-/// Maximum age of an answer.
-const FRESH: Duration = Duration::from_millis(900);
-/// Maximum age of the cluster's status for each of its groups, if that is more than [`FRESH`]: every member reports all its
-/// replicas.
-const FRESH_PER_GROUP: Duration = Duration::from_micros(100);
-/// Time limit for a member's answer, so that a silent member does not delay the others' answers.
-const WITHIN: Duration = Duration::from_secs(3);
-/// Time limit for an explanation, which may need the leader of a shard and rights of other SCLs.
-const EXPLAINED_WITHIN: Duration = Duration::from_secs(12);
+/// Maximum age of a cached response.
+const CACHE_TTL: Duration = Duration::from_millis(900);
+/// The cluster status is cached for this long per Raft group, but at least for [`CACHE_TTL`]. The query's cost grows
+/// with the number of groups, because every member reports all its replicas.
+const CACHE_TTL_PER_GROUP: Duration = Duration::from_micros(100);
+/// Timeout for a member's response, so that an unresponsive member does not delay the others.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for explaining an access decision, which may need a shard leader and accessRights from other SCLs.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The status of the cluster.
 struct Status {
-    /// Members send it again only after a change.
+    /// Cached cluster metadata. Members resend it only after a change.
     directory: Option<DirectoryState>,
     overview: Overview,
 }
 
-pub(crate) struct Questions {
+pub(crate) struct ClusterQueries {
     client: Client,
     status: Cache<Status>,
     edges: Cache<Value>,
@@ -48,9 +48,9 @@ pub(crate) struct Questions {
     subscriptions: Cache<Value>,
 }
 
-impl Questions {
-    pub(crate) fn new(client: Client) -> Questions {
-        Questions {
+impl ClusterQueries {
+    pub(crate) fn new(client: Client) -> ClusterQueries {
+        ClusterQueries {
             client,
             status: Cache::default(),
             edges: Cache::default(),
@@ -70,10 +70,10 @@ impl Questions {
     }
 
     async fn with_status(&self, answer: impl FnOnce(&Overview) -> Response) -> Response {
-        let status = self.status.get_or_ask(|before| ask_status(self.client.clone(), before)).await;
+        let status = self.status.get_or_fetch(|before| fetch_status(self.client.clone(), before)).await;
         let overview = &status.overview;
         if overview.cluster.cluster.is_none() {
-            return refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers");
+            return refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding");
         }
         answer(overview)
     }
@@ -81,7 +81,7 @@ impl Questions {
     /// Returns the output of `banyan ctl edges -o json`.
     pub(crate) async fn edges(&self) -> Response {
         let client = self.client.clone();
-        cached(&self.edges, async move { value!({ "edges": client.edges(WITHIN).await }) }).await
+        cached(&self.edges, async move { value!({ "edges": client.edges(MEMBER_TIMEOUT).await }) }).await
     }
 
     /// Returns the requests stored for other SCLs.
@@ -90,13 +90,13 @@ impl Questions {
         let ask = async move {
             let question =
                 |mut admin: AdminClient<Channel>| async move { admin.stored(StoredQuestion {}).await };
-            let answers = client.ask_members(WITHIN, question).await;
-            let silent = answers.iter().filter(|answer| answer.is_none()).count();
+            let responses = client.ask_members(MEMBER_TIMEOUT, question).await;
+            let silent = responses.iter().filter(|response| response.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
-            for answer in answers.into_iter().flatten() {
-                all.extend(answer.stored);
-                more |= answer.more;
+            for response in responses.into_iter().flatten() {
+                all.extend(response.stored);
+                more |= response.more;
             }
             stored::sort(&mut all);
             let lines: Vec<_> = all.iter().map(stored::Line::from).collect();
@@ -105,7 +105,7 @@ impl Questions {
         cached(&self.stored, ask).await
     }
 
-    /// Returns the subscriptions at or below a path with their waiting notifications, the longest waiting first.
+    /// Returns the subscriptions at or below a path with their pending notifications, longest pending first.
     pub(crate) async fn subscriptions(&self, scl: &Scl, below: Option<Path>) -> Response {
         let client = self.client.clone();
         let scl = scl.clone();
@@ -115,13 +115,13 @@ impl Questions {
                 let below = wire.clone();
                 async move { admin.subscriptions(SubscriptionsQuestion { below }).await }
             };
-            let answers = client.ask_members(WITHIN, question).await;
-            let silent = answers.iter().filter(|answer| answer.is_none()).count();
+            let responses = client.ask_members(MEMBER_TIMEOUT, question).await;
+            let silent = responses.iter().filter(|response| response.is_none()).count();
             let mut all = Vec::new();
             let mut more = false;
-            for answer in answers.into_iter().flatten() {
-                all.extend(answer.subscriptions);
-                more |= answer.more;
+            for response in responses.into_iter().flatten() {
+                all.extend(response.subscriptions);
+                more |= response.more;
             }
             all.sort_by_cached_key(|one| {
                 let path = one.subscription.clone().map(Path::from).unwrap_or_default();
@@ -141,21 +141,24 @@ impl Questions {
             let lines: Vec<_> = all.iter().map(line).collect();
             value!({ "subscriptions": lines, "more": more, "silent_members": silent })
         };
-        // A question about a part of the tree is not shared, and must not wait for others.
+        // A query for part of the tree is not shared, and must not wait for other queries.
         match below {
             None => cached(&self.subscriptions, ask).await,
             Some(_) => json(StatusCode::OK, &ask.await),
         }
     }
 
-    /// Returns whether an entity may do something, and why.
+    /// Returns whether the entity `from` may use `method` on `target`, and why.
     pub(crate) async fn explain(&self, scl: &Scl, from: &str, method: &str, target: &str) -> Response {
         let Some(method) = Method::from_str_name(method).filter(|method| *method != Method::Unspecified)
         else {
-            return refusal(StatusCode::BAD_REQUEST, "method: none of the SCL's");
+            return refusal(
+                StatusCode::BAD_REQUEST,
+                "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY",
+            );
         };
         let Some(path) = scl.local_path(target) else {
-            return refusal(StatusCode::BAD_REQUEST, format!("target: not below {}", scl.base));
+            return refusal(StatusCode::BAD_REQUEST, format!("target: expected a path under {}", scl.base));
         };
         let Entity(requesting_entity) = scl.normalise(from);
         let request =
@@ -164,43 +167,44 @@ impl Questions {
             let request = request.clone();
             async move { admin.explain(request).await }
         };
-        match self.client.ask_any_member(EXPLAINED_WITHIN, question).await {
+        match self.client.ask_any_member(EXPLAIN_TIMEOUT, question).await {
             Some(Ok(explanation)) => {
                 let allowed = explanation.refused.is_empty();
-                let answer = value!({
+                let response = value!({
                     "allowed": allowed,
                     "refused": explanation.refused,
                     "because": explanation.because,
                 });
-                json(StatusCode::OK, &answer)
+                json(StatusCode::OK, &response)
             }
             Some(Err(status)) => refusal(StatusCode::BAD_GATEWAY, status.message()),
-            None => refusal(StatusCode::BAD_GATEWAY, "no member of the cluster answers"),
+            None => refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding"),
         }
     }
 }
 
 async fn cached(cache: &Cache<Value>, ask: impl Future<Output = Value> + Send + 'static) -> Response {
-    json(StatusCode::OK, &*cache.get_or_ask(|_| async { (ask.await, FRESH) }).await)
+    json(StatusCode::OK, &*cache.get_or_fetch(|_| async { (ask.await, CACHE_TTL) }).await)
 }
 
-/// Returns the status, and the time for which it is used.
-async fn ask_status(client: Client, before: Option<Arc<Status>>) -> (Status, Duration) {
+/// Returns the cluster status and how long to cache it.
+async fn fetch_status(client: Client, before: Option<Arc<Status>>) -> (Status, Duration) {
     let question = |directory: Option<&DirectoryState>| {
         let request = cluster::status_after(directory);
         move |mut admin: AdminClient<Channel>| async move { admin.status(request).await }
     };
     let directory = before.as_ref().and_then(|before| before.directory.clone());
-    // One member is asked first, so that not all of them send a changed directory.
-    let first = client.ask_any_member(WITHIN, question(directory.as_ref())).await.and_then(Result::ok);
+    // Query one member first, so that changed metadata is not sent by every member.
+    let first =
+        client.ask_any_member(MEMBER_TIMEOUT, question(directory.as_ref())).await.and_then(Result::ok);
     let has_answered = first.is_some();
     let directory = first.and_then(|status| status.directory).or(directory);
     let asked_at = Instant::now();
-    let answers = client.ask_members(WITHIN, question(directory.as_ref())).await;
-    let statuses: Vec<_> = answers.into_iter().flatten().collect();
+    let responses = client.ask_members(MEMBER_TIMEOUT, question(directory.as_ref())).await;
+    let statuses: Vec<_> = responses.into_iter().flatten().collect();
     let directory = cluster::directory(&statuses).or(directory);
     let cluster = Cluster::of(directory.clone().filter(|_| has_answered || !statuses.is_empty()), &statuses);
-    let lifetime = FRESH.max(FRESH_PER_GROUP.mul_f64(cluster.groups.len() as f64));
+    let lifetime = CACHE_TTL.max(CACHE_TTL_PER_GROUP.mul_f64(cluster.groups.len() as f64));
     let overview = Overview::new(cluster, asked_at, before.as_ref().map(|before| &before.overview));
     (Status { directory, overview }, lifetime)
 }

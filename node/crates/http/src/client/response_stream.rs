@@ -1,9 +1,9 @@
-//! A connection to a server that may end before the header of its answer does.
+//! A connection to a server that may close it before the response header is complete.
 //!
-//! Small devices answer `HTTP/1.1 200 OK\r\n` and close the connection. Their status line says all that there is to say, but to
-//! hyper such an answer is a broken one, and a notification would be repeated until it is too old. So the end of the header that
-//! the server left out is added here. An answer that breaks off in its status line stays a broken one. One that breaks off
-//! in the lines below it is marked: it has a status, but may lack the rest of what a healthy server wanted to say.
+//! Small devices send `HTTP/1.1 200 OK\r\n` and close the connection. The status line is all that matters, but hyper
+//! treats such a response as broken, and a notification would be retried until it expires. This stream therefore adds
+//! the missing end of the header. A response that is truncated in its status line is still an error. A response that is
+//! truncated in its header fields is flagged: it has a status, but may lack fields that a healthy server meant to send.
 
 use banyan_net::Stream;
 use hyper_util::client::legacy::connect::{Connected, Connection};
@@ -18,10 +18,10 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Octets of a status line that are kept: `HTTP/1.1 1`.
-const KEPT: usize = 10;
+/// Length of the status line prefix that is stored: `HTTP/1.1 1`.
+const STATUS_PREFIX_BYTES: usize = 10;
 
-/// Says of the answers of a connection, in whose extensions it is, that the header of the last one broke off.
+/// Response extension that reports whether the header of the connection's last response was truncated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BrokenHeader(Arc<AtomicBool>);
 
@@ -31,30 +31,30 @@ impl BrokenHeader {
     }
 }
 
-/// The connection. Requests follow each other in it: the next one is written after the answer to the one before.
-pub(super) struct AnswerStream {
+/// A client connection without pipelining: each request is written after the previous response.
+pub(super) struct ResponseStream {
     stream: Box<dyn Stream>,
     position: Position,
     broken_header: BrokenHeader,
 }
 
-/// Position in an answer up to which it was read.
+/// Current read position in a response.
 #[derive(Debug, PartialEq, Eq)]
 enum Position {
-    /// In the status line, which begins with these octets.
+    /// In the status line, which starts with these bytes.
     StatusLine(Vec<u8>),
-    /// In the lines below it.
+    /// In the header fields.
     Fields { is_line_empty: bool, is_interim: bool, has_some: bool },
-    /// Behind the header, or in something that is none.
+    /// After the header, or in data that is not an HTTP response.
     Body,
 }
 
 impl Position {
     const START: Position = Position::StatusLine(Vec::new());
 
-    fn read(&mut self, octets: &[u8]) {
-        for octet in octets {
-            match (&mut *self, octet) {
+    fn read(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            match (&mut *self, byte) {
                 (Position::Body, _) => return,
                 (Position::StatusLine(line), b'\r' | b'\n') if line.is_empty() => {}
                 (Position::StatusLine(line), b'\n') => {
@@ -68,31 +68,31 @@ impl Position {
                         Position::Body
                     };
                 }
-                (Position::StatusLine(line), octet) if line.len() < KEPT => line.push(*octet),
+                (Position::StatusLine(line), byte) if line.len() < STATUS_PREFIX_BYTES => line.push(*byte),
                 (Position::StatusLine(_), _) | (Position::Fields { .. }, b'\r') => {}
-                // The answer itself follows a status of 1xx.
+                // The final response follows a 1xx status.
                 (Position::Fields { is_line_empty: true, is_interim, .. }, b'\n') => {
                     *self = if *is_interim { Position::START } else { Position::Body };
                 }
-                (Position::Fields { is_line_empty, has_some, .. }, octet) => {
-                    (*is_line_empty, *has_some) = (*octet == b'\n', true);
+                (Position::Fields { is_line_empty, has_some, .. }, byte) => {
+                    (*is_line_empty, *has_some) = (*byte == b'\n', true);
                 }
             }
         }
     }
 }
 
-impl AnswerStream {
-    pub(super) fn new(stream: Box<dyn Stream>) -> AnswerStream {
-        AnswerStream { stream, position: Position::START, broken_header: BrokenHeader::default() }
+impl ResponseStream {
+    pub(super) fn new(stream: Box<dyn Stream>) -> ResponseStream {
+        ResponseStream { stream, position: Position::START, broken_header: BrokenHeader::default() }
     }
 }
 
-/// Returns true if the server has ended the connection, properly or not: a device that closes it without having read the whole
-/// request resets it, and many leave out the farewell of TLS.
-fn is_end(read: &io::Result<()>, octets: usize) -> bool {
+/// Returns true if the server has closed the connection, cleanly or not. A device that closes without reading the whole
+/// request resets the connection, and many devices omit the TLS close_notify.
+fn is_end(read: &io::Result<()>, bytes: usize) -> bool {
     match read {
-        Ok(()) => octets == 0,
+        Ok(()) => bytes == 0,
         Err(error) => matches!(
             error.kind(),
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted
@@ -100,18 +100,18 @@ fn is_end(read: &io::Result<()>, octets: usize) -> bool {
     }
 }
 
-impl AsyncRead for AnswerStream {
+impl AsyncRead for ResponseStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = into.filled().len();
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, into));
-        let octets = into.filled().len() - before;
+        let bytes = into.filled().len() - before;
         if let Position::Fields { has_some, .. } = this.position
             && into.remaining() > 0
-            && is_end(&read, octets)
+            && is_end(&read, bytes)
         {
             this.broken_header.0.store(has_some, Ordering::Release);
-            // Where a line broke off, the next call adds the second one.
+            // If a line was truncated, this newline ends it and the next call adds the empty line.
             into.put_slice(b"\n");
             this.position.read(b"\n");
             return Poll::Ready(Ok(()));
@@ -121,7 +121,7 @@ impl AsyncRead for AnswerStream {
     }
 }
 
-impl AsyncWrite for AnswerStream {
+impl AsyncWrite for ResponseStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         if this.position == Position::Body {
@@ -139,7 +139,7 @@ impl AsyncWrite for AnswerStream {
     }
 }
 
-impl Connection for AnswerStream {
+impl Connection for ResponseStream {
     fn connected(&self) -> Connected {
         Connected::new().extra(self.broken_header.clone())
     }
@@ -152,7 +152,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_end_of_a_header_is_added() {
-        for (answer, added) in [
+        for (response, added) in [
             ("HTTP/1.1 200 OK\r\n", "\n"),
             ("\r\nHTTP/1.0 200\n", "\n"),
             ("HTTP/1.1 200 OK\r\nServer: x\r\n", "\n"),
@@ -168,23 +168,23 @@ mod tests {
             ("", ""),
         ] {
             let (here, mut there) = tokio::io::duplex(64);
-            there.write_all(answer.as_bytes()).await.unwrap();
+            there.write_all(response.as_bytes()).await.unwrap();
             drop(there);
             let mut read = String::new();
-            AnswerStream::new(Box::new(here)).read_to_string(&mut read).await.unwrap();
-            assert_eq!(read, format!("{answer}{added}"));
+            ResponseStream::new(Box::new(here)).read_to_string(&mut read).await.unwrap();
+            assert_eq!(read, format!("{response}{added}"));
         }
     }
 
     #[tokio::test]
-    async fn each_answer_of_a_connection_has_a_header() {
+    async fn the_header_of_each_response_on_a_connection_is_tracked() {
         let (here, mut there) = tokio::io::duplex(64);
-        let mut stream = AnswerStream::new(Box::new(here));
-        let mut octets = [0; 64];
+        let mut stream = ResponseStream::new(Box::new(here));
+        let mut bytes = [0; 64];
         for _ in 0..2 {
             stream.write_all(b"GET").await.unwrap();
             there.write_all(b"HTTP/1.1 204 None\r\n\r\n").await.unwrap();
-            assert_eq!(stream.read(&mut octets).await.unwrap(), 21);
+            assert_eq!(stream.read(&mut bytes).await.unwrap(), 21);
         }
         stream.write_all(b"GET").await.unwrap();
         there.write_all(b"HTTP/1.1 204 None\r\n").await.unwrap();

@@ -1,4 +1,4 @@
-//! Services in front of the binding on mId.
+//! The handlers in front of the binding on mId.
 
 use super::{NetworkRegistry, Sessions, creation};
 use banyan_client::Client;
@@ -19,33 +19,33 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 const BOOTSTRAP: &str = "/m2m/bootstrap";
 const CONNECTION: &str = "/m2m/connection";
 
-/// Service of the bootstrap listener: one resource with one method.
-pub(super) struct BootstrapDoor {
+/// Handler for the bootstrap listener: one resource with one method.
+pub(super) struct BootstrapHandler {
     pub(super) guard: Arc<Guard>,
     pub(super) client: Client,
     pub(super) metrics: Arc<Metrics>,
 }
 
-impl Service for BootstrapDoor {
+impl Service for BootstrapHandler {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let head = Head::of(&request);
         if let Err(rejection) = count(&self.guard, &self.client, peer) {
             return head.over_rate(rejection);
         }
-        let answer = match (request.uri().path(), &peer.session) {
+        let response = match (request.uri().path(), &peer.session) {
             (BOOTSTRAP, Some(session)) if head.is_post => {
                 creation::bootstrap(&self.client, session, peer).await
             }
             (BOOTSTRAP, _) if !head.is_post => Err(only_post()),
             _ => Err(Box::new(Refusal::not_found().into())),
         };
-        self.metrics.bootstraps.count(answer.is_ok());
-        head.write(answer)
+        self.metrics.bootstraps.count(response.is_ok());
+        head.write(response)
     }
 }
 
-/// Service of a listener for mId: sets up the service connection, then passes requests to the binding.
-pub(super) struct MidDoor {
+/// Handler for an mId listener: sets up the service connection, then passes requests to the binding.
+pub(super) struct MidHandler {
     pub(super) guard: Arc<Guard>,
     pub(super) binding: Arc<CountingService<WebService>>,
     pub(super) client: Client,
@@ -59,7 +59,7 @@ pub(super) struct MidDoor {
     pub(super) sources: Arc<HashMap<IpAddr, String>>,
 }
 
-impl Service for MidDoor {
+impl Service for MidHandler {
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
         let head = Head::of(&request);
         let is_connection = request.uri().path() == CONNECTION;
@@ -71,20 +71,25 @@ impl Service for MidDoor {
                 }
                 let client = &self.client;
                 let sessions = &*self.sessions;
-                let answer = if head.is_post {
+                let response = if head.is_post {
                     creation::connection(client, sessions, session, peer, self.flags).await
                 } else {
                     Err(only_post())
                 };
-                self.metrics.connections.count(answer.is_ok());
-                return head.write(answer);
+                self.metrics.connections.count(response.is_ok());
+                return head.write(response);
             }
             Some(session) if session.connection().is_none() => {
-                let why = "this channel has no service connection yet: POST /m2m/connection first";
+                let why = "this channel has no service connection yet; POST /m2m/connection first";
                 return refuse(StatusCode::Forbidden, why);
             }
             Some(session) => session.scl().map(str::to_owned),
-            None if is_connection => return refuse(StatusCode::NotFound, "there is no secure channel here"),
+            None if is_connection => {
+                return refuse(
+                    StatusCode::NotFound,
+                    "this listener has no secure channel, so it has no service connections",
+                );
+            }
             None => NetworkRegistry::scl_of(&self.sources, peer),
         };
         // The registered `link` is needed only for an absolute address outside this SCL.
@@ -98,8 +103,8 @@ impl Service for MidDoor {
     }
 }
 
-/// Counts a request that creates a key, which does not pass through the binding. A node without an sclId is an identity of
-/// its own.
+/// Applies the rate limits to a request that creates a key, since it bypasses the binding. An M2M node without an sclId
+/// counts as its own identity.
 fn count(guard: &Guard, client: &Client, peer: &Peer) -> Result<(), Box<ResponsePrimitive>> {
     guard.count_source(peer.address)?;
     let map = client.map().borrow().clone();
@@ -127,8 +132,8 @@ impl Head {
         response
     }
 
-    fn write(&self, answer: Result<Struct, Box<ResponsePrimitive>>) -> Response {
-        let (status, body, refusal) = match answer {
+    fn write(&self, reply: Result<Struct, Box<ResponsePrimitive>>) -> Response {
+        let (status, body, refusal) = match reply {
             Ok(message) => match encode_message(self.format, &message) {
                 Some(body) => (StatusCode::Ok, body, None),
                 None => (
@@ -145,7 +150,7 @@ impl Head {
         *response.status_mut() = http_status(status);
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.format.media_type()));
-        // The answer is for this channel only.
+        // The response is valid for this channel only.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Some(millis) = refusal.as_ref().and_then(|refusal| refusal.retry_after_ms) {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(millis.div_ceil(1_000).max(1)));
@@ -165,7 +170,7 @@ fn format(headers: &HeaderMap) -> Format {
 }
 
 fn only_post() -> Box<ResponsePrimitive> {
-    let mut refusal = Refusal::new(StatusCode::MethodNotAllowed, "method: only POST");
+    let mut refusal = Refusal::new(StatusCode::MethodNotAllowed, "method: only POST is allowed");
     refusal.allow = vec![Method::Create];
     Box::new(refusal.into())
 }
