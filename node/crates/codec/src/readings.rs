@@ -19,6 +19,7 @@ mod place;
 mod query;
 mod reading;
 mod shape;
+pub mod sparkplug;
 mod summary;
 mod table;
 mod time;

@@ -4,7 +4,7 @@ pub mod onem2m;
 
 use banyan_codec::{
     Edition, Expect, Format, Limits, Style, decode, encode_body,
-    readings::{self, Arrival, NewBatch, Writer, stored},
+    readings::{self, Arrival, NewBatch, Writer, sparkplug, stored},
 };
 use banyan_model::{Body, Timestamp};
 
@@ -38,16 +38,23 @@ fn exceeds(limits: &Limits, written: &[u8]) -> bool {
 /// Parses the input as a batch of readings; the first byte selects the media type. Panics if the stored batch differs,
 /// or if its readings do not survive a round trip.
 pub fn readings(bytes: &[u8]) {
-    const MEDIA_TYPES: [Option<&str>; 6] = [
+    const MEDIA_TYPES: [Option<&str>; 7] = [
         None,
         Some("text/plain"),
         Some("application/json"),
         Some("application/senml+json"),
         Some("application/x-ndjson"),
         Some("text/csv"),
+        Some(sparkplug::MEDIA_TYPE),
     ];
     let Some((choice, content)) = bytes.split_first() else { return };
     let media_type = MEDIA_TYPES[usize::from(*choice) % MEDIA_TYPES.len()];
+    // A Sparkplug B payload is its own birth message, so that its metrics can refer to each other's definitions.
+    let birth = media_type.filter(|media_type| sparkplug::is_media_type(media_type));
+    let definitions = birth.and_then(|_| sparkplug::Definitions::of_birth(content));
+    let resolved =
+        definitions.map(|definitions| definitions.media_type_for(content).expect("a valid payload"));
+    let media_type = resolved.as_deref().or(media_type);
     let arrival = Arrival { at: Timestamp(1_798_027_200_000), time: None, zone: None };
     let Ok(batch) = NewBatch::read(media_type, content, arrival) else { return };
     let readings = stored(Some(&batch.media_type), content, arrival.at, batch.span);

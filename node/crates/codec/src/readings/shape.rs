@@ -7,7 +7,7 @@ use super::{
     members::{JsonDialect, Members},
     number::{CommaMeaning, NumberText},
     place::ErrorLocation,
-    table,
+    sparkplug, table,
     time::ON_ARRIVAL,
 };
 use banyan_model::Refusal;
@@ -27,6 +27,7 @@ enum Shape {
     SenMl,
     JsonLines,
     Csv,
+    Sparkplug,
     /// Plain text. The format is detected from the content.
     Text,
     /// No useful media type. Both the format and the media type are detected from the content.
@@ -41,6 +42,9 @@ pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder
     let type_for = |form: &str| as_sent.unwrap_or(form).to_owned();
     if shape == Shape::Other {
         return Ok(type_for(OCTET_STREAM));
+    }
+    if let (Shape::Sparkplug, Some(media_type)) = (shape, media_type) {
+        return sparkplug::read(media_type, bytes, builder).map(|()| media_type.to_owned());
     }
     let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
     let text = match std::str::from_utf8(bytes) {
@@ -84,6 +88,7 @@ impl Shape {
             "text/csv" | "application/csv" | "text/tab-separated-values" | "application/vnd.ms-excel" => {
                 Shape::Csv
             }
+            sparkplug::MEDIA_TYPE => Shape::Sparkplug,
             _ => Shape::Other,
         }
     }

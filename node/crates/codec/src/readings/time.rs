@@ -95,7 +95,7 @@ pub(super) fn from_millis(millis: f64) -> Timestamp {
 }
 
 /// Returns true for times from a clock that has not been set.
-fn is_unset(at: Timestamp) -> bool {
+pub(super) fn is_unset(at: Timestamp) -> bool {
     (0..365 * 24 * HOUR).contains(&at.0)
 }
 
