@@ -14,6 +14,7 @@
 //! - `discovery`: discoveries, creates and listings among few and many resources (`discovery`);
 //! - `readings`: the cost of a value that is sent over MQTT, batched, resent or watched, and of reading the newest
 //!   values (`readings`);
+//! - `mqtt`: CPU time and memory under MQTT loads, compared with Mosquitto and NATS (`mqtt`);
 //! - `idle`: the cost of many idle shards (`idle`);
 //! - `overload`: ten times the load that the cluster can handle (`overload`);
 //! - `attack`: legitimate clients before and during attacks on the edge (`attack`);
@@ -28,6 +29,7 @@
 
 mod catch_up;
 mod flat;
+mod mqtt;
 mod readings;
 mod slow_subscriber;
 
@@ -69,6 +71,8 @@ pub(crate) enum Table {
     /// Values that are sent over MQTT, batched, resent or watched, and reads of the newest values in a large container;
     /// opt-in.
     Readings,
+    /// CPU time and memory under MQTT loads, compared with Mosquitto and NATS; opt-in.
+    Mqtt,
     /// Legitimate clients while an edge is under attack; opt-in.
     Attack,
     /// The cost of `--shards` idle shards; opt-in.
@@ -157,6 +161,8 @@ pub(crate) struct Options {
     /// Also write all rows to this file as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
+    #[command(flatten)]
+    mqtt: Box<mqtt::MqttOptions>,
 }
 
 impl Table {
@@ -233,6 +239,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Applications) {
         discovery::applications::run(&dir, &options.applications, options.copied, options.shards).await?;
+    }
+    if options.wants(Table::Mqtt) {
+        mqtt::run(&options, &dir).await?;
     }
     if !options.tables.is_empty() && options.tables.iter().all(Table::starts_own_cluster) {
         return Ok(());
