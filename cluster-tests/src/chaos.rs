@@ -5,14 +5,19 @@
 //!
 //! See `cargo chaos --help` for usage. Two tests perform short runs.
 
+mod delivery_log;
 mod fault;
 mod feeds;
 mod group;
 mod instances;
+mod mqtt_clients;
+mod mqtt_subscriber;
 mod registers;
 mod report;
 mod rights;
 mod round_context;
+mod streams;
+mod wills;
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -39,12 +44,15 @@ use feeds::Feeds;
 pub use feeds::{CORRUPTING_RELAY, undetected_corruptions};
 use group::Group;
 use instances::Instances;
+use mqtt_clients::ProtocolErrors;
 use registers::Registers;
 pub use registers::STEPS_MAX;
 pub use report::{Report, Tally, Violation};
 use rights::Rights;
 pub use round_context::SERVES_WITHIN;
 use round_context::{RoundContext, until_success};
+use streams::Streams;
+use wills::Wills;
 
 /// One node more than a shard has replicas, so that a node can be drained.
 const NODES: usize = 4;
@@ -53,6 +61,8 @@ const EDGES: usize = 2;
 const FEW: u64 = 10;
 /// Timeout, after the last fault of a round, for all shard moves to finish and all replicas to apply the same entry.
 const RESTS_WITHIN: Duration = Duration::from_secs(60);
+/// Number of lines that a violation shows.
+const LINES_SHOWN: usize = 10;
 
 /// Options of a run.
 #[derive(Debug)]
@@ -117,6 +127,15 @@ fn reason(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("panic without a message").to_owned()
 }
 
+/// Returns the first lines of a list of violations, followed by the number of omitted lines.
+fn shorten(violations: String) -> String {
+    let lines: Vec<&str> = violations.lines().collect();
+    if lines.len() <= LINES_SHOWN {
+        return violations;
+    }
+    format!("{}\nand {} more", lines[..LINES_SHOWN].join("\n"), lines.len() - LINES_SHOWN)
+}
+
 /// Returns the faults that are possible on this machine, and the network that they need.
 fn possible_faults(mut kinds: Vec<Fault>) -> (Option<Arc<Lan>>, Vec<Fault>) {
     if !kinds.iter().any(|kind| Fault::NETWORK_FAULTS.contains(kind)) {
@@ -158,15 +177,26 @@ impl Run<'_> {
         let round = self.report.rounds;
         let start = Instant::now();
         let stop = Arc::new(AtomicBool::new(false));
-        let context =
-            RoundContext { cluster: &self.cluster, seed: self.seed, round, start, stop: Arc::clone(&stop) };
+        let mqtt_errors = ProtocolErrors::default();
+        let context = RoundContext {
+            cluster: &self.cluster,
+            seed: self.seed,
+            round,
+            start,
+            stop: Arc::clone(&stop),
+            mqtt_errors: mqtt_errors.clone(),
+        };
         let registers = Registers::start(&context).await;
         let all = Instances::start(&context, &subscriber, "all", None).await;
         let few = Instances::start(&context, &subscriber, "few", Some(FEW)).await;
         let group = Group::start(&context).await;
         let rights = Rights::start(&context).await;
+        let wills = Wills::start(&context).await;
+        let streams = Streams::start(&context).await;
         let feeds = Feeds::start(&context, &subscriber, &host, self.has_relays).await;
-        let paths = ["register0", "register1", "all", "few", "keeper"].map(|name| context.application(name));
+        let paths =
+            ["register0", "register1", "all", "few", "keeper", streams::APPLICATION, wills::APPLICATION]
+                .map(|name| context.application(name));
         let paths: Vec<String> = paths.into_iter().chain(feeds.applications()).collect();
 
         let until = Instant::now() + duration;
@@ -187,6 +217,10 @@ impl Run<'_> {
         wait_for_placement(&self.cluster).await;
         // After the last split or merge, so that the final values cross the final shard map.
         feeds.end(self, &subscriber).await;
+        streams.end(self).await;
+        // The wills are checked after the other clients, because those of a killed edge may not be due yet.
+        wills.end(self).await;
+        self.judge("mqtt protocol", mqtt_errors.check().map_err(shorten));
         let replicas = replicas_at_rest(&self.cluster).await;
         if let Some(bytes) = self.judge("replicas", replicas::check(&replicas)) {
             self.report.count_checked("replicas identical within their group", replicas.len());
@@ -267,7 +301,7 @@ async fn remove(cluster: &Cluster, round: u64) {
             (0..count).map(move |number| (format!("{name}{number}"), owner.to_owned()))
         });
     let own = ["register0", "register1", "register2", "register3", "all", "few", "owner", "keeper"];
-    let own = own.into_iter().chain(feeds::names());
+    let own = own.into_iter().chain(feeds::names()).chain([streams::APPLICATION, wills::APPLICATION]);
     for (name, owner) in owned.chain(own.map(|name| (name.to_owned(), name.to_owned()))) {
         let mut device = cluster.device(&path_of(&owner));
         let path = path_of(&name);

@@ -124,7 +124,7 @@ def type_of(default, unit):
     default = default.strip("`")
     if re.match(r"[0-9]", default):
         return {"type": "integer", "minimum": 0}
-    if default in ("true", "false"):
+    if default in ("true", "false") or unit.strip() == "true, false":
         return {"type": "boolean"}
     if default.startswith('"') and unit.strip() == "text":
         return {"type": "string"}

@@ -23,6 +23,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/trace", "model"),
     ("node/crates/codec", "model"),
     ("node/crates/backup", "model"),
+    ("node/crates/broker", "model proto"),
     ("node/crates/client", "model proto metrics program trace"),
     // Uses only the node ids from the model.
     ("node/crates/raft", "storage proto model"),
@@ -32,10 +33,13 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/ctl", "http net backup client model program proto"),
     ("node/crates/data", "http net codec model program"),
     // Uses none of the edge crates.
-    ("node/crates/member", "http net raft storage backup client codec metrics model program proto trace"),
+    (
+        "node/crates/member",
+        "http net raft storage backup broker client codec metrics model program proto trace",
+    ),
     ("node/crates/edge-core", "http net console client codec management metrics model program proto trace"),
     // The protocol crates are independent of each other, except that LwM2M runs over CoAP.
-    ("node/crates/mqtt", "edge-core http net client codec metrics model program proto"),
+    ("node/crates/mqtt", "edge-core http net broker client codec metrics model program proto"),
     ("node/crates/coap", "edge-core http net client management metrics model program proto"),
     ("node/crates/onem2m", "edge-core http net client codec metrics model program proto trace"),
     ("node/crates/devices", "coap edge-core http net client management metrics model program proto"),
@@ -45,7 +49,7 @@ const CRATES: &[(&str, &str)] = &[
     ),
     ("node", "member edge ctl data coap http net client codec metrics model program proto storage trace"),
     // No crate may have these two in its `[dependencies]`.
-    ("node/crates/binding", "coap mqtt http net"),
+    ("node/crates/binding", "coap mqtt http net broker codec model"),
     ("node/crates/testkit", ""),
 ];
 
@@ -67,7 +71,6 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("ratatui-core", &["node/crates/ctl"]),
     ("ratatui-termion", &["node/crates/ctl"]),
     ("tokio-openssl", &["node/crates/net"]),
-    ("rmqtt-codec", &["node/crates/mqtt"]),
     ("ppp", &["node/crates/net"]),
     ("tracing-subscriber", &["node/crates/member", "node/crates/program"]),
     ("rustix", &["node/crates/program", "node/crates/storage"]),
@@ -118,7 +121,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("delivery", &["subtree", "request"]),
     ("devices", &["subtree", "request", "delivery"]),
     ("gateway", &[]),
-    ("rpc", &["request", "directory", "delivery"]),
+    ("broker", &["subtree", "request"]),
+    ("rpc", &["request", "directory", "delivery", "broker", "subtree"]),
     ("admin", &[]),
     ("manual", &[]),
     ("handover", &["security"]),

@@ -148,7 +148,9 @@ fn check<T: DeserializeOwned + Default + Debug>(
         }
         // Described in words, so the code must have no value.
         let key = name.rsplit('.').next().unwrap_or_default();
-        let in_code = unset.split_once(&format!(" {key}: ")).map_or("None", |(_, value)| value);
+        // An entry of a list has no default, and may share the name of a key with its section.
+        let in_code = unset.split_once(&format!(" {key}: ")).filter(|_| !name.starts_with("mqtt.keep."));
+        let in_code = in_code.map_or("None", |(_, value)| value);
         let is_unset = ["None", "[]", "\"\""].iter().any(|nothing| in_code.starts_with(nothing));
         assert!(is_unset, "docs/configuration.md, {heading}: {name} has a default, not {default:?}");
     }

@@ -157,6 +157,29 @@ pub fn part_to_bytes(part: v1::Part) -> Bytes {
     v1::Command { operation, ..v1::Command::default() }.encode_to_vec().into()
 }
 
+/// The first bytes of a batch of the MQTT broker.
+const BROKER: &[u8] = &[0x82, 0x32];
+
+/// Encodes a batch of the MQTT broker as a log entry.
+pub fn broker_entry_to_bytes(entry: v1::BrokerEntry) -> Bytes {
+    let operation = Some(v1::command::Operation::Broker(entry));
+    v1::Command { operation, ..v1::Command::default() }.encode_to_vec().into()
+}
+
+/// Decodes a log entry if it is a batch of the MQTT broker.
+///
+/// # Errors
+/// [`ConversionError`] if this release does not know the entry. The replica must then stop at it.
+pub fn broker_entry_from_bytes(bytes: &Bytes) -> Result<Option<v1::BrokerEntry>, ConversionError> {
+    if !bytes.starts_with(BROKER) {
+        return Ok(None);
+    }
+    match whole::<v1::Command>("command", bytes.clone())?.operation {
+        Some(v1::command::Operation::Broker(entry)) => Ok(Some(entry)),
+        _ => Err(ConversionError::Missing("broker")),
+    }
+}
+
 /// Encodes a request to a shard leader.
 pub fn request_to_bytes(request: &RequestPrimitive) -> Bytes {
     encode::request(request).unwrap_or_else(|| v1::RequestPrimitive::from(request).encode_to_vec().into())

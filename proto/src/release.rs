@@ -119,23 +119,26 @@ pub enum LaterFeature {
     /// Forwarded instances keep the timestamps of their readings and record their arrival: the markers from
     /// [`banyan_model::forwarded`] in `store_notify`.
     ForwardedTimes,
+    /// The MQTT broker: `broker` in the log, its records, and the order and the envelope of an instance.
+    MqttBroker,
 }
 
 impl LaterFeature {
     /// All features after release 0.3.0.
-    pub const ALL: &[LaterFeature] = &[LaterFeature::ForwardedTimes];
+    pub const ALL: &[LaterFeature] = &[LaterFeature::ForwardedTimes, LaterFeature::MqttBroker];
 
     /// Returns the name under which the feature is stored, sent and shown.
     pub fn name(self) -> &'static str {
         match self {
             LaterFeature::ForwardedTimes => "forwarded-times",
+            LaterFeature::MqttBroker => "mqtt-broker",
         }
     }
 
     /// Returns the first release that supports the feature.
     pub fn release(self) -> &'static str {
         match self {
-            LaterFeature::ForwardedTimes => "0.4.0",
+            LaterFeature::ForwardedTimes | LaterFeature::MqttBroker => "0.4.0",
         }
     }
 

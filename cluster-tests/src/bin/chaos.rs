@@ -11,20 +11,23 @@ use cluster_tests::binaries::{self, Binaries};
 use cluster_tests::chaos::{CORRUPTING_RELAY, Fault, Options, Report, run, undetected_corruptions};
 use cluster_tests::repeat::Seed;
 
-/// Timeout for catching a planted bug, and the duration of each round.
-const PLANTED: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(15));
+/// The defaults of `--seconds` and `--round-seconds`.
+const DEFAULT_SECONDS: (u64, u64) = (60, 60);
+/// The defaults with `--planted`, where a run ends as soon as a round has caught the bug.
+const PLANTED_SECONDS: (u64, u64) = (600, 15);
 
 /// Run a local cluster of four nodes and two edges under load while injecting process, disk, clock and network faults.
 /// Prints the operations, faults, checks and violations, and fails if there was a violation.
 #[derive(Parser)]
 struct Arguments {
-    /// Duration of the run in seconds.
-    #[arg(long, default_value_t = 60)]
-    seconds: u64,
-    /// Duration of a round in seconds. After each round, all faults are repaired and all invariants are checked. The
-    /// next round uses new subtrees.
-    #[arg(long, default_value_t = 60)]
-    round_seconds: u64,
+    /// Duration of the run in seconds (default: 60). With `--planted`, the timeout for catching each bug (default:
+    /// 600).
+    #[arg(long)]
+    seconds: Option<u64>,
+    /// Duration of a round in seconds (default: 60, or 15 with `--planted`). After each round, all faults are repaired
+    /// and all invariants are checked. The next round uses new subtrees.
+    #[arg(long)]
+    round_seconds: Option<u64>,
     /// Seed that determines the faults and their timing (default: a random seed, which is printed).
     #[arg(long)]
     seed: Option<u64>,
@@ -72,35 +75,41 @@ async fn main() -> ExitCode {
 impl Arguments {
     fn kinds(&self) -> Vec<Fault> {
         if self.faults.is_empty() {
-            Fault::PROCESS_FAULTS.into_iter().chain(Fault::NETWORK_FAULTS).collect()
+            Fault::PROCESS_FAULTS.into_iter().chain(Fault::LONG_FAULTS).chain(Fault::NETWORK_FAULTS).collect()
         } else {
             self.faults.clone()
         }
     }
 
-    /// Returns the options that reproduce this run, apart from the durations and the seed.
-    fn further_options(&self) -> String {
+    /// Returns the options of a run, and its seed with the command that reproduces the run.
+    fn prepare(&self, planted: Option<&'static str>, seed: u64) -> (Options, Seed) {
+        let defaults = if planted.is_some() { PLANTED_SECONDS } else { DEFAULT_SECONDS };
+        let seconds = self.seconds.unwrap_or(defaults.0);
+        let round_seconds = self.round_seconds.unwrap_or(defaults.1);
+        let mut command =
+            format!("cargo chaos --seconds {seconds} --round-seconds {round_seconds} --seed {seed}");
         let names =
             self.faults.iter().filter_map(|fault| Some(fault.to_possible_value()?.get_name().to_owned()));
         let names: Vec<String> = names.collect();
-        if names.is_empty() { String::new() } else { format!(" --faults {}", names.join(",")) }
+        if !names.is_empty() {
+            command.push_str(&format!(" --faults {}", names.join(",")));
+        }
+        if let Some(name) = planted {
+            command.push_str(&format!(" --planted {name}"));
+        }
+        let options = Options {
+            kinds: self.kinds(),
+            length: Duration::from_secs(seconds),
+            round: Duration::from_secs(round_seconds),
+            planted,
+        };
+        (options, Seed::new(seed, command))
     }
 }
 
 async fn guarantees_hold(binaries: &Binaries, arguments: &Arguments, seed: u64) -> bool {
-    let Arguments { seconds, round_seconds, .. } = arguments;
-    let further_options = arguments.further_options();
-    let command = format!(
-        "cargo chaos --seconds {seconds} --round-seconds {round_seconds} --seed {seed}{further_options}"
-    );
-    let seed = Seed::new(seed, command);
+    let (options, seed) = arguments.prepare(None, seed);
     println!("{}", seed.command());
-    let options = Options {
-        kinds: arguments.kinds(),
-        length: Duration::from_secs(*seconds),
-        round: Duration::from_secs(*round_seconds),
-        planted: None,
-    };
     let report = run(binaries, options, &seed).await;
     println!("\n{report}");
     report.violations.is_empty()
@@ -111,13 +120,8 @@ async fn catches(binaries: &Binaries, bugs: &[&'static str], arguments: &Argumen
     let mut lines = Vec::new();
     let mut all = true;
     for &name in bugs {
-        let seed = Seed::new(
-            seed,
-            format!("cargo chaos --planted {name} --seed {seed}{}", arguments.further_options()),
-        );
+        let (options, seed) = arguments.prepare(Some(name), seed);
         println!("{}", seed.command());
-        let (length, round) = PLANTED;
-        let options = Options { kinds: arguments.kinds(), length, round, planted: Some(name) };
         let start = Instant::now();
         let Report { violations, .. } = run(binaries, options, &seed).await;
         all &= !violations.is_empty();

@@ -5,21 +5,27 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use banyan_testkit::wait::eventually;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
+use serde_json::Value as Json;
+use tokio::net::TcpStream;
 
 use crate::cluster::Cluster;
 use crate::disk;
 use crate::fault::Signal;
 use crate::lan::Lan;
 
-/// Timeout for a node's graceful shutdown, which includes transferring its leaderships.
+/// Timeout for a graceful shutdown, in which a node transfers its leaderships and an edge drains its requests.
 const LEAVES_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum clock skew in either direction: more than the 15 minutes for which the reply table remembers a session.
 const CLOCK_WRONG_S: i64 = 40 * 60;
-/// Number of retries of a split or merge while the metadata group is unavailable.
-const RESHAPE_RETRIES: usize = 6;
+/// Number of retries of a split or merge.
+const RESHAPE_RETRIES: usize = 4;
+/// The exit codes of `banyan ctl` after which a split or merge is retried: no response (3) and rejected (4). A metadata
+/// group that is electing a leader causes either.
+const RETRIED_EXIT_CODES: [u64; 2] = [3, 4];
 
 /// A kind of fault. Each kind is injected once, in an order that depends on the seed, before any is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -37,8 +43,12 @@ pub enum Fault {
     KillAllNodes,
     /// An edge is killed.
     KillEdge,
+    /// An edge is stopped gracefully.
+    StopEdge,
     /// An edge is frozen: its connections stay open, and it processes stale requests when it resumes.
     FreezeEdge,
+    /// An edge is frozen until the cluster considers it dead and publishes the wills of its clients, and then resumes.
+    HangEdge,
     /// A node exits because one sync fails.
     FailSync,
     /// A node exits because its disk is full.
@@ -82,7 +92,7 @@ pub enum Fault {
 
 impl Fault {
     /// Faults that are possible on every machine.
-    pub const PROCESS_FAULTS: [Fault; 21] = [
+    pub const PROCESS_FAULTS: [Fault; 22] = [
         Fault::DrainNode,
         Fault::DrainNode,
         Fault::SplitShard,
@@ -95,6 +105,7 @@ impl Fault {
         Fault::FreezeLeaderKillNode,
         Fault::KillAllNodes,
         Fault::KillEdge,
+        Fault::StopEdge,
         Fault::FreezeEdge,
         Fault::FailSync,
         Fault::FullDisk,
@@ -105,6 +116,9 @@ impl Fault {
         Fault::ClockJump,
         Fault::RollingRestart,
     ];
+
+    /// Faults that are possible on every machine, but take longer than a short run.
+    pub const LONG_FAULTS: [Fault; 1] = [Fault::HangEdge];
 
     /// Faults that need a separate network for the cluster.
     pub const NETWORK_FAULTS: [Fault; 9] = [
@@ -128,16 +142,30 @@ pub(super) struct Faults {
     queue: Vec<Fault>,
     counts: BTreeMap<Fault, u64>,
     drained_node: Option<usize>,
+    edge_killed_at: Option<Instant>,
 }
 
 impl Faults {
     pub(super) fn new(rng: StdRng, kinds: Vec<Fault>, lan: Option<Arc<Lan>>) -> Faults {
-        Faults { rng, kinds, lan, queue: Vec::new(), counts: BTreeMap::new(), drained_node: None }
+        Faults {
+            rng,
+            kinds,
+            lan,
+            queue: Vec::new(),
+            counts: BTreeMap::new(),
+            drained_node: None,
+            edge_killed_at: None,
+        }
     }
 
     /// Returns how often each fault was injected.
     pub(super) fn counts(&self) -> BTreeMap<String, u64> {
         self.counts.iter().map(|(fault, count)| (format!("{fault:?}"), *count)).collect()
+    }
+
+    /// Returns the time at which an edge was last killed.
+    pub(super) fn edge_killed_at(&self) -> Option<Instant> {
+        self.edge_killed_at
     }
 
     /// Injects a fault and repairs it after a while. `paths`: subtrees whose leaders are preferred targets.
@@ -194,13 +222,18 @@ impl Faults {
             }
             Fault::KillEdge => {
                 cluster.kill_edge(self.rng.random_range(0..cluster.edges().len()));
+                self.edge_killed_at = Some(Instant::now());
                 self.pause(0..1_000).await;
             }
-            Fault::FreezeEdge => {
+            Fault::StopEdge => {
+                stop_edge(cluster, self.rng.random_range(0..cluster.edges().len())).await;
+                self.pause(0..1_000).await;
+            }
+            Fault::FreezeEdge | Fault::HangEdge => {
                 let edge = self.rng.random_range(0..cluster.edges().len());
                 cluster.signal_edge(edge, Signal::Stop);
-                // Often longer than the client timeout, so that clients fail over to the other edge.
-                self.pause(2_000..8_000).await;
+                // Even a short freeze often exceeds the client timeout, so that clients fail over to the other edge.
+                self.pause(if fault == Fault::HangEdge { 16_000..20_000 } else { 2_000..8_000 }).await;
                 cluster.signal_edge(edge, Signal::Continue);
             }
             Fault::FailSync | Fault::FullDisk => {
@@ -291,18 +324,18 @@ impl Faults {
         let shard = directory.shards[skipped..].choose(&mut self.rng).expect("there are shards");
         let number = shard.shard.to_string();
         let node = self.rng.random_range(0..cluster.len());
-        let words = ["shard", what, &number, "--wait-s", "0"];
+        let words = ["shard", what, &number, "--wait-s", "0", "--output", "json"];
         let mut result = cluster.ctl(&words, node).await;
         for attempt in 1..=RESHAPE_RETRIES {
-            // The metadata group may be electing a leader. An aborted merge is not retried.
-            if !result.as_ref().is_err_and(|why| why.contains("unavailable") && !why.contains("not merged")) {
+            let code = result.as_ref().err().and_then(|errors| exit_code(errors));
+            if !code.is_some_and(|code| RETRIED_EXIT_CODES.contains(&code)) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
             result = cluster.ctl(&words, (node + attempt) % cluster.len()).await;
         }
         match result {
-            Ok(done) => eprint!("{done}"),
+            Ok(_) => eprintln!("the {what} of shard {number} has started"),
             Err(why) => eprintln!("cannot {what} shard {number}: {}", why.trim()),
         }
     }
@@ -347,6 +380,24 @@ impl Faults {
         let pause = Duration::from_millis(self.rng.random_range(ms));
         tokio::time::sleep(pause).await;
     }
+}
+
+/// Stops an edge with SIGTERM, and waits until it has closed its admin port, which is the last step of its shutdown.
+async fn stop_edge(cluster: &mut Cluster, edge: usize) {
+    cluster.signal_edge(edge, Signal::Terminate);
+    let admin = cluster.edge_admins().swap_remove(edge);
+    eventually(LEAVES_WITHIN, async || match TcpStream::connect(&admin).await {
+        Ok(_) => Err(format!("edge-{edge} is still running after SIGTERM")),
+        Err(_) => Ok(()),
+    })
+    .await;
+    // This releases the process, so that the edge can be restarted.
+    cluster.kill_edge(edge);
+}
+
+/// Returns the exit code that `banyan ctl --output json` reports in its standard error output.
+fn exit_code(errors: &str) -> Option<u64> {
+    errors.lines().find_map(|line| serde_json::from_str::<Json>(line).ok()?.get("exit_code")?.as_u64())
 }
 
 /// Blocks traffic between members according to the fault. The LAN's hosts are the nodes, followed by the edges.

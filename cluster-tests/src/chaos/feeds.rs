@@ -13,9 +13,10 @@ use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Run;
+use super::mqtt_clients::{delete_session, mqtt_edges};
 use super::report::{Tally, Violation};
 use super::round_context::{RoundContext, SERVES_WITHIN, create, is_running, until_success};
+use super::{Run, shorten};
 use crate::body;
 use crate::invariant::deliveries::{self, first_occurrences};
 use crate::invariant::instances;
@@ -35,8 +36,6 @@ const DELAY: Duration = Duration::from_millis(200);
 const VALUES_MIN: usize = 8;
 /// Timeout for the last value to reach every subscriber. It exceeds the longest backoff of notifications.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
-/// Number of lines that a violation shows.
-const LINES_SHOWN: usize = 10;
 
 /// A container with one writer.
 #[derive(Clone, Debug)]
@@ -116,8 +115,7 @@ impl Feeds {
         let mut readers = JoinSet::new();
         for protocol in Protocol::READERS {
             let client = Client::new(protocol, routes.edges_for_client(Corruption::ReturnsStaleValue));
-            let checked = feeds.iter().filter(|feed| feed.protocol.stores_once());
-            let reads = checked.map(|feed| (feed.clone(), Vec::new())).collect();
+            let reads = feeds.iter().map(|feed| (feed.clone(), Vec::new())).collect();
             readers.spawn(
                 Reader { protocol, client, reads, tally: Tally::default() }.run(Arc::clone(&context.stop)),
             );
@@ -146,7 +144,11 @@ impl Feeds {
         for kind in Kind::ALL {
             check_deliveries(run, kind, &subscribers, subscriber, &writers, until).await;
         }
-        subscribers.end(run.cluster.mqtt(0)).await;
+        let edge = mqtt_edges(&run.cluster)[0];
+        subscribers.end(edge).await;
+        for client_id in writers.iter().filter_map(|writer| writer.client.persistent_id()) {
+            delete_session(edge, client_id).await;
+        }
     }
 }
 
@@ -174,7 +176,7 @@ async fn create_feed(context: &RoundContext<'_>, protocol: Protocol) -> (Feed, V
     (feed, history)
 }
 
-/// The writer of a feed, which never resends a value.
+/// The writer of a feed. Only the writer with MQTT QoS 2 resends values, within its persistent session.
 struct Writer {
     feed: Feed,
     client: Client,
@@ -325,13 +327,4 @@ async fn check_deliveries(
             run.report.count_checked(&format!("{checker}: delivered in order"), delivered);
         }
     }
-}
-
-/// Returns the first lines of a list of violations, followed by the number of omitted lines.
-fn shorten(violations: String) -> String {
-    let lines: Vec<&str> = violations.lines().collect();
-    if lines.len() <= LINES_SHOWN {
-        return violations;
-    }
-    format!("{}\nand {} more", lines[..LINES_SHOWN].join("\n"), lines.len() - LINES_SHOWN)
 }

@@ -146,7 +146,7 @@ impl fmt::Display for Report {
         }
         writeln!(f, "\nchecked")?;
         for (what, count) in checked {
-            writeln!(f, "  {what:<56}{count:>9}")?;
+            writeln!(f, "  {what:<60}{count:>9}")?;
         }
         writeln!(f, "\navailable through every edge within {serves_after:.1?} of a round's last fault")?;
         let [(node, node_most), (this, this_most)] = resident.map(|(last, most)| (last >> 20, most >> 20));

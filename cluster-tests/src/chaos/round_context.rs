@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 
+use super::mqtt_clients::ProtocolErrors;
 use crate::body;
 use crate::cluster::Cluster;
 use crate::device::Device;
@@ -15,6 +16,8 @@ use crate::repeat::Seed;
 /// Response timeout, shorter than the edge's own deadline. A request that hangs in a frozen node then has an unknown
 /// outcome while its client continues, which makes the history harder to linearize.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout for connecting and subscribing.
+pub(super) const OPENS_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout, after the last fault, for everything to be available through every edge.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
@@ -25,6 +28,7 @@ pub(super) struct RoundContext<'a> {
     pub(super) round: u64,
     pub(super) start: Instant,
     pub(super) stop: Arc<AtomicBool>,
+    pub(super) mqtt_errors: ProtocolErrors,
 }
 
 impl RoundContext<'_> {
@@ -82,6 +86,20 @@ pub(super) async fn until_success<T>(what: &str, mut ask: impl AsyncFnMut() -> R
             }
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Repeats a check until it passes or the time is up, and returns its last result.
+pub(super) async fn poll_until<T>(
+    until: Instant,
+    mut check: impl AsyncFnMut() -> Result<T, String>,
+) -> Result<T, String> {
+    loop {
+        let result = check().await;
+        if result.is_ok() || Instant::now() > until {
+            return result;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 

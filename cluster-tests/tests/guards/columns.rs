@@ -33,6 +33,7 @@ pub(crate) enum AccessMethod {
     OneM2mPoll,
     MqttPublish,
     MqttSubscribe,
+    MqttShare,
     WebSocketPublish,
     WebSocketSubscribe,
     Coap,
@@ -48,7 +49,7 @@ pub(crate) enum AccessMethod {
 
 const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll];
 const ETSI: &[AccessMethod] = &[Http, Readings, Events, LongPoll];
-const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, WebSocketPublish, WebSocketSubscribe];
+const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe];
 const COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
 const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
 
@@ -124,7 +125,8 @@ impl Column {
     }
 
     pub(crate) fn subscribes(self) -> bool {
-        self.is_poll() || matches!(self.way, Events | MqttSubscribe | WebSocketSubscribe | CoapObserve)
+        self.is_poll()
+            || matches!(self.way, Events | MqttSubscribe | MqttShare | WebSocketSubscribe | CoapObserve)
     }
 
     /// Returns true if a client can request the latest value of a container.

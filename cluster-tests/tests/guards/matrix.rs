@@ -14,6 +14,7 @@ use crate::columns::{AccessMethod, Column, columns};
 pub(crate) enum Guard {
     Expiry,
     Revocation,
+    RevocationInSpace,
     RevocationWhileLinkIsDown,
     RevocationWhileNodeRestarts,
     Rotation,

@@ -7,6 +7,7 @@ mod expiry;
 mod outage;
 mod revocation;
 mod rotation;
+mod space;
 
 mod failed_logins;
 mod rate;
@@ -44,6 +45,8 @@ pub(crate) async fn credentials(matrix: &Matrix) {
             .await;
     });
     matrix.row(Guard::Revocation, async |column| revocation::check(&site, edges, column).await).await;
+    let with_space = space::start_edge(&site).await;
+    matrix.row(Guard::RevocationInSpace, async |column| space::check(&site, &with_space, column).await).await;
     matrix.row(Guard::Rotation, async |column| rotation::check(&site, edges, column).await).await;
     matrix.record(Guard::FileEntryChanged, credentials_file::changed(&site, edges).await);
     matrix.record(Guard::FileEntryDeleted, credentials_file::deleted(&site, edges).await);

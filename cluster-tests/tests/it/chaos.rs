@@ -32,7 +32,14 @@ fn subscribers_miss_nothing_while_shards_change_and_edges_fail() {
     let seed = Seed::of("chaos::subscribers_miss_nothing_while_shards_change_and_edges_fail");
     chaos(
         &seed,
-        vec![Fault::MergeShards, Fault::MergeShards, Fault::SplitShard, Fault::FreezeEdge, Fault::KillEdge],
+        vec![
+            Fault::MergeShards,
+            Fault::MergeShards,
+            Fault::SplitShard,
+            Fault::FreezeEdge,
+            Fault::KillEdge,
+            Fault::StopEdge,
+        ],
     );
 }
 

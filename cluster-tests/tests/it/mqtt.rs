@@ -6,6 +6,25 @@
 //! Clients with persistent sessions also exchange messages while leaders and an edge are killed, and every acknowledged
 //! message arrives. `BANYAN_MQTT_SECONDS` sets the duration (20; 600 in the long variant), `BANYAN_MQTT_PEERS` the
 //! number of clients (50).
+//!
+//! The submodules test the parts of the broker that depend on the cluster or on settings.
+
+mod client;
+mod connect;
+mod setup;
+
+mod access;
+mod delivery;
+mod freezes;
+mod limits;
+mod listeners;
+mod sessions;
+mod spaces;
+mod sparkplug;
+mod statistics;
+mod storage;
+mod upgrade;
+mod wills;
 
 use std::collections::HashSet;
 use std::io;
@@ -293,22 +312,6 @@ fn a_resumed_session_gets_nothing_from_before_its_subscription() {
             let first = timeout(GAP_MAX, peer.receive()).await.expect("a message").expect("an edge");
             let ServerPacket::Message(content, _) = first else { panic!("{topic}: not a message") };
             assert_eq!(content, "new", "{topic}");
-        }
-    });
-}
-
-#[test]
-fn the_deepest_topic_that_an_edge_accepts_can_be_stored() {
-    alone(Duration::from_secs(120), || async {
-        let cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
-        let mut stream = TcpStream::connect(cluster.mqtt(0)).await.expect("an edge");
-        let connect = packet(0x10, &[&text("MQTT"), &[5, 2, 0, 0, 0], &text("deep")]);
-        stream.write_all(&connect).await.expect("an edge");
-        assert_eq!(packet_type(&mut stream).await, 0x20);
-        for (levels, reason_code) in [(28, 0), (29, 0x90), (31, 0x90)] {
-            let topic = format!("app{}", "/x".repeat(levels));
-            stream.write_all(&packet(0x32, &[&text(&topic), &[0, 1, 0], b"1"])).await.expect("an edge");
-            assert_eq!(read_packet(&mut stream).await.1[..3], [0, 1, reason_code], "{levels} levels");
         }
     });
 }

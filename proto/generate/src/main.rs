@@ -30,6 +30,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Box the rare, large variants so that they do not enlarge every response.
     let mut builder =
         tonic_prost_build::configure().out_dir(&generated).bytes(".").boxed("banyan.v1.Answer.what.keys").boxed("banyan.v1.Answer.what.device");
+    builder = builder.boxed("banyan.v1.BrokerOperation.kind.connect").boxed("banyan.v1.BrokerResult.connected");
+    builder = builder.boxed("banyan.v1.BrokerOperation.kind.publish").boxed("banyan.v1.MqttSave.progress");
+    builder = builder.boxed("banyan.v1.MqttDisconnect.progress");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);
     }

@@ -373,6 +373,8 @@ impl TryFrom<v1::command::Operation> for Operation {
             }
             // This does not change the tree; `entry_from_bytes` reads it.
             Wire::Part(_) => return Err(ConversionError::unknown("operation", "part")),
+            // `broker_entry_from_bytes` reads it.
+            Wire::Broker(_) => return Err(ConversionError::unknown("operation", "broker")),
             Wire::CollectionChanged(v1::CollectionChanged { collection, shard, sequence, at_ms }) => {
                 Operation::CollectionChanged {
                     collection: names::root_collection(&collection)?,

@@ -11,7 +11,7 @@ use super::{number, outbox, primitive};
 use crate::v1;
 use banyan_model::{
     Body, Command, Content, Operation, Path, Representation, RequestId, RequestPrimitive, ResponsePrimitive,
-    Timestamp, Value,
+    Timestamp, Value, envelope,
     filter::FilterCriteria,
     primitive::{Conditions, Listing},
     readings::{MeasuredSpan, NewReadings, ReadingsRequest},
@@ -361,7 +361,12 @@ impl Encoder {
     }
 
     fn instance(&mut self, instance: &Instance) {
-        self.fields(v1::Instance::EXTRAS, &instance.extras);
+        self.fields(v1::Instance::EXTRAS, envelope::attributes(instance));
+        self.optional(v1::Instance::READINGS_TYPE, envelope::readings_type(instance));
+        if let Some(bytes) = envelope::of(instance) {
+            self.text(v1::Instance::ENVELOPE, bytes);
+        }
+        self.nonzero(v1::Instance::ORDER, envelope::exact_order(instance).unwrap_or(0));
         self.nonzero(v1::Instance::IS_RETAINED, instance.is_retained.into());
         if let Some(behind) = instance.behind {
             self.number(v1::Instance::BEHIND_MS, zigzag(behind.0));

@@ -5,6 +5,7 @@ use crate::v1;
 use banyan_model::{
     ResourceType, Timestamp,
     deferred::RequestTotals,
+    envelope::{self, Annotations},
     late_group::LateGroups,
     path::Slot,
     record::{ChannelState, Instance, InstancesState, NameClaim, QueuedMessage, Record, Resource},
@@ -163,7 +164,10 @@ impl From<&Instance> for v1::Instance {
             span: instance.span.map(Into::into),
             behind_ms: instance.behind.map(|at| at.0),
             is_retained: instance.is_retained,
-            extras: instance.extras.iter().cloned().map(value::field).collect(),
+            order: envelope::exact_order(instance).unwrap_or(0),
+            envelope: envelope::of(instance).cloned(),
+            readings_type: envelope::readings_type(instance).map(str::to_owned),
+            extras: envelope::attributes(instance).iter().cloned().map(value::field).collect(),
         }
     }
 }
@@ -178,6 +182,9 @@ impl TryFrom<v1::Instance> for Instance {
                 required("extra", field.value)?.try_into()?,
             ))
         };
+        let mut extras = instance.extras.into_iter().map(extra).collect::<Result<_, ConversionError>>()?;
+        let order = (instance.order > 0).then_some(instance.order);
+        Annotations::new(instance.envelope, instance.readings_type).append(order, &mut extras);
         Ok(Instance {
             id: instance.id,
             sequence: instance.sequence,
@@ -191,7 +198,7 @@ impl TryFrom<v1::Instance> for Instance {
             span: instance.span.map(TryInto::try_into).transpose()?,
             behind: instance.behind_ms.map(Timestamp),
             is_retained: instance.is_retained,
-            extras: instance.extras.into_iter().map(extra).collect::<Result<_, ConversionError>>()?,
+            extras,
         })
     }
 }

@@ -1312,9 +1312,19 @@ pub struct Instance {
     /// For a late instance: the time of the newest on-time reading when the instance arrived.
     #[prost(sint64, optional, tag = "11")]
     pub behind_ms: ::core::option::Option<i64>,
-    /// New MQTT subscribers receive this instance for as long as it is the newest.
+    /// New MQTT subscribers receive this instance, until another retained instance replaces it.
     #[prost(bool, tag = "12")]
     pub is_retained: bool,
+    /// The next three fields require the feature `mqtt-broker`. The position among all instances of the shard; 0 if the
+    /// shard did not record orders yet.
+    #[prost(uint64, tag = "13")]
+    pub order: u64,
+    /// An encoded MqttEnvelope, if the instance was published over MQTT.
+    #[prost(bytes = "bytes", optional, tag = "14")]
+    pub envelope: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The media type as which the readings are decoded, if it is not that of the content. Empty: there are no readings.
+    #[prost(string, optional, tag = "15")]
+    pub readings_type: ::core::option::Option<::prost::alloc::string::String>,
     /// oneM2M-only attributes. Requires the feature `onem2m`.
     #[prost(message, repeated, tag = "500")]
     pub extras: ::prost::alloc::vec::Vec<Field>,
@@ -2433,6 +2443,474 @@ impl KmrState {
         }
     }
 }
+/// Operations on one subtree. They are applied in order, in one log entry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerBatch {
+    #[prost(message, optional, tag = "1")]
+    pub subtree: ::core::option::Option<Path>,
+    #[prost(message, repeated, tag = "2")]
+    pub operations: ::prost::alloc::vec::Vec<BrokerOperation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerOperation {
+    #[prost(oneof = "broker_operation::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<broker_operation::Kind>,
+}
+/// Nested message and enum types in `BrokerOperation`.
+pub mod broker_operation {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Publish(::prost::alloc::boxed::Box<super::MqttPublish>),
+        #[prost(message, tag = "2")]
+        Release(super::MqttRelease),
+        #[prost(message, tag = "3")]
+        Connect(::prost::alloc::boxed::Box<super::MqttConnect>),
+        #[prost(message, tag = "4")]
+        Save(super::MqttSave),
+        #[prost(message, tag = "5")]
+        Disconnect(super::MqttDisconnect),
+        #[prost(message, tag = "6")]
+        Timer(super::MqttTimer),
+        #[prost(message, tag = "7")]
+        GroupProgress(super::MqttGroupProgress),
+        /// Replaces an operation that the leader has already decided, so that the recorded response is complete.
+        #[prost(message, tag = "8")]
+        Decided(super::BrokerResult),
+    }
+}
+/// One result for each operation.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerResults {
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<BrokerResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerResult {
+    #[prost(enumeration = "BrokerStatus", tag = "1")]
+    pub status: i32,
+    /// For BROKER_STATUS_REJECTED.
+    #[prost(uint32, tag = "2")]
+    pub status_code: u32,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// For `connect`.
+    #[prost(message, optional, boxed, tag = "4")]
+    pub connected: ::core::option::Option<::prost::alloc::boxed::Box<MqttConnected>>,
+    /// For `save`: the number of the group of each subscription, or 0 if it is not shared.
+    #[prost(uint64, repeated, tag = "5")]
+    pub group_numbers: ::prost::alloc::vec::Vec<u64>,
+    /// For `group_progress`. Absent if the group no longer exists.
+    #[prost(message, optional, tag = "6")]
+    pub position: ::core::option::Option<TopicPosition>,
+}
+/// Stores a message as an instance.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttPublish {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub entity: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub payload: ::prost::bytes::Bytes,
+    #[prost(string, tag = "4")]
+    pub content_type: ::prost::alloc::string::String,
+    /// As in Instance.
+    #[prost(string, optional, tag = "5")]
+    pub readings_type: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "6")]
+    pub span: ::core::option::Option<MeasuredSpan>,
+    #[prost(bool, tag = "7")]
+    pub is_retained: bool,
+    /// An encoded MqttEnvelope.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub envelope: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "9")]
+    pub writer: ::core::option::Option<MqttWriter>,
+    /// If not 0, the message is stored only once until this packet ID is released.
+    #[prost(uint32, tag = "10")]
+    pub packet_id: u32,
+    /// If set, the leader first creates the missing containers. It is not logged.
+    #[prost(message, optional, tag = "11")]
+    pub creation: ::core::option::Option<MqttCreation>,
+}
+/// Limits of new containers; 0 selects the SCL's default.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttCreation {
+    #[prost(uint64, tag = "1")]
+    pub instances_max: u64,
+    #[prost(uint64, tag = "2")]
+    pub age_seconds_max: u64,
+    /// For the containers above the one that receives the message.
+    #[prost(uint64, tag = "3")]
+    pub parent_age_seconds_max: u64,
+    #[prost(bool, tag = "4")]
+    pub with_application: bool,
+    /// True on a gateway, whose applications register over dIa.
+    #[prost(bool, tag = "5")]
+    pub is_dia: bool,
+    /// If not 0, replaces the SCL's default lifetime.
+    #[prost(uint64, tag = "6")]
+    pub lifetime_seconds: u64,
+}
+/// The connection that writes. A subtree rejects writes with a lower number than the client's fence.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttWriter {
+    /// A digest of the path of the client's session.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub client: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub connection: u64,
+    /// If higher than the client's fence, the fence is raised to this number.
+    #[prost(uint64, tag = "3")]
+    pub fence: u64,
+    /// Packet IDs of a session with another number are forgotten.
+    #[prost(uint64, tag = "4")]
+    pub session: u64,
+}
+/// PUBREL: the packet ID may be used for a new message.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttRelease {
+    #[prost(message, optional, tag = "1")]
+    pub writer: ::core::option::Option<MqttWriter>,
+    #[prost(uint32, tag = "2")]
+    pub packet_id: u32,
+}
+/// What MQTT knows about a message besides its payload.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttEnvelope {
+    #[prost(uint32, tag = "1")]
+    pub qos: u32,
+    #[prost(uint32, optional, tag = "2")]
+    pub expiry_seconds: ::core::option::Option<u32>,
+    /// The forwarded MQTT 5 properties, as encoded in a PUBLISH.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub properties: ::prost::bytes::Bytes,
+    /// Identifies the publishing client for No Local; 0 if it has no such subscription.
+    #[prost(fixed64, tag = "4")]
+    pub sender: u64,
+    /// Set if the topic cannot be derived from the address.
+    #[prost(string, optional, tag = "5")]
+    pub full_topic: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Identifies a connection. `edge` is a random number of the edge's process.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttConnectionId {
+    #[prost(fixed64, tag = "1")]
+    pub edge: u64,
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+}
+/// Starts a connection.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttConnect {
+    /// The container of the session. It exists only for a persistent session.
+    #[prost(message, optional, tag = "1")]
+    pub session: ::core::option::Option<Path>,
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<MqttConnectionId>,
+    #[prost(bool, tag = "3")]
+    pub is_clean: bool,
+    #[prost(uint64, tag = "4")]
+    pub expiry_seconds: u64,
+    #[prost(message, optional, tag = "5")]
+    pub will: ::core::option::Option<MqttWill>,
+    /// Ends the previous connection instead of waiting for its edge to end it.
+    #[prost(bool, tag = "6")]
+    pub is_forced: bool,
+    /// For creating the container. They are not logged.
+    #[prost(string, tag = "7")]
+    pub entity: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "8")]
+    pub creation: ::core::option::Option<MqttCreation>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttWill {
+    #[prost(message, optional, tag = "1")]
+    pub publish: ::core::option::Option<MqttPublish>,
+    #[prost(uint64, tag = "2")]
+    pub delay_seconds: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MqttConnected {
+    #[prost(uint64, tag = "1")]
+    pub connection: u64,
+    /// True if an earlier connection may still write, so that this one must raise the fences.
+    #[prost(bool, tag = "2")]
+    pub must_fence: bool,
+    /// The number of the connection that started the session.
+    #[prost(uint64, tag = "3")]
+    pub session: u64,
+    #[prost(bool, tag = "4")]
+    pub is_session_present: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub subscriptions: ::prost::alloc::vec::Vec<MqttSubscription>,
+    #[prost(message, optional, tag = "6")]
+    pub progress: ::core::option::Option<MqttProgress>,
+    /// If not 0, the sequence number of a session document of release 0.3.0, which replaces the subscriptions.
+    #[prost(uint64, tag = "7")]
+    pub document: u64,
+}
+/// Changes the session of a connection.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MqttSave {
+    #[prost(message, optional, tag = "1")]
+    pub session: ::core::option::Option<Path>,
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<MqttConnectionId>,
+    #[prost(message, repeated, tag = "3")]
+    pub subscribe: ::prost::alloc::vec::Vec<MqttSubscription>,
+    #[prost(string, repeated, tag = "4")]
+    pub unsubscribe: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, boxed, tag = "5")]
+    pub progress: ::core::option::Option<::prost::alloc::boxed::Box<MqttProgress>>,
+    /// If not 0, the document that this operation imports.
+    #[prost(uint64, tag = "6")]
+    pub document: u64,
+    /// The client has sent DISCONNECT, but its last messages are not stored yet.
+    #[prost(bool, tag = "7")]
+    pub discards_will: bool,
+}
+/// Ends a connection.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MqttDisconnect {
+    #[prost(message, optional, tag = "1")]
+    pub session: ::core::option::Option<Path>,
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<MqttConnectionId>,
+    #[prost(bool, tag = "3")]
+    pub publishes_will: bool,
+    #[prost(uint64, optional, tag = "4")]
+    pub expiry_seconds: ::core::option::Option<u64>,
+    #[prost(message, optional, boxed, tag = "5")]
+    pub progress: ::core::option::Option<::prost::alloc::boxed::Box<MqttProgress>>,
+    /// True if the connection may still have writes under way.
+    #[prost(bool, tag = "6")]
+    pub is_abrupt: bool,
+}
+/// A stored timer, and the operation that handles it once it is due.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttTimer {
+    #[prost(sint64, tag = "1")]
+    pub at_ms: i64,
+    /// The key of the record that the timer belongs to.
+    #[prost(message, optional, tag = "2")]
+    pub path: ::core::option::Option<Path>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub suffix: ::prost::bytes::Bytes,
+    /// In the operation: the number of the connection whose will was published.
+    #[prost(uint64, tag = "4")]
+    pub published_will: u64,
+}
+/// Identifies the group of a shared subscription.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttGroupId {
+    /// The container of the members' sessions.
+    #[prost(message, optional, tag = "1")]
+    pub sessions: ::core::option::Option<Path>,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Distinguishes groups that had the same name at different times.
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+}
+/// Advances the position of a group, and returns it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttGroupProgress {
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<MqttGroupId>,
+    #[prost(message, optional, tag = "2")]
+    pub position: ::core::option::Option<TopicPosition>,
+}
+/// An order for every slot: `orders\[i\]` applies to the slots above `last_slots\[i - 1\]` and up to `last_slots\[i\]`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPosition {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub last_slots: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub orders: ::prost::alloc::vec::Vec<u64>,
+}
+/// The stored state of a client. A time of 0 is in the past.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttClientRecord {
+    /// Absent while the client is offline.
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<MqttConnectionId>,
+    #[prost(uint64, tag = "2")]
+    pub connection: u64,
+    /// 0 if there is no session.
+    #[prost(uint64, tag = "3")]
+    pub session: u64,
+    #[prost(uint64, tag = "4")]
+    pub expiry_seconds: u64,
+    /// While the client is offline.
+    #[prost(sint64, tag = "5")]
+    pub expires_at_ms: i64,
+    #[prost(message, optional, tag = "6")]
+    pub will: ::core::option::Option<MqttWill>,
+    #[prost(sint64, tag = "7")]
+    pub will_due_ms: i64,
+    /// Until this time, an ended connection may still write.
+    #[prost(sint64, tag = "8")]
+    pub fence_until_ms: i64,
+    /// The last session document of release 0.3.0 that was imported.
+    #[prost(uint64, tag = "9")]
+    pub document: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttSubscription {
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub qos: u32,
+    #[prost(bool, tag = "3")]
+    pub no_local: bool,
+    #[prost(bool, tag = "4")]
+    pub retain_as_published: bool,
+    #[prost(uint32, tag = "5")]
+    pub identifier: u32,
+    /// Only messages after this position belong to the subscription.
+    #[prost(message, optional, tag = "6")]
+    pub since: ::core::option::Option<TopicPosition>,
+    /// For a shared subscription, the name and the number of its group.
+    #[prost(string, tag = "7")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "8")]
+    pub group_number: u64,
+}
+/// What a persistent session has received.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MqttProgress {
+    /// All messages up to this position are acknowledged or in `in_flight`.
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<TopicPosition>,
+    #[prost(message, repeated, tag = "2")]
+    pub in_flight: ::prost::alloc::vec::Vec<MqttInFlight>,
+    #[prost(message, repeated, tag = "3")]
+    pub retained: ::prost::alloc::vec::Vec<MqttRetainedDue>,
+    /// The subtrees that may hold unreleased packet IDs of the client.
+    #[prost(message, repeated, tag = "4")]
+    pub release_subtrees: ::prost::alloc::vec::Vec<Path>,
+    /// The last acknowledged message of containers whose instances have no exact order.
+    #[prost(message, repeated, tag = "5")]
+    pub seen: ::prost::alloc::vec::Vec<InstanceRef>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttInFlight {
+    #[prost(uint32, tag = "1")]
+    pub packet_id: u32,
+    #[prost(uint32, tag = "2")]
+    pub qos: u32,
+    #[prost(message, optional, tag = "3")]
+    pub instance: ::core::option::Option<InstanceRef>,
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub entity: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub is_retained: bool,
+    #[prost(uint32, repeated, tag = "7")]
+    pub subscription_ids: ::prost::alloc::vec::Vec<u32>,
+    /// True once the client has sent PUBREC.
+    #[prost(bool, tag = "8")]
+    pub is_received: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InstanceRef {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(uint64, tag = "3")]
+    pub order: u64,
+}
+/// Retained messages that a subscription has not received yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttRetainedDue {
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub slots: ::core::option::Option<SlotRange>,
+    #[prost(uint64, tag = "3")]
+    pub after: u64,
+    #[prost(uint64, tag = "4")]
+    pub until: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SlotRange {
+    #[prost(fixed64, tag = "1")]
+    pub first: u64,
+    #[prost(fixed64, tag = "2")]
+    pub last: u64,
+}
+/// What a subtree knows about a client that writes to it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttWriterRecord {
+    #[prost(uint64, tag = "1")]
+    pub fence: u64,
+    #[prost(sint64, tag = "2")]
+    pub fence_until_ms: i64,
+    #[prost(uint64, tag = "3")]
+    pub session: u64,
+    #[prost(uint32, repeated, tag = "4")]
+    pub packet_ids: ::prost::alloc::vec::Vec<u32>,
+    /// The time of the record's timer.
+    #[prost(sint64, tag = "5")]
+    pub expires_at_ms: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttGroupRecord {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, optional, tag = "2")]
+    pub position: ::core::option::Option<TopicPosition>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BrokerStatus {
+    Done = 0,
+    Rejected = 1,
+    /// The QoS 2 message was stored before.
+    Duplicate = 2,
+    /// The connection has been replaced or ended.
+    Fenced = 3,
+    /// The client's previous connection has not ended, or its will is not published yet. Try again shortly.
+    Wait = 4,
+    /// The container cannot be created, because its application does not exist.
+    NoApplication = 5,
+    /// The feature is not in use yet, so sessions cannot be stored in this form.
+    UpgradePending = 6,
+}
+impl BrokerStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Done => "BROKER_STATUS_DONE",
+            Self::Rejected => "BROKER_STATUS_REJECTED",
+            Self::Duplicate => "BROKER_STATUS_DUPLICATE",
+            Self::Fenced => "BROKER_STATUS_FENCED",
+            Self::Wait => "BROKER_STATUS_WAIT",
+            Self::NoApplication => "BROKER_STATUS_NO_APPLICATION",
+            Self::UpgradePending => "BROKER_STATUS_UPGRADE_PENDING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BROKER_STATUS_DONE" => Some(Self::Done),
+            "BROKER_STATUS_REJECTED" => Some(Self::Rejected),
+            "BROKER_STATUS_DUPLICATE" => Some(Self::Duplicate),
+            "BROKER_STATUS_FENCED" => Some(Self::Fenced),
+            "BROKER_STATUS_WAIT" => Some(Self::Wait),
+            "BROKER_STATUS_NO_APPLICATION" => Some(Self::NoApplication),
+            "BROKER_STATUS_UPGRADE_PENDING" => Some(Self::UpgradePending),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestId {
     #[prost(fixed64, tag = "1")]
@@ -2469,7 +2947,7 @@ pub struct Command {
     pub trace: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800"
     )]
     pub operation: ::core::option::Option<command::Operation>,
 }
@@ -2537,6 +3015,9 @@ pub mod command {
         NamingMembers(::prost::alloc::boxed::Box<super::Command>),
         #[prost(message, tag = "504")]
         MembersChanged(super::MembersChanged),
+        /// Requires the feature `mqtt-broker`. No other field of the command is set.
+        #[prost(message, tag = "800")]
+        Broker(super::BrokerEntry),
     }
 }
 /// One step of a split, which moves the slots from `at` upward to a new group. The shard's state determines which step
@@ -2929,6 +3410,15 @@ pub struct MemberChange {
     #[prost(message, optional, tag = "3")]
     pub member: ::core::option::Option<Representation>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerEntry {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<RequestId>,
+    #[prost(sint64, tag = "2")]
+    pub at_ms: i64,
+    #[prost(message, optional, tag = "3")]
+    pub batch: ::core::option::Option<BrokerBatch>,
+}
 /// A batch of the requests from one tick.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitFrame {
@@ -2977,7 +3467,7 @@ pub mod submission {
 pub struct Internal {
     #[prost(
         oneof = "internal::Kind",
-        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600"
+        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800"
     )]
     pub kind: ::core::option::Option<internal::Kind>,
 }
@@ -3044,6 +3534,9 @@ pub mod internal {
         /// Edges may send it if they may send the nested query. Response: `shard_answers`.
         #[prost(message, tag = "600")]
         NodeQuestion(::prost::alloc::boxed::Box<super::NodeQuestion>),
+        /// An encoded BrokerBatch. Edges may send it. Response: `response`, with encoded BrokerResults as its raw body.
+        #[prost(bytes, tag = "800")]
+        Broker(::prost::bytes::Bytes),
     }
 }
 /// One query for several shards that a node leads, without waking them: `list_members`, `discover`, `route`, `linked` or
@@ -6122,6 +6615,594 @@ pub mod connected_edges_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "banyan.v1.ConnectedEdges";
     impl<T> tonic::server::NamedService for ConnectedEdgesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FeedRequests {
+    #[prost(fixed64, tag = "1")]
+    pub edge: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub requests: ::prost::alloc::vec::Vec<FeedRequest>,
+}
+/// An attachment connects the edge to one shard that the node leads. The edge chooses its number.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FeedRequest {
+    #[prost(uint64, tag = "1")]
+    pub attachment: u64,
+    #[prost(oneof = "feed_request::Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    pub kind: ::core::option::Option<feed_request::Kind>,
+}
+/// Nested message and enum types in `FeedRequest`.
+pub mod feed_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "2")]
+        Attach(super::FeedAttach),
+        #[prost(bool, tag = "3")]
+        Detach(bool),
+        #[prost(message, tag = "4")]
+        Add(super::FeedFilter),
+        #[prost(uint64, tag = "5")]
+        Remove(u64),
+        /// Requests `synced`.
+        #[prost(uint64, tag = "6")]
+        Sync(u64),
+        #[prost(message, tag = "7")]
+        Join(super::FeedJoin),
+        #[prost(uint64, tag = "8")]
+        Leave(u64),
+        #[prost(message, tag = "9")]
+        Ack(super::FeedAck),
+    }
+}
+/// The shard must own exactly these slots.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedAttach {
+    #[prost(uint64, tag = "1")]
+    pub shard: u64,
+    #[prost(message, optional, tag = "2")]
+    pub slots: ::core::option::Option<SlotRange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FeedFilter {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub selectors: ::prost::alloc::vec::Vec<TopicSelector>,
+}
+/// Selects the containers that match a pattern and that an entity may read. `after` applies only to reads.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicSelector {
+    #[prost(string, tag = "1")]
+    pub pattern: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub entity: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub after: ::core::option::Option<TopicPosition>,
+}
+/// Adds a member to a shared subscription. It may have `credit` unacknowledged messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FeedJoin {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(message, optional, tag = "2")]
+    pub group: ::core::option::Option<MqttGroupId>,
+    #[prost(message, repeated, tag = "3")]
+    pub selectors: ::prost::alloc::vec::Vec<TopicSelector>,
+    #[prost(uint32, tag = "4")]
+    pub credit: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedAck {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(uint64, tag = "2")]
+    pub ticket: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FeedEvents {
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<FeedEvent>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedEvent {
+    #[prost(uint64, tag = "1")]
+    pub attachment: u64,
+    #[prost(oneof = "feed_event::Kind", tags = "2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<feed_event::Kind>,
+}
+/// Nested message and enum types in `FeedEvent`.
+pub mod feed_event {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "2")]
+        Message(super::FeedMessage),
+        #[prost(message, tag = "3")]
+        Shared(super::FeedShared),
+        /// All messages up to this order have been sent.
+        #[prost(uint64, tag = "4")]
+        Progress(u64),
+        #[prost(message, tag = "5")]
+        Synced(super::FeedSynced),
+        /// The attachment has ended.
+        #[prost(message, tag = "6")]
+        Detached(super::NotLeader),
+        #[prost(message, tag = "7")]
+        Close(super::FeedClose),
+        #[prost(message, tag = "8")]
+        Connections(super::FeedConnections),
+    }
+}
+/// For the filters in `missed`, the permission could not be checked in time: read the message instead.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedMessage {
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<TopicMessage>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub filters: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub missed: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedShared {
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<TopicMessage>,
+    #[prost(uint64, tag = "2")]
+    pub member: u64,
+    #[prost(uint64, tag = "3")]
+    pub ticket: u64,
+}
+/// The earlier requests apply to all messages after `order`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedSynced {
+    #[prost(uint64, tag = "1")]
+    pub sync: u64,
+    #[prost(uint64, tag = "2")]
+    pub order: u64,
+}
+/// The edge must close a connection, whose session is in `slot`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedClose {
+    #[prost(fixed64, tag = "1")]
+    pub slot: u64,
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+    #[prost(bool, tag = "3")]
+    pub is_takeover: bool,
+}
+/// Sent after `attach`. The edge's other connections in this shard with a number up to `order` have been ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedConnections {
+    #[prost(uint64, repeated, tag = "1")]
+    pub serials: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "2")]
+    pub order: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicMessage {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(uint64, tag = "3")]
+    pub order: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub payload: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "5")]
+    pub is_retained: bool,
+    /// An encoded MqttEnvelope. An instance that another protocol has stored has a content type instead.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub envelope: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(string, optional, tag = "7")]
+    pub content_type: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time since the message was stored.
+    #[prost(uint64, tag = "8")]
+    pub age_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicRead {
+    #[prost(uint64, tag = "1")]
+    pub shard: u64,
+    #[prost(message, optional, tag = "2")]
+    pub slots: ::core::option::Option<SlotRange>,
+    #[prost(message, repeated, tag = "3")]
+    pub selectors: ::prost::alloc::vec::Vec<TopicSelector>,
+    #[prost(uint64, tag = "4")]
+    pub until: u64,
+    /// Reads only retained messages.
+    #[prost(bool, tag = "5")]
+    pub is_retained: bool,
+    /// If there are any, reads only these instances. `selectors` has one entry with the entity of each.
+    #[prost(message, repeated, tag = "6")]
+    pub instances: ::prost::alloc::vec::Vec<InstanceRef>,
+}
+/// Messages with the same order are in one page.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicPage {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<TopicMessage>,
+    #[prost(bool, tag = "2")]
+    pub is_last: bool,
+}
+/// Generated client implementations.
+pub mod broker_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct BrokerClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BrokerClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BrokerClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BrokerClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BrokerClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// The one feed between an edge and a node. Each side sends a frame at least every second.
+        pub async fn feed(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::FeedRequests>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::FeedEvents>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/banyan.v1.Broker/Feed");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("banyan.v1.Broker", "Feed"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Streams stored messages of one shard, by ascending order. Fails with UNAVAILABLE if the node does not lead it.
+        pub async fn read(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TopicRead>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::TopicPage>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/banyan.v1.Broker/Read");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("banyan.v1.Broker", "Read"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod broker_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BrokerServer.
+    #[async_trait]
+    pub trait Broker: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Feed method.
+        type FeedStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::FeedEvents, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The one feed between an edge and a node. Each side sends a frame at least every second.
+        async fn feed(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::FeedRequests>>,
+        ) -> std::result::Result<tonic::Response<Self::FeedStream>, tonic::Status>;
+        /// Server streaming response type for the Read method.
+        type ReadStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::TopicPage, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams stored messages of one shard, by ascending order. Fails with UNAVAILABLE if the node does not lead it.
+        async fn read(
+            &self,
+            request: tonic::Request<super::TopicRead>,
+        ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct BrokerServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BrokerServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BrokerServer<T>
+    where
+        T: Broker,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/banyan.v1.Broker/Feed" => {
+                    #[allow(non_camel_case_types)]
+                    struct FeedSvc<T: Broker>(pub Arc<T>);
+                    impl<T: Broker> tonic::server::StreamingService<super::FeedRequests>
+                    for FeedSvc<T> {
+                        type Response = super::FeedEvents;
+                        type ResponseStream = T::FeedStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::FeedRequests>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Broker>::feed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FeedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Broker/Read" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSvc<T: Broker>(pub Arc<T>);
+                    impl<
+                        T: Broker,
+                    > tonic::server::ServerStreamingService<super::TopicRead>
+                    for ReadSvc<T> {
+                        type Response = super::TopicPage;
+                        type ResponseStream = T::ReadStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TopicRead>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Broker>::read(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BrokerServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "banyan.v1.Broker";
+    impl<T> tonic::server::NamedService for BrokerServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

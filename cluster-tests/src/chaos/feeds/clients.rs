@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 
 use banyan_coap::protocol::{Code, Message};
 use serde_json::{Value as Json, json};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Feed;
@@ -13,7 +12,7 @@ use super::relay::Edge;
 use crate::chaos::round_context::RESPONSE_TIMEOUT;
 use crate::coap;
 use crate::device::Device;
-use crate::mqtt::{self, Login, QoS};
+use crate::mqtt::{QoS, Session};
 use crate::oracle::{Answer, judge_status};
 
 /// A host name that the cluster accepts at any address, and so also through a relay.
@@ -52,10 +51,9 @@ impl Protocol {
         format!("{} read", self.name())
     }
 
-    /// Returns true if a write is stored at most once. An edge may store an MQTT message again, even after a later one,
-    /// so the feeds of MQTT are checked neither for duplicates nor for a stale latest value.
+    /// Returns true if a write is stored at most once. MQTT with QoS 1 allows a duplicate after a crash.
     pub(super) fn stores_once(self) -> bool {
-        !matches!(self, Protocol::MqttQos1 | Protocol::MqttQos2)
+        self != Protocol::MqttQos1
     }
 }
 
@@ -66,7 +64,7 @@ pub(super) struct Client {
     /// Number of switches so far.
     switches: usize,
     http: Option<Device>,
-    mqtt: Option<mqtt::Connection>,
+    mqtt: Option<Session>,
     coap: Option<coap::Client>,
 }
 
@@ -129,6 +127,11 @@ impl Client {
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }
 
+    /// Returns the client identifier of the persistent MQTT session, if the client has one.
+    pub(super) fn persistent_id(&self) -> Option<&str> {
+        self.mqtt.as_ref().filter(|session| session.is_persistent()).map(Session::client_id)
+    }
+
     /// Returns the body of a successful response. `response` is `None` after a timeout.
     fn judge(&mut self, response: Option<io::Result<Response>>) -> Result<Vec<u8>, Answer> {
         let reply = match response {
@@ -140,7 +143,7 @@ impl Client {
         if matches!(reply, Answer::Unknown(_)) {
             self.switches += 1;
             self.http = None;
-            self.mqtt = None;
+            drop(self.mqtt.as_mut().and_then(Session::detach));
             self.coap = None;
         }
         Err(reply)
@@ -151,15 +154,16 @@ impl Client {
     }
 
     async fn publish(&mut self, feed: &Feed, value: &str, qos: QoS) -> io::Result<Response> {
-        let mut connection = match self.mqtt.take() {
-            Some(connection) => connection,
-            None => {
-                let login = Login { client_id: &feed.application, is_persistent: false, keep_alive_s: 0 };
-                mqtt::Connection::open(TcpStream::connect(self.edge().mqtt).await?, login).await?
-            }
-        };
-        connection.publish(&feed.topic(), value, qos).await?;
-        self.mqtt = Some(connection);
+        let edge = self.edge().mqtt;
+        let session = self.mqtt.get_or_insert_with(|| match qos {
+            QoS::AtLeastOnce => Session::clean(&feed.application),
+            QoS::ExactlyOnce => Session::persistent(&feed.application),
+        });
+        if !session.is_connected() {
+            session.connect(edge).await?;
+        }
+        session.publish(&feed.topic(), value, qos, false)?;
+        session.wait_until_acknowledged().await?;
         Ok((200, Vec::new()))
     }
 

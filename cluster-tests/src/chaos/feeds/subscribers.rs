@@ -3,14 +3,10 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use banyan_coap::protocol::{Code, Kind as MessageKind, Message, option};
 use bytes::Bytes;
-use parking_lot::Mutex;
-use rand::RngExt;
-use rand::rngs::StdRng;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -18,17 +14,16 @@ use tokio::time::{sleep, timeout};
 use super::clients::{Client, HOST, Protocol, coap_request, value_at};
 use super::relay::{Corruption, Edge, Routes};
 use super::{DELAY, Feed};
-use crate::chaos::round_context::{RoundContext, is_running, until_success};
+use crate::chaos::delivery_log::{DeliveryLog, LoggedSubscription};
+use crate::chaos::mqtt_clients::delete_session;
+use crate::chaos::mqtt_subscriber::MqttSubscriber;
+use crate::chaos::round_context::{OPENS_WITHIN, RoundContext, until_success};
 use crate::invariant::deliveries::Subscription;
-use crate::mqtt::{Connection, Login, QoS};
+use crate::mqtt::{QoS, Session};
 use crate::oracle::Answer;
 use crate::sse::EventStream;
 use crate::subscriber::Subscriber;
 
-/// Timeout for connecting and subscribing. A persistent session first waits for its previous connection to close.
-const OPENS_WITHIN: Duration = Duration::from_secs(10);
-/// Time for which the client of a persistent session stays offline after it disconnects.
-const AWAY: Duration = Duration::from_millis(1_500);
 /// Interval at which a CoAP observer retries its registration until it receives a response.
 const REGISTER_AGAIN: Duration = Duration::from_secs(2);
 
@@ -48,8 +43,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// All kinds, in start order. The persistent sessions are last, so that the writers start while those clients are
-    /// offline.
+    /// All kinds, in start order. The persistent sessions are last, so that the writers often start while those clients
+    /// are offline.
     pub(super) const ALL: [Kind; 6] = [
         Kind::Events,
         Kind::CoapObserve,
@@ -70,43 +65,16 @@ impl Kind {
         }
     }
 
+    /// Returns true if no value that this protocol has written may be delivered twice.
+    fn is_exactly_once(self, writer: Protocol) -> bool {
+        matches!(
+            (self, writer),
+            (Kind::Events, _) | (Kind::MqttPersistent(QoS::ExactlyOnce), Protocol::MqttQos2)
+        )
+    }
+
     pub(super) fn checker(self) -> String {
         format!("{} subscriber", self.name())
-    }
-}
-
-/// The subscriptions of one client, oldest first. Only a clean MQTT session ever has more than one.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<LoggedSubscription>>>);
-
-struct LoggedSubscription {
-    confirmed_at: Instant,
-    is_open: bool,
-    /// Each value with the topic of its feed.
-    received: Vec<(String, String)>,
-}
-
-impl Log {
-    /// Records that the server has confirmed a subscription, unless one is open already.
-    fn open(&self) {
-        if !self.is_open() {
-            let confirmed_at = Instant::now();
-            self.0.lock().push(LoggedSubscription { confirmed_at, is_open: true, received: Vec::new() });
-        }
-    }
-
-    fn is_open(&self) -> bool {
-        self.0.lock().last().is_some_and(|last| last.is_open)
-    }
-
-    fn close(&self) {
-        if let Some(last) = self.0.lock().last_mut() {
-            last.is_open = false;
-        }
-    }
-
-    fn record(&self, topic: String, value: String) {
-        self.0.lock().last_mut().expect("values follow a confirmation").received.push((topic, value));
     }
 }
 
@@ -114,7 +82,7 @@ impl Log {
 pub(super) struct Subscribers {
     started_at: Instant,
     /// Each client's kind, and the feed that it follows (`None`: all feeds).
-    logs: Vec<(Kind, Option<Protocol>, Log)>,
+    logs: Vec<(Kind, Option<Protocol>, DeliveryLog)>,
     persistent_ids: Vec<String>,
     tasks: JoinSet<()>,
 }
@@ -139,7 +107,7 @@ impl Subscribers {
                 _ => feeds.iter().map(Some).collect(),
             };
             for feed in followed {
-                let log = Log::default();
+                let log = DeliveryLog::default();
                 let number = all.logs.len();
                 all.logs.push((kind, feed.map(|feed| feed.protocol), log.clone()));
                 let mut edges = routes.edges_for_client(Corruption::SkipsDelivery);
@@ -157,12 +125,21 @@ impl Subscribers {
                     }
                     (_, None) => {
                         let client_id = format!("r{}-{}", context.round, kind.name());
-                        all.persistent_ids.extend((kind != Kind::MqttClean).then(|| client_id.clone()));
-                        let filter = format!("+/{}", feeds[0].container);
-                        let rng = context.rng(900 + number as u64);
-                        let stop = Arc::clone(&context.stop);
-                        all.tasks
-                            .spawn(MqttSubscriber { kind, client_id, filter, log, rng, stop }.run(edges));
+                        let (session, qos) = match kind {
+                            Kind::MqttPersistent(qos) => (Session::persistent(&client_id), qos),
+                            _ => (Session::clean(&client_id), QoS::AtLeastOnce),
+                        };
+                        all.persistent_ids.extend(session.is_persistent().then_some(client_id));
+                        let subscriber = MqttSubscriber {
+                            session,
+                            filter: format!("+/{}", feeds[0].container),
+                            qos,
+                            log,
+                            errors: context.mqtt_errors.clone(),
+                            rng: context.rng(900 + number as u64),
+                            stop: Arc::clone(&context.stop),
+                        };
+                        all.tasks.spawn(subscriber.run(edges.iter().map(|edge| edge.mqtt).collect()));
                     }
                 }
             }
@@ -182,7 +159,7 @@ impl Subscribers {
 
     /// Returns the values of a feed that the subscriptions of one kind have delivered so far.
     pub(super) fn subscriptions(&self, kind: Kind, feed: &Feed, server: &Subscriber) -> Vec<Subscription> {
-        let is_wanted = |(own, protocol, _): &&(Kind, Option<Protocol>, Log)| {
+        let is_wanted = |(own, protocol, _): &&(Kind, Option<Protocol>, DeliveryLog)| {
             *own == kind && protocol.is_none_or(|protocol| protocol == feed.protocol)
         };
         let (.., log) = self.logs.iter().find(is_wanted).expect("every kind follows every feed");
@@ -193,26 +170,21 @@ impl Subscribers {
                 stale_before: self.started_at,
                 confirmed_at: logged.confirmed_at,
                 is_open: logged.is_open,
-                is_exactly_once: kind == Kind::Events,
+                is_exactly_once: kind.is_exactly_once(feed.protocol),
                 received: match kind {
                     Kind::Onem2m => notified(server, feed),
                     _ => of_feed.map(|(_, value)| value.clone()).collect(),
                 },
             }
         };
-        log.0.lock().iter().map(subscription).collect()
+        log.subscriptions().iter().map(subscription).collect()
     }
 
     /// Stops the clients, and deletes their persistent sessions through this edge.
-    pub(super) async fn end(mut self, mqtt: &str) {
+    pub(super) async fn end(mut self, edge: SocketAddr) {
         self.tasks.shutdown().await;
         for client_id in &self.persistent_ids {
-            let login = Login { client_id, is_persistent: false, keep_alive_s: 0 };
-            until_success("deleting an MQTT session", async || {
-                let connect = async { Connection::open(TcpStream::connect(mqtt).await?, login).await };
-                within(connect).await.map(drop).map_err(|error| error.to_string())
-            })
-            .await;
+            delete_session(edge, client_id).await;
         }
     }
 }
@@ -228,64 +200,7 @@ fn report_unexpected(client: &str, result: io::Result<()>) {
     }
 }
 
-struct MqttSubscriber {
-    kind: Kind,
-    client_id: String,
-    filter: String,
-    log: Log,
-    rng: StdRng,
-    stop: Arc<AtomicBool>,
-}
-
-impl MqttSubscriber {
-    async fn run(mut self, edges: Vec<Edge>) {
-        for edge in edges.iter().cycle() {
-            let result = self.connect(edge.mqtt).await;
-            let has_left = result.is_ok();
-            report_unexpected(&self.client_id, result);
-            if self.kind == Kind::MqttClean {
-                self.log.close();
-            }
-            sleep(if has_left { AWAY } else { DELAY }).await;
-        }
-    }
-
-    /// Receives messages until the connection breaks or the client disconnects.
-    async fn connect(&mut self, edge: SocketAddr) -> io::Result<()> {
-        let (is_persistent, qos) = match self.kind {
-            Kind::MqttPersistent(qos) => (true, qos),
-            _ => (false, QoS::AtLeastOnce),
-        };
-        let is_new = !self.log.is_open();
-        let login = Login { client_id: &self.client_id, is_persistent, keep_alive_s: 0 };
-        let mut connection = within(async {
-            let mut connection = Connection::open(TcpStream::connect(edge).await?, login).await?;
-            if !is_new && !connection.has_session {
-                eprintln!("{}: the server has lost the session", self.client_id);
-            }
-            if is_new || !connection.has_session {
-                connection.subscribe(&self.filter, qos).await?;
-            }
-            Ok(connection)
-        })
-        .await?;
-        self.log.open();
-        // A new session disconnects at its first retained message, before the server has seen any acknowledgement.
-        let stay_ms = if is_new { 0 } else { self.rng.random_range(1_000..8_000) };
-        let leaves_at = Instant::now() + Duration::from_millis(stay_ms);
-        loop {
-            let message = connection.receive().await?;
-            if is_persistent && Instant::now() >= leaves_at && is_running(&self.stop) {
-                // The message is neither recorded nor acknowledged, so the session must deliver it again.
-                return Ok(());
-            }
-            self.log.record(message.topic.clone(), message.payload.clone());
-            connection.acknowledge(&message).await?;
-        }
-    }
-}
-
-async fn follow_events(feed: Feed, edges: Vec<Edge>, log: Log) {
+async fn follow_events(feed: Feed, edges: Vec<Edge>, log: DeliveryLog) {
     let mut last_id = None;
     for edge in edges.iter().cycle() {
         let result = read_events(&feed, edge.http, &mut last_id, &log).await;
@@ -298,7 +213,7 @@ async fn read_events(
     feed: &Feed,
     edge: SocketAddr,
     last_id: &mut Option<String>,
-    log: &Log,
+    log: &DeliveryLog,
 ) -> io::Result<()> {
     let resume = last_id.as_ref().map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
     let request = format!(
@@ -349,7 +264,7 @@ fn notified(server: &Subscriber, feed: &Feed) -> Vec<String> {
     events.map(|notification| value_at(&notification.body, "/m2m:sgn/nev/rep/m2m:cin/con")).collect()
 }
 
-async fn observe(feed: Feed, edge: SocketAddr, log: Log) {
+async fn observe(feed: Feed, edge: SocketAddr, log: DeliveryLog) {
     if let Err(error) = receive_notifications(&feed, edge, &log).await {
         eprintln!("observer of {}: {error}", feed.topic());
     }
@@ -357,7 +272,7 @@ async fn observe(feed: Feed, edge: SocketAddr, log: Log) {
 
 /// Registers once and never again, because the observation must survive its edge. The socket is not connected: another
 /// edge continues from its own address.
-async fn receive_notifications(feed: &Feed, edge: SocketAddr, log: &Log) -> io::Result<()> {
+async fn receive_notifications(feed: &Feed, edge: SocketAddr, log: &DeliveryLog) -> io::Result<()> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
     let mut registration = coap_request(Code::GET, feed, "contentInstances/latest/content");
     registration.set_number(option::OBSERVE, 0);

@@ -10,12 +10,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::transport::Stream;
 use super::{Endpoint, Failure, Login, Reason, Target, Value, shortened, websocket};
+use crate::columns::AccessMethod;
 
 const DISCONNECT: u8 = 0xe0;
 const CONTENT_TYPE: u8 = 3;
 
 pub(super) struct Mqtt {
     endpoint: Endpoint,
+    client_id: String,
     stream: Box<dyn Stream>,
     /// Received bytes of incomplete WebSocket frames.
     frames: Vec<u8>,
@@ -42,6 +44,7 @@ impl Mqtt {
         let connect = connect_packet(&[5, 0xc2, 0, 0, 0], &[client_id.as_str(), user, password.as_str()]);
         let mut mqtt = Mqtt {
             endpoint,
+            client_id,
             stream,
             frames: Vec::new(),
             input: Vec::new(),
@@ -65,7 +68,12 @@ impl Mqtt {
     }
 
     pub(super) async fn subscribe(&mut self, target: &Target) -> Result<(), Failure> {
-        let subscribe = subscribe_packet(&[self.next_id(), vec![0]].concat(), &self.topic(target), 1);
+        let mut filter = self.topic(target);
+        if self.endpoint.column.way == AccessMethod::MqttShare {
+            // The client is the only member of its group, so it receives every message.
+            filter = format!("$share/{}/{filter}", self.client_id);
+        }
+        let subscribe = subscribe_packet(&[self.next_id(), vec![0]].concat(), &filter, 1);
         let response = self.exchange(subscribe, SUBACK).await?;
         check("SUBACK", response.last(), &response[2..])
     }

@@ -1,5 +1,5 @@
-//! The pools of streams, polls, watches and DTLS sessions. A client that exceeds a pool's limit gets an error, and
-//! capacity remains for other identities. Each column has its own processes, because it fills their pools.
+//! The pools of streams, polls, MQTT subscriptions and DTLS sessions. A client that exceeds a pool's limit gets an
+//! error, and capacity remains for other identities. Each column has its own processes, because it fills their pools.
 
 use std::time::Duration;
 
@@ -31,12 +31,12 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
         )?;
         exempt(!is_session && !column.subscribes(), "the client uses no pool with a configurable limit")?;
         let _permit = sites.acquire().await;
-        // The node's pool is tested with MQTT. For other columns it is larger, so that a stream reaches the edge's
-        // limit first.
-        let node_settings =
-            format!("request.observers_max = {}", if column.is_mqtt() { POOL } else { 8 * POOL });
-        let edge_settings =
-            format!("limits.streams_max = {POOL}\nlimits.polls_max = {POOL}\ncoap.sessions_max = {POOL}");
+        // The node's pool is larger, so that a stream reaches the edge's limit first.
+        let node_settings = format!("request.observers_max = {}", 8 * POOL);
+        let edge_settings = format!(
+            "limits.streams_max = {POOL}\nlimits.polls_max = {POOL}\nlimits.identity_watches_max = {POOL}\n\
+             coap.sessions_max = {POOL}"
+        );
         let site =
             Site::start(Options { listed: 2, node_settings, edge_settings, ..Options::default() }).await;
         let edge = site.edge();

@@ -28,10 +28,7 @@ pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell 
         _ if column.is_gateway() || column.way == AccessMethod::Tr069 => FIXED_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };
-    // A PUBACK cannot have the code "packet too large", so MQTT may use "quota exceeded".
-    let expected: &[Reason] =
-        if column.is_mqtt() { &[Reason::TooLarge, Reason::Busy] } else { &[Reason::TooLarge] };
-    rejects(site, server, column, [REQUEST_BYTES_MAX / 2, limit + 1], expected).await
+    rejects(site, server, column, [REQUEST_BYTES_MAX / 2, limit + 1], &[Reason::TooLarge]).await
 }
 
 /// ETSI M2M has no status code for an oversized value, so it reports a bad request.

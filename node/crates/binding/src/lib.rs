@@ -1,9 +1,10 @@
 //! Re-exports that preserve this crate's paths from releases 0.1.0 to 0.3.0 (docs/decisions/0089).
 //!
 //! The code is in `banyan-net`, `banyan-http`, `banyan-coap` and `banyan-mqtt`. Nothing in the product depends on this crate, and
-//! it gets no new names.
+//! it gets no new names. [`mqtt`] also has the released types that the MQTT server no longer uses.
 
 mod client;
+pub mod mqtt;
 mod renamed;
 
 pub use banyan_http::Handler;
@@ -75,20 +76,6 @@ pub mod mid {
         CONNECTION_LABEL, ConnectorConfig, KeyLookup, LEGACY_SUITE, Psk, PskConfig, PskConnector, PskError,
         SUITES, SUITES_1_3,
     };
-}
-
-/// An MQTT connection without I/O, and the rules for topics.
-pub mod mqtt {
-    pub use banyan_mqtt::protocol::{
-        Acceptance, Client, Closing, Connection, Delivery, End, Event, Fault, Limits, Login, LoginRefusal,
-        Message, MessageRefusal, Place, QoS, Receipt, RefusalCause, RetainedWanted, SESSION_EXPIRY_MAX,
-        Subscription, SubscriptionAnswer, TopicFilter, TopicRule, TopicRules, TopicRulesError, Will, log_in,
-    };
-
-    /// Requests that store MQTT messages.
-    pub mod value {
-        pub use banyan_mqtt::protocol::value::{instance, store};
-    }
 }
 
 /// mId sessions.

@@ -2,6 +2,7 @@
 //! process share.
 
 mod all_shards;
+mod broker;
 mod channels;
 mod devices;
 mod nodes;

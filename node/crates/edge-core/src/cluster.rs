@@ -28,7 +28,7 @@ pub use live::LiveStreams;
 pub use poll::Polls;
 pub use registration::{IvalPolicy, Registrations};
 pub(crate) use tokens::Tokens;
-pub(crate) use unreached::UnreachedSubscribers;
+pub use unreached::UnreachedSubscribers;
 
 use banyan_model::Timestamp;
 use banyan_program::clock;

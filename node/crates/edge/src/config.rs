@@ -58,7 +58,7 @@ pub use banyan_edge_core::config::{
     ConfigError, Cors, CredentialEntry, Edition, Egress, FurtherCredentials, KeyEntry, Limits, ReachSetting,
     ServerTls,
 };
-pub use banyan_mqtt::config::{Mqtt, RenamedTopic};
+pub use banyan_mqtt::config::{Mqtt, RenamedTopic, RetentionRule, TopicSpace};
 pub use banyan_onem2m::config::OneM2m;
 pub use mid::{Ival, LinkSetting, Mid, NodeOfCertificate, SclOfAddress};
 

@@ -10,6 +10,7 @@
 //! This crate is internal: only the paths that `banyan` re-exports are covered by the compatibility promise.
 
 pub mod admin;
+mod broker;
 pub mod clock;
 pub mod config;
 pub mod delivery;

@@ -10,6 +10,7 @@ pub use crate::renamed::request::*;
 
 mod aggregation;
 mod all_shards;
+mod broker;
 mod call;
 mod channel_requests;
 mod config;
@@ -205,6 +206,14 @@ impl RequestRouter {
         if self.inner.keys.set(keys).is_err() {
             tracing::warn!("key group registered twice with the request router");
         }
+    }
+
+    pub(crate) fn shards(&self) -> &Shards {
+        &self.inner.shards
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.inner.client
     }
 
     /// Returns the number of requests awaiting a response.

@@ -18,6 +18,7 @@
 //! streams stop accepting requests, respond to those already accepted, and close.
 
 mod admin;
+mod broker;
 mod directory;
 mod egress;
 mod neighbours;
@@ -36,10 +37,10 @@ pub use admin::Operator;
 pub use neighbours::Remote;
 pub use peers::keep_linked;
 
-use crate::{delivery::Edges, directory::Directory, request::RequestRouter};
+use crate::{broker::Broker, delivery::Edges, directory::Directory, request::RequestRouter};
 use banyan_client::{Client, Tls};
 use banyan_proto::v1::{
-    admin_server::AdminServer, connected_edges_server::ConnectedEdgesServer,
+    admin_server::AdminServer, broker_server::BrokerServer, connected_edges_server::ConnectedEdgesServer,
     directory_server::DirectoryServer, egress_server::EgressServer, observe_server::ObserveServer,
     raft_peer_server::RaftPeerServer, recovery_server::RecoveryServer, submit_server::SubmitServer,
 };
@@ -107,6 +108,9 @@ pub async fn serve(
     let Services { desk: router, directory, links, edges, operator, client } = services;
     let secure = tls.is_some();
     let guard = role::Guard { secure };
+    let broker = Broker::new(router.clone());
+    crate::task::spawn(broker.clone().run(stopping.clone()));
+    let broker = broker::Service { broker, guard, stopping: stopping.clone() };
     let observe = observe::Service { router: router.clone(), guard, stopping: stopping.clone() };
     let submit = submit::Service { router, guard, stopping: stopping.clone() };
     let raft_peer =
@@ -131,6 +135,7 @@ pub async fn serve(
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .add_service(SubmitServer::new(submit).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(ObserveServer::new(observe))
+        .add_service(BrokerServer::new(broker).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(RaftPeerServer::new(raft_peer).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(DirectoryServer::new(watched))
         .add_service(EgressServer::new(egress.clone()))

@@ -39,6 +39,7 @@ pub use config::{Config, ConfigError};
 pub use error::{ShardError, StartError};
 pub use handle::ShardHandle;
 pub use metrics::Metrics;
+pub(crate) use queues::feeds::{Attachment, EventQueue, Match, ShardEvent};
 pub use queues::{
     SubscriptionBacklog,
     channel::{PollResult, WaitingPoll},
@@ -47,6 +48,7 @@ pub use queues::{
     outbox::Backlog,
     signals::Due,
 };
+pub(crate) use requests::broker::{MissingContainer, creation};
 pub use requests::{
     Explanation,
     write::{Answer, Write},

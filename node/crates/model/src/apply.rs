@@ -18,6 +18,7 @@ mod execute;
 mod expire;
 mod group;
 mod instances;
+mod journal;
 mod measured;
 mod name;
 mod online;
@@ -25,21 +26,25 @@ mod patch;
 mod queue;
 mod reply;
 mod resource_change;
+mod retained;
 mod staged;
 mod store_notify;
 mod subscription;
+mod transaction;
 mod update;
 mod writer;
 
 use crate::{
-    Command, Entity, Operation, Path, Refusal, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
-    aggregation::is_aggregation, key::Key, record::Record,
+    Command, Entity, Operation, Path, Refusal, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
+    TreeView, aggregation::is_aggregation, key::Key, record::Record,
 };
 use writer::CommandContext;
 
 pub use crate::view::Change;
 pub use expire::next_due;
+pub use journal::Journal;
 pub use reply::recorded;
+pub use transaction::{NewMessage, Transaction};
 
 /// The result of a command.
 #[derive(Clone, PartialEq, Debug)]
@@ -100,11 +105,44 @@ pub fn apply<V: TreeView>(
     at: Timestamp,
     command: &Command,
 ) -> Result<Outcome, V::Error> {
-    match reply::recall(view, command.id)? {
-        reply::ReplyLookup::First => {}
+    apply_with(view, scl, at, command, &mut Journal::default())
+}
+
+/// Like [`apply`], and records new instances in the shard's journal.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn apply_with<V: TreeView>(
+    view: &V,
+    scl: &Scl,
+    at: Timestamp,
+    command: &Command,
+    journal: &mut Journal,
+) -> Result<Outcome, V::Error> {
+    if let Some(outcome) = repeated(view, command.id)? {
+        return Ok(outcome);
+    }
+    let mut writer = CommandContext::of_command(view, scl, at, command, journal);
+    let response = match run(&mut writer, &command.entity, &command.operation)? {
+        Ok(response) => response,
+        Err(refusal) => {
+            writer = CommandContext::of_command(view, scl, at, command, journal);
+            refusal.into()
+        }
+    };
+    writer.finish(command.id, response, journal)
+}
+
+/// Returns the outcome of a request that was already applied.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn repeated<V: TreeView>(view: &V, id: RequestId) -> Result<Option<Outcome>, V::Error> {
+    Ok(match reply::recall(view, id)? {
+        reply::ReplyLookup::First => None,
         reply::ReplyLookup::Recorded(bytes) => {
             let response = ResponsePrimitive::status(StatusCode::Ok);
-            return Ok(Outcome { replayed: Some(bytes), ..unchanged(response) });
+            Some(Outcome { replayed: Some(bytes), ..unchanged(response) })
         }
         reply::ReplyLookup::Forgotten => {
             // Only a duplicate that its client no longer waits for gets here. The status implies nothing about the
@@ -113,20 +151,9 @@ pub fn apply<V: TreeView>(
                 StatusCode::RequestTimeout,
                 "duplicate request; its response is no longer stored",
             );
-            return Ok(unchanged(refusal.into()));
+            Some(unchanged(refusal.into()))
         }
-    }
-    let mut writer = CommandContext::new(view, scl, at, command);
-    let response = match run(&mut writer, &command.entity, &command.operation)? {
-        Ok(response) => response,
-        Err(refusal) => {
-            writer = CommandContext::new(view, scl, at, command);
-            refusal.into()
-        }
-    };
-    let reply = reply::remember(&mut writer, command.id)?;
-    let (changes, effects) = writer.finish();
-    Ok(Outcome { response, replayed: None, reply, changes, effects })
+    })
 }
 
 fn run<V: TreeView>(writer: &mut CommandContext<'_, V>, entity: &Entity, operation: &Operation) -> Answer<V> {

@@ -1,15 +1,15 @@
 //! `[mqtt]`: listeners for MQTT.
 
-use crate::protocol::{Limits, TopicRule, TopicRules};
+use crate::{protocol::Limits, topics::Topics};
 use banyan_edge_core::config::{ConfigError, SharedConfig, millis};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, num::NonZeroU16};
+use std::{net::SocketAddr, num::NonZeroU16, path::PathBuf};
 
 /// Lower bound for `packet_bytes_max`, so that a long topic fits.
 const PACKET_BYTES_MIN: usize = 1 << 10;
 
-/// Listeners for MQTT 3.1.1 and 5. Clients authenticate with the same credentials as over HTTP, and `[limits]` applies
+/// Listeners for MQTT 3.1, 3.1.1 and 5. Clients authenticate with the same credentials as over HTTP, and `[limits]` applies
 /// to them too.
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
@@ -24,18 +24,25 @@ pub struct Mqtt {
     /// Expect the PROXY protocol header only on `listen_tls`, so that an Ingress or another HTTP proxy can use `listen`. Takes
     /// precedence over `proxy_protocol`. Default false.
     pub proxy_protocol_tls_only: bool,
-    /// Maximum packet size in bytes. A larger message is skipped and rejected. Default 1 MiB.
+    /// Maximum packet size in bytes. A larger packet closes the connection. Default 1 MiB.
     pub packet_bytes_max: usize,
     /// Maximum number of messages in flight per connection and direction: received but not yet stored, or sent but not
     /// yet acknowledged. Further messages wait. Default 100.
     pub in_flight_max: NonZeroU16,
     /// Maximum number of subscriptions per connection. Default 1,000.
     pub subscriptions_max: usize,
-    /// Topic filters whose messages are acknowledged and dropped instead of stored. Default: the ESPHome log and the
-    /// Zigbee2MQTT lists.
+    /// Maximum age of the messages in a container that MQTT creates, unless a rule in `keep` sets another. 0 means no
+    /// limit. Default 90.
+    pub age_days_max: u32,
+    /// Topic filters whose messages are delivered, but have no readings, and of which only the latest 10 are kept.
+    /// Default: the ESPHome log and the Zigbee2MQTT lists.
     pub ignored_topics: Vec<String>,
     /// Rules that rename topics.
     pub topics: Vec<RenamedTopic>,
+    /// Rules for how many messages of a topic are kept, and for how long. The first match applies. Default: none.
+    pub keep: Vec<RetentionRule>,
+    /// Topic spaces that several logins share. Default: none.
+    pub spaces: Vec<TopicSpace>,
 }
 
 /// A rule that renames the topics of devices that cannot be reconfigured.
@@ -46,6 +53,40 @@ pub struct RenamedTopic {
     pub from: String,
     /// The replacement topic. Each `+` is replaced by a matched level, and `#` by the remaining levels.
     pub to: String,
+}
+
+/// A rule for keeping the messages of some topics. The limits apply when a container is created.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct RetentionRule {
+    /// The topic filter to match against the topic as it was published, such as `cmnd/#`.
+    pub topics: String,
+    /// Maximum number of messages per topic. Default, or 0: the limit of the cluster's policy.
+    pub instances_max: Option<u32>,
+    /// Maximum age of a message. 0 means no limit. Default: `mqtt.age_days_max`.
+    pub age_days_max: Option<u32>,
+    /// Whether queries for readings include the messages. Default true.
+    pub readings: Option<bool>,
+}
+
+/// Topics that several logins share, and that are stored in one application.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct TopicSpace {
+    /// The name of the application that stores the topics. It is always a member.
+    pub root: String,
+    /// The names of the applications whose clients use the space; `*` matches any characters. An application belongs to the
+    /// first space that lists it. Default: only the root.
+    #[serde(default)]
+    pub members: Vec<String>,
+    /// File in the syntax of Mosquitto's `acl_file`, which is read at startup. Default: members may use all topics.
+    pub acl_file: Option<PathBuf>,
+    /// The text of an ACL, instead of `acl_file`. Default: none.
+    pub acl: Option<String>,
+    /// Number of applications, `<root>-0` and up, over which the topics are spread. Default: none.
+    pub partitions: Option<u16>,
+    /// The topic level, counted from 1, whose hash selects the partition. Required with `partitions`. Default: none.
+    pub partition_level: Option<u16>,
 }
 
 impl Default for Mqtt {
@@ -68,8 +109,11 @@ impl Default for Mqtt {
             packet_bytes_max: 1 << 20,
             in_flight_max: const { NonZeroU16::new(100).expect("more than 0") },
             subscriptions_max: 1_000,
+            age_days_max: 90,
             ignored_topics: ignored_topics.map(str::to_owned).to_vec(),
             topics: Vec::new(),
+            keep: Vec::new(),
+            spaces: Vec::new(),
         }
     }
 }
@@ -94,16 +138,15 @@ impl Mqtt {
         }
     }
 
-    pub(crate) fn rules(&self) -> Result<TopicRules, ConfigError> {
-        let renamed =
-            self.topics.iter().map(|topic| TopicRule { from: topic.from.clone(), to: topic.to.clone() });
-        TopicRules::new(&self.ignored_topics, &renamed.collect::<Vec<_>>()).map_err(ConfigError::Topics)
+    /// Returns the rules for topics, and reads the ACL files.
+    pub(crate) fn topics(&self) -> Result<Topics, ConfigError> {
+        Topics::new(self)
     }
 
     /// Checks the section, and its consistency with the shared settings.
     pub fn check(&self, config: &SharedConfig) -> Result<(), ConfigError> {
         let wrong = |setting, why| Err(ConfigError::Setting { setting, why });
-        self.rules()?;
+        self.topics()?;
         if self.listen_tls.is_some() && config.tls.is_none() {
             return wrong("mqtt.listen_tls", "requires a [tls] section");
         }

@@ -1,7 +1,7 @@
-//! MQTT 3.1.1 and 5 for an edge (docs/mqtt.md).
+//! MQTT 3.1, 3.1.1 and 5 for an edge (docs/mqtt.md).
 //!
-//! [`config`] is the section `[mqtt]`. [`protocol`] is a connection as a state machine without I/O. `server` has the listeners and
-//! sessions, and `metrics` their counters.
+//! [`config`] is the section `[mqtt]`. [`protocol`] decodes and encodes packets without I/O, and [`topics`] maps topics to
+//! containers. `server` has the listeners and sessions, and `metrics` their counters.
 //!
 //! This crate is internal: only the paths that `banyan-edge` and `banyan-binding` re-export are covered by the compatibility promise.
 
@@ -9,5 +9,6 @@ pub mod config;
 mod metrics;
 pub mod protocol;
 mod server;
+pub mod topics;
 
 pub use server::MqttListeners;

@@ -28,13 +28,20 @@ counters! {
     /// Messages by result.
     pub(crate) struct MessageCounters {
         stored = "stored",
-        /// A duplicate, such as a retained message that equals the container's newest value.
+        /// A QoS 2 message that the client has sent again.
         repeated = "repeated",
-        /// Acknowledged and dropped on purpose.
+        /// Published to `$SYS`.
         ignored = "ignored",
         refused = "refused",
         /// Not stored before the timeout that follows the client's disconnect.
         lost = "lost",
+    }
+}
+
+impl MessageCounters {
+    pub(crate) fn total(&self) -> u64 {
+        let MessageCounters { stored, repeated, ignored, refused, lost } = self;
+        [stored, repeated, ignored, refused, lost].iter().map(|count| count.get()).sum()
     }
 }
 
@@ -71,11 +78,9 @@ impl ProtocolMetrics for MqttMetrics {
     }
 
     fn add_totals(&self, totals: &mut Totals) {
-        let MessageCounters { stored, repeated, ignored, refused, lost } = &self.messages;
-        totals.refused += refused.get();
-        totals.failed += lost.get();
-        totals.requests +=
-            [stored, repeated, ignored, refused, lost].iter().map(|count| count.get()).sum::<u64>();
+        totals.refused += self.messages.refused.get();
+        totals.failed += self.messages.lost.get();
+        totals.requests += self.messages.total();
         totals.add_times(&self.times);
     }
 

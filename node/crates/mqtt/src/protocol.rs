@@ -1,80 +1,67 @@
-//! MQTT 3.1, 3.1.1 and 5: a connection as a state machine without I/O.
+//! The packets of MQTT 3.1, 3.1.1 and 5, as a server reads and writes them.
 //!
-//! [`Connection`] consumes bytes, returns the client's requests as [`Event`]s, and encodes the responses. The caller
-//! reads and writes the socket, stores messages and supplies the time.
+//! [`Wire`] turns bytes into validated [`Packet`]s and encodes the responses. It performs no I/O and has no session state:
+//! the caller reads and writes the socket, tracks packet IDs and supplies the time. [`authenticate`] identifies clients as the
+//! HTTP binding does.
 //!
-//! [`TopicRules`] map topics to containers and back, [`log_in`] authenticates clients as the HTTP binding does, and
-//! [`value::store`] converts a message to a request. `tests/it/protocol.rs` covers what real clients send and how they
-//! react to responses. For example, a rejected message never closes the connection, because the client would resend it
-//! after every reconnect.
+//! A packet that violates the standard of its version is a [`Fault`], which closes the connection. Only the reserved flags of
+//! MQTT 3.1 and the DUP flag of a QoS 0 message are ignored, as Mosquitto 2.0.11 ignores them. Section numbers in this module
+//! refer to MQTT 5 unless they name another version.
 
-mod codec;
+mod aliases;
+mod code;
 mod connect;
-mod connection;
+mod decode;
+mod encode;
 mod fault;
-mod filter;
 mod frame;
 mod identify;
 mod limits;
-mod string;
-mod topic;
-pub mod value;
-mod window;
+mod packet;
+mod properties;
+mod reader;
+pub mod string;
+mod wire;
 
-pub use connect::{Login, LoginRefusal, SESSION_EXPIRY_MAX, Will};
-pub use connection::{Closing, Connection, End, Event};
+pub use code::DisconnectReason;
+pub use connect::{Accept, Connect, LastWill, LoginRefusal, SESSION_EXPIRY_MAX, Version};
 pub use fault::Fault;
-pub use filter::TopicFilter;
-pub use identify::{Client, authenticate, log_in};
+pub use identify::{Authentication, Client, authenticate};
 pub use limits::Limits;
-pub use topic::{Place, TopicRule, TopicRules};
+pub use packet::{Outgoing, Packet, Publication};
+pub use wire::Wire;
 
 pub use banyan_edge_core::config::TopicRulesError;
 
 use banyan_model::{Refusal, StatusCode};
-use bytes::Bytes;
-use std::{
-    num::{NonZeroU16, NonZeroU32},
-    time::Duration,
-};
+use std::num::NonZeroU32;
 
 /// The quality of service (delivery guarantee) of a message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum QoS {
     /// 0
-    AtMostOnce,
+    AtMostOnce = 0,
     /// 1
-    AtLeastOnce,
-    /// 2, with four packets. A message may still be duplicated after a broken connection.
-    ExactlyOnce,
+    AtLeastOnce = 1,
+    /// 2, with four packets.
+    ExactlyOnce = 2,
 }
 
-/// A message that a client has published.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Message {
-    /// The topic as sent. If it is invalid, [`TopicRules::place`] rejects it.
-    pub topic: String,
-    /// The value.
-    pub payload: Bytes,
-    /// The media type, which MQTT 5 clients can specify.
-    pub media_type: Option<String>,
-    /// True if the client wants the message to be kept for later subscribers.
-    pub is_retained: bool,
-}
-
-/// Identifies a message in its acknowledgement.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Receipt {
-    /// `None`: the client wants no acknowledgement (QoS 0).
-    id: Option<NonZeroU16>,
-    /// True for QoS 2, with its four packets.
-    has_release: bool,
+impl QoS {
+    /// Returns the QoS with this number, or QoS 2 for a larger number.
+    pub fn from_number(number: u32) -> QoS {
+        match number {
+            0 => QoS::AtMostOnce,
+            1 => QoS::AtLeastOnce,
+            _ => QoS::ExactlyOnce,
+        }
+    }
 }
 
 /// A client's subscription to a topic filter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subscription {
-    /// The topic filter as sent. [`TopicRules::filter`] parses it.
+    /// The topic filter as sent. Its wildcards are in valid positions.
     pub filter: String,
     /// The QoS of delivered messages.
     pub qos: QoS,
@@ -99,36 +86,6 @@ pub enum RetainedWanted {
     Never,
 }
 
-/// A message for a client.
-#[derive(Clone, Debug)]
-pub struct Delivery<'a> {
-    /// The topic.
-    pub topic: &'a str,
-    /// The value.
-    pub payload: Bytes,
-    /// The media type, which only MQTT 5 carries.
-    pub media_type: Option<&'a str>,
-    /// The QoS.
-    pub qos: QoS,
-    /// The retain flag.
-    pub is_retained: bool,
-    /// True if an earlier connection of the client may have received the message.
-    pub is_again: bool,
-    /// [`Subscription::identifier`].
-    pub subscription: Option<NonZeroU32>,
-}
-
-/// The response to an accepted CONNECT.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Acceptance<'a> {
-    /// The assigned client id, if the client sent none.
-    pub client_id: Option<&'a str>,
-    /// True if all subscriptions of the previous connection were restored. The client then does not resubscribe.
-    pub is_session_present: bool,
-    /// The session expiry interval.
-    pub session_expiry: Duration,
-}
-
 /// The rejection of a message. It is always reported to the operator, and to the client only in MQTT 5.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MessageRefusal {
@@ -147,7 +104,7 @@ pub enum RefusalCause {
     Right,
     /// The message is too large, or there are too many resources.
     Quota,
-    /// Shared subscriptions are not supported.
+    /// Shared subscriptions are not available until an upgrade is finished.
     Shared,
     /// Anything else.
     Other,
@@ -183,4 +140,17 @@ pub enum SubscriptionAnswer {
     Granted(QoS),
     /// The subscription is rejected.
     Refused(RefusalCause),
+}
+
+/// The reason why the server closes a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Closing {
+    /// The server is shutting down. The client can connect to another one.
+    Stop,
+    /// The same client has another connection.
+    Replaced,
+    /// The keep-alive or packet timeout has expired.
+    Silence,
+    /// The client's credential is no longer valid, or its application was deleted.
+    Revoked,
 }

@@ -1,31 +1,30 @@
 //! The listeners for MQTT publishers and subscribers. Browsers connect to the same ports over WebSockets.
 //!
 //! A connection stays on the edge that accepted it. A message is stored in the tree before it is acknowledged, and
-//! subscribers receive it from there. `clients` tracks who is connected, `login` authenticates clients, `session`
-//! serves one connection, `writer` stores its messages, `subscriptions` supplies the messages that it receives, and
-//! `kept` stores persistent sessions.
+//! subscribers receive it from there (docs/decisions/0090).
+//!
+//! ```text
+//! PUBLISH   -> session -> batcher -> leader of the subtree
+//! subscriber <- session <- inbox <- feed <- leader            new messages
+//!                       <- reads         <- leader            retained and missed messages
+//! ```
 
+mod batcher;
 mod clients;
-mod keeper;
-mod kept;
+mod content;
+mod document;
+mod feed;
+mod inbox;
 mod link;
 mod login;
-mod own_messages;
-mod progress;
-mod registration;
+mod message;
+mod reads;
 mod session;
-mod source;
-mod subscriptions;
-mod turns;
-mod writer;
+mod system;
 
-use crate::{
-    config::Mqtt,
-    metrics::MqttMetrics,
-    protocol::{Limits, TopicRules},
-};
+use crate::{config::Mqtt, metrics::MqttMetrics, protocol::Limits, topics::Topics};
 use banyan_edge_core::{
-    cluster::Forwarder,
+    cluster::UnreachedSubscribers,
     config::millis,
     guard::Guard,
     inbound::{ClusterContext, EdgeContext, Inbound, OnceOpen, Port, StartError},
@@ -33,16 +32,20 @@ use banyan_edge_core::{
     outbound::Outbound,
 };
 use banyan_http::identity::Identity;
+use banyan_model::{Scl, primitive::ReferencePoint};
 use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied, RefusalCounters};
+use banyan_proto::v1;
+use batcher::{Batcher, Origin};
 use clients::Clients;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use feed::Feeds;
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use writer::{MessageWriter, Outcome, Sender};
-
-/// How long one message is retried under the same request id, which deduplicates it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The listeners of `[mqtt]`.
 pub struct MqttListeners {
@@ -50,7 +53,7 @@ pub struct MqttListeners {
     metrics: Arc<MqttMetrics>,
     plain: Option<Port>,
     tls: Option<Port>,
-    rules: TopicRules,
+    topics: Topics,
     service: Option<Arc<Service>>,
 }
 
@@ -69,6 +72,7 @@ struct Service {
     /// Counts rejections caused by the shared limits.
     refused: Arc<RefusalCounters>,
     stop: CancellationToken,
+    started: Instant,
     /// Parts that exist once the cluster is known.
     cluster: OnceOpen<Arc<Cluster>>,
 }
@@ -78,38 +82,21 @@ struct Cluster {
     identity: Arc<dyn Identity>,
     /// True in open mode, in which every client acts as the operator.
     is_open: bool,
-    rules: TopicRules,
-    writer: Arc<MessageWriter>,
+    scl: Scl,
+    topics: Topics,
+    /// The defaults for the resources that clients create.
+    creation: v1::MqttCreation,
+    batcher: Arc<Batcher>,
+    feeds: Arc<Feeds>,
     guard: Arc<Guard>,
-    /// For watches.
-    client: banyan_client::Client,
+    unreached: Arc<UnreachedSubscribers>,
     budget: Budget,
 }
 
-impl Service {
-    /// Counts the outcome of a message.
-    fn count(&self, sender: &Sender, topic: &str, outcome: &Outcome) {
-        let messages = &self.metrics.messages;
-        let counter = match outcome {
-            Outcome::Stored => &messages.stored,
-            Outcome::Repeated => &messages.repeated,
-            Outcome::Ignored => &messages.ignored,
-            Outcome::Refused(refusal) => {
-                self.report(sender, topic, &refusal.why);
-                &messages.refused
-            }
-            Outcome::Revoked(why) => {
-                self.report(sender, topic, why);
-                &messages.refused
-            }
-        };
-        counter.inc();
-    }
-
+impl MqttMetrics {
     /// Reports a rejection to the operator.
-    fn report(&self, sender: &Sender, topic: &str, why: &str) {
-        let Sender { client, id, peer, .. } = sender;
-        self.metrics.refusals.add(&client.entity.0, id, peer.address, topic, why);
+    fn report(&self, origin: &Origin, topic: &str, why: &str) {
+        self.refusals.add(&origin.entity, &origin.client_id, origin.address, topic, why);
     }
 }
 
@@ -121,7 +108,7 @@ impl MqttListeners {
             metrics: metrics.register(MqttMetrics::default()),
             plain: Port::bind("mqtt.listen", settings.listen)?,
             tls: Port::bind("mqtt.listen_tls", settings.listen_tls)?,
-            rules: settings.rules()?,
+            topics: settings.topics()?,
             service: None,
         })
     }
@@ -147,6 +134,7 @@ impl Inbound for MqttListeners {
             metrics: Arc::clone(&self.metrics),
             refused: Arc::clone(&metrics.refused),
             stop: stop.clone(),
+            started: Instant::now(),
             cluster: OnceOpen::default(),
         });
         let without_tls: Arc<dyn Channel> = Arc::new(Plain);
@@ -179,14 +167,21 @@ impl Inbound for MqttListeners {
 
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let Some(service) = &self.service else { return Vec::new() };
-        let forwarder = Forwarder { timeout: REQUEST_TIMEOUT, ..cluster.forwarder().clone() };
         let cluster = Cluster {
             identity: Arc::clone(&cluster.identity),
             is_open: edge.config.open,
-            rules: self.rules.clone(),
-            writer: Arc::new(MessageWriter::new(forwarder, cluster, edge, Arc::clone(&self.metrics))),
+            scl: cluster.scl().clone(),
+            topics: self.topics.clone(),
+            creation: v1::MqttCreation {
+                parent_age_seconds_max: u64::from(self.settings.age_days_max) * 24 * 60 * 60,
+                with_application: true,
+                is_dia: edge.point == ReferencePoint::Dia,
+                ..v1::MqttCreation::default()
+            },
+            batcher: Arc::new(Batcher::new(edge.client.clone(), Arc::clone(&self.metrics))),
+            feeds: Feeds::start(edge.client.clone()),
             guard: Arc::clone(&edge.guard),
-            client: edge.client.clone(),
+            unreached: Arc::clone(&cluster.forwarder().unreached),
             budget: cluster.budget(),
         };
         service.cluster.open(Arc::new(cluster));

@@ -229,6 +229,11 @@ impl Group {
         feature.is_in(&self.inner.shared.features.lock())
     }
 
+    /// Like [`Group::uses`], for a feature of release 0.4.0 or later.
+    pub fn uses_later(&self, feature: banyan_proto::release::LaterFeature) -> bool {
+        feature.is_in(&self.inner.shared.features.lock())
+    }
+
     /// Enables features permanently, through an entry in the group's log. Only for features that every member supports:
     /// a replica stops at an entry that enables an unknown feature.
     ///

@@ -104,7 +104,10 @@ impl Group {
     }
 
     /// Like [`Group::serves_reads`], but does not count as a use of the group.
-    fn check_lease(&self) -> Result<(), NotLeader> {
+    ///
+    /// # Errors
+    /// [`NotLeader`] with the leader, if it is known.
+    pub fn check_lease(&self) -> Result<(), NotLeader> {
         let Inner { raft, shared, config, .. } = &*self.inner;
         let leader = raft.as_leader().map_err(|forward| NotLeader { leader: forward.leader_id })?;
         // A follower measures the lease from when it received the leader's message, and the leader from when it sent

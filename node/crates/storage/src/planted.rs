@@ -43,6 +43,25 @@ impl Bug {
     }
 }
 
+/// A deliberate bug in the MQTT broker. [`Bug`] is exhaustive and cannot grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum BrokerBug {
+    /// A stored message loses its MQTT 5 properties.
+    DropsProperties,
+    /// A message without the retain flag hides the retained message.
+    ClearsRetained,
+    /// The saved position of a session never advances.
+    ReplaysAcknowledged,
+}
+
+/// The names of the broker's bugs in `BANYAN_PLANTED`.
+const BROKER_BUGS: [(&str, BrokerBug); 3] = [
+    ("mqtt-drops-properties", BrokerBug::DropsProperties),
+    ("mqtt-clears-retained", BrokerBug::ClearsRetained),
+    ("mqtt-replays-acknowledged", BrokerBug::ReplaysAcknowledged),
+];
+
 thread_local! {
     static CHOSEN: Cell<Option<Bug>> = const { Cell::new(None) };
     static TURNS: Cell<u64> = const { Cell::new(0) };
@@ -57,7 +76,7 @@ pub fn choose(bug: Option<Bug>) {
 /// Returns true if this bug is active.
 #[inline]
 pub fn has(bug: Bug) -> bool {
-    cfg!(debug_assertions) && CHOSEN.get().or_else(of_process) == Some(bug)
+    cfg!(debug_assertions) && CHOSEN.get().or_else(|| of_process().0) == Some(bug)
 }
 
 /// Returns true for one of every `every` calls on this thread, for bugs that must not show every time.
@@ -67,13 +86,20 @@ pub fn turn(every: u64) -> bool {
     turn.is_multiple_of(every)
 }
 
-fn of_process() -> Option<Bug> {
-    static OF_PROCESS: OnceLock<Option<Bug>> = OnceLock::new();
+/// Returns true if this bug is active in the process.
+#[inline]
+pub fn has_broker_bug(bug: BrokerBug) -> bool {
+    cfg!(debug_assertions) && of_process().1 == Some(bug)
+}
+
+fn of_process() -> (Option<Bug>, Option<BrokerBug>) {
+    static OF_PROCESS: OnceLock<(Option<Bug>, Option<BrokerBug>)> = OnceLock::new();
     *OF_PROCESS.get_or_init(|| {
-        let name = std::env::var("BANYAN_PLANTED").ok()?;
+        let Ok(name) = std::env::var("BANYAN_PLANTED") else { return (None, None) };
         let bug = Bug::ALL.into_iter().find(|bug| bug.name() == name);
-        let bug = bug.unwrap_or_else(|| panic!("BANYAN_PLANTED: unknown bug {name:?}"));
+        let broker_bug = BROKER_BUGS.into_iter().find(|(known, _)| *known == name).map(|(_, bug)| bug);
+        assert!(bug.is_some() || broker_bug.is_some(), "BANYAN_PLANTED: unknown bug {name:?}");
         tracing::warn!(bug = name, "a deliberate bug is enabled in this process");
-        Some(bug)
+        (bug, broker_bug)
     })
 }

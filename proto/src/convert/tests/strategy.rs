@@ -379,11 +379,15 @@ fn instance() -> impl Strategy<Value = Instance> {
             (search_strings, content_types, content_size, content),
             (span, behind, is_retained),
         )| Instance {
-            extras: search_strings
-                .first()
-                .map(|text| ("cnf", Value::Text(text.clone())))
-                .into_iter()
-                .collect(),
+            extras: {
+                let attribute = search_strings.first().map(|text| ("cnf", Value::Text(text.clone())));
+                let mut extras = attribute.into_iter().collect();
+                let envelope = is_retained.then(|| content.bytes.clone());
+                let order = span.map(|_| (sequence >> 1) | 1);
+                banyan_model::envelope::Annotations::new(envelope, content_types.first().cloned())
+                    .append(order, &mut extras);
+                extras
+            },
             id,
             sequence,
             creation_time,

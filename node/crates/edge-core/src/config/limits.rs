@@ -18,8 +18,8 @@ pub struct Limits {
     /// Maximum number of open live streams, counted separately from requests; excess streams get SERVICE_UNAVAILABLE.
     /// Default 8,192.
     pub streams_max: usize,
-    /// Maximum number of watches on nodes for one tenant's MQTT subscriptions at this edge. A filter that spans
-    /// applications needs one watch per shard. Default 16,384; 0 disables the limit, as does open mode.
+    /// Maximum number of MQTT subscriptions of one tenant at this edge. A filter that spans applications counts once per
+    /// shard. Default 16,384; 0 disables the limit, as does open mode.
     pub identity_watches_max: usize,
     /// Maximum size of a request body, in bytes. Default 4 MiB.
     pub body_bytes_max: usize,

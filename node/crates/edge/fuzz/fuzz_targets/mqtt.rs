@@ -3,4 +3,6 @@
 #[path = "../../../mqtt/tests/it/protocol/pieces.rs"]
 mod pieces;
 
-libfuzzer_sys::fuzz_target!(|octets: &[u8]| pieces::check(octets));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    pieces::check(bytes);
+});

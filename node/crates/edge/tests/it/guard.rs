@@ -60,7 +60,7 @@ struct Subscriber {
 
 impl Subscriber {
     async fn open(node: &Node, edge: &Running, header: &str) -> Subscriber {
-        node.arrive(&Path::parse("/containers/c").expect("a path"), "1", false);
+        node.arrive(&Path::parse("/containers/c").expect("a path"), "1");
         let polls = || node.requests().iter().filter(|line| line.starts_with("poll")).count();
         let before = (node.observers(), polls());
         let subscriber = Subscriber { stream: hold(edge, STREAM, header), poll: hold(edge, POLL, header) };

@@ -5,7 +5,6 @@ mod guard;
 mod listing;
 mod live;
 mod mid;
-mod mqtt;
 mod node;
 mod polls;
 mod readings;
@@ -25,7 +24,6 @@ use tokio::{
 
 struct Running {
     addresses: Addresses,
-    mqtt: Option<SocketAddr>,
     http: SocketAddr,
     admin: SocketAddr,
     stop: oneshot::Sender<()>,
@@ -51,7 +49,6 @@ async fn start_with(node: &Node, change: impl FnOnce(&mut Config)) -> Running {
     change(&mut config);
     let edge = Edge::bind(config).await.expect("free ports");
     let addresses = edge.addresses();
-    let mqtt = edge.mqtt_address();
     let (stop, stopped) = oneshot::channel::<()>();
     let task = tokio::spawn(async move {
         let shutdown = async move {
@@ -60,7 +57,7 @@ async fn start_with(node: &Node, change: impl FnOnce(&mut Config)) -> Running {
         edge.serve(shutdown).await.expect("valid settings");
     });
     let bound = |address: Option<SocketAddr>| address.expect("bound");
-    Running { addresses, mqtt, http: bound(addresses.http), admin: bound(addresses.admin), stop, task }
+    Running { addresses, http: bound(addresses.http), admin: bound(addresses.admin), stop, task }
 }
 
 /// Sends a request with these header lines and returns the whole response.

@@ -1,9 +1,8 @@
-//! A fake node: it accepts every CREATE, lists what the test sets, and dispatches deliveries. It stores MQTT sessions,
-//! without recording those requests.
+//! A fake node: it accepts every CREATE, lists what the test sets, and dispatches deliveries.
 
 use banyan_model::{
-    Body, Content, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
-    StatusCode, Timestamp, Value,
+    Body, Content, Method, Path, Representation, ResourceType, ResponsePrimitive, StatusCode, Timestamp,
+    Value,
     placement::{NodeId, ShardMap},
     primitive::{ListPlace, Listing, ReferencePoint},
     readings::{
@@ -20,7 +19,7 @@ use banyan_proto::{
 };
 use futures_util::{Stream, StreamExt, stream};
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::HashMap,
     pin::Pin,
     sync::{
         Arc, Mutex,
@@ -41,8 +40,6 @@ pub(crate) struct Node {
     pub(crate) address: String,
     map: watch::Sender<v1::DirectoryState>,
     requests: Arc<Mutex<Vec<String>>>,
-    /// Statuses for the next writes; all later writes succeed.
-    statuses: Arc<Mutex<VecDeque<StatusCode>>>,
     /// Response to the next poll.
     message: Arc<Mutex<Option<v1::Polled>>>,
     /// Tokens by their digest.
@@ -58,8 +55,6 @@ pub(crate) struct Node {
     is_followed: Arc<AtomicBool>,
     /// Number of members that a collection lists, and number of responses before it is deleted.
     members: Arc<Mutex<(usize, usize)>>,
-    /// Session documents by container.
-    sessions: Arc<Mutex<HashMap<Path, Representation>>>,
     /// All instances that have arrived; a change wakes the watches.
     arrivals: watch::Sender<Vec<v1::Arrivals>>,
     /// State of the key group.
@@ -143,7 +138,6 @@ impl Node {
             address: listener.local_addr().expect("bound").to_string(),
             map: watch::Sender::new(v1::DirectoryState::default()),
             requests: Arc::default(),
-            statuses: Arc::default(),
             message: Arc::default(),
             members: Arc::default(),
             tokens: Arc::default(),
@@ -152,7 +146,6 @@ impl Node {
             is_full_of_watches: Arc::default(),
             has_forgotten: Arc::default(),
             is_followed: Arc::default(),
-            sessions: Arc::default(),
             arrivals: watch::Sender::default(),
             keys: Arc::default(),
             jobs,
@@ -269,11 +262,6 @@ impl Node {
 
     pub(crate) fn requests(&self) -> Vec<String> {
         self.requests.lock().expect("no panic").clone()
-    }
-
-    /// Responds to the next writes with these statuses.
-    pub(crate) fn answer_writes(&self, statuses: &[StatusCode]) {
-        self.statuses.lock().expect("no panic").extend(statuses);
     }
 
     /// Gives the next poll a notification from this subscription, with this sequence number.
@@ -413,7 +401,7 @@ impl Node {
     }
 
     /// Stores an instance and notifies the watches.
-    pub(crate) fn arrive(&self, container: &Path, value: &str, is_retained: bool) {
+    pub(crate) fn arrive(&self, container: &Path, value: &str) {
         static LAST: AtomicI64 = AtomicI64::new(1_798_027_200_000);
         let sequence = LAST.fetch_add(1, Ordering::Relaxed);
         let instance = MeasuredInstance {
@@ -429,11 +417,9 @@ impl Node {
         };
         let arrivals = v1::Arrivals {
             container: Some(container.into()),
-            retained: is_retained.then_some(instance.sequence).into_iter().collect(),
             instances: vec![instance.into()],
             complete_before_ms: Some(sequence),
-            not_leader: None,
-            unreadable: false,
+            ..Default::default()
         };
         self.arrivals.send_modify(|all| all.push(arrivals));
     }
@@ -462,34 +448,6 @@ impl Node {
         self.arrivals.receiver_count()
     }
 
-    /// Handles a request for an MQTT client's session.
-    fn session(&self, request: RequestPrimitive) -> ResponsePrimitive {
-        let mut sessions = self.sessions.lock().expect("no panic");
-        let segments = request.target.segments();
-        let instances = segments.iter().position(|segment| segment == "contentInstances");
-        let container = Path::from_segments(segments[..instances.unwrap_or(segments.len())].to_vec());
-        match (request.method, request.body) {
-            (Method::Create, Body::Representation(instance)) => {
-                let Some(Value::Content(content)) = instance.get("content") else { panic!("{instance:?}") };
-                self.arrive(&container, std::str::from_utf8(&content.bytes).expect("text"), false);
-                sessions.insert(container, instance);
-                ResponsePrimitive::status(StatusCode::Created)
-            }
-            (Method::Retrieve, _) => match sessions.get(&container) {
-                Some(instance) => ResponsePrimitive {
-                    body: Body::Representation(instance.clone()),
-                    ..ResponsePrimitive::status(StatusCode::Ok)
-                },
-                None => ResponsePrimitive::status(StatusCode::NotFound),
-            },
-            (Method::Delete, _) => {
-                sessions.remove(&container);
-                ResponsePrimitive::status(StatusCode::Ok)
-            }
-            _ => ResponsePrimitive::status(StatusCode::Ok),
-        }
-    }
-
     async fn answer(&self, submission: v1::Submission) -> v1::Answer {
         let bytes = match submission.what {
             Some(submission::What::Request(bytes)) => bytes,
@@ -503,10 +461,6 @@ impl Node {
             None => panic!("empty submission"),
         };
         let request = convert::request_from_bytes(bytes).expect("a request");
-        if request.target.segments().iter().any(|segment| segment == "$mqtt") {
-            let what = Some(answer::What::Response(convert::response_to_bytes(&self.session(request))));
-            return v1::Answer { correlation: submission.correlation, what };
-        }
         let mut line = format!("{:?} {} by {}", request.method, request.target, request.requesting_entity.0);
         if request.reference_point == ReferencePoint::Mid {
             line.push_str(" over Mid");
@@ -544,10 +498,9 @@ impl Node {
                 what: Some(answer::What::Response(page)),
             };
         }
-        let status = self.statuses.lock().expect("no panic").pop_front();
         let response = ResponsePrimitive {
             resource_uri: Some(format!("/m2m{}/ci-1", request.target)),
-            ..ResponsePrimitive::status(status.unwrap_or(StatusCode::Created))
+            ..ResponsePrimitive::status(StatusCode::Created)
         };
         let what = Some(answer::What::Response(convert::response_to_bytes(&response)));
         v1::Answer { correlation: submission.correlation, what }

@@ -54,8 +54,8 @@ pub struct Config {
     /// Maximum number of long polls waiting at this node, in addition to `requests_max`; more are rejected. Default
     /// 16,384.
     pub polls_max: usize,
-    /// Maximum number of container watches at this node: live streams and subscriptions that edges serve. Default
-    /// 65,536.
+    /// Maximum number of container watches at this node: live streams, and reads of stored messages for MQTT
+    /// subscribers. Default 65,536.
     pub observers_max: usize,
     /// Maximum number of long polls waiting at one channel; more are rejected. Default 4.
     pub polls_per_channel_max: usize,

@@ -75,6 +75,15 @@ impl RequestRouter {
         }
     }
 
+    /// Counts a read of stored MQTT messages as a watch.
+    pub(crate) fn take_watch(&self, entity: &Entity) -> Result<FairPermit, ShardError> {
+        self.take_share(&self.inner.observers, entity).ok_or_else(|| {
+            self.inner.refused.observers.inc();
+            let why = "too many watches at this node (request.observers_max)";
+            ShardError::Busy { retry_after: self.inner.config.retry_after, why }
+        })
+    }
+
     /// Acquires one unit of a pool for an entity's tenant. The edges also limit each tenant, but a tenant can use many
     /// edges.
     pub(super) fn take_share(&self, pool: &FairPool, entity: &Entity) -> Option<FairPermit> {

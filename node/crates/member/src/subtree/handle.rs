@@ -1,10 +1,13 @@
 //! The interface of a shard's replica on this node.
 
 use super::{
-    Config, Rights, ShardError, Write,
+    Answer, Config, Rights, ShardError, Write,
     metrics::Metrics,
     queues::signals::Signals,
-    requests::{registry::SubtreeRegistry, write::WriteJob},
+    requests::{
+        registry::SubtreeRegistry,
+        write::{Work, WriteJob},
+    },
     state::{
         read_cache::ReadCache,
         split_state::ELSEWHERE,
@@ -13,17 +16,17 @@ use super::{
     },
 };
 use banyan_model::{
-    Command, Entity, Operation, Path, RequestId, ResponsePrimitive, Scl,
+    Command, Entity, Operation, Path, RequestId, ResponsePrimitive, Scl, SubtreeRoot,
     path::Slot,
     placement::{Shard, ShardId},
 };
-use banyan_proto::{convert, release::Feature};
+use banyan_proto::{convert, release::Feature, v1};
 use banyan_raft::{Group, Groups, ProposeError};
 use banyan_storage::{GroupId, GroupState};
 use bytes::Bytes;
 use std::{
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -107,6 +110,25 @@ impl ShardHandle {
     /// Passes a write to its subtree without waiting. The response callback may run before this method returns.
     pub fn write(&self, write: Write) {
         self.inner.subtrees.send(&self.inner, WriteJob::new(&self.inner, write));
+    }
+
+    /// Like [`ShardHandle::write`], for a batch of the MQTT broker.
+    pub(crate) fn write_batch(
+        &self,
+        subtree: SubtreeRoot,
+        batch: v1::BrokerBatch,
+        id: RequestId,
+        deadline: Instant,
+        answer: Answer,
+    ) {
+        let job = WriteJob::of_work(&self.inner, subtree, Work::Broker(batch), id, deadline, answer);
+        self.inner.subtrees.send(&self.inner, job);
+    }
+
+    /// Applies a batch of the MQTT broker that belongs to no subtree and has no operations.
+    pub(crate) async fn propose_empty_batch(&self) -> Result<(), ShardError> {
+        let entry = v1::BrokerEntry { id: None, at_ms: self.inner.signals.stamp().0, batch: None };
+        self.propose(convert::broker_entry_to_bytes(entry)).await.map(drop)
     }
 
     /// Applies an operation that originates from the leader itself. The operation must be idempotent, because it has no
@@ -230,11 +252,7 @@ impl Inner {
 #[cfg(test)]
 impl ShardHandle {
     /// Runs `work` in the actor of a subtree, between two messages.
-    pub(crate) fn in_actor(
-        &self,
-        subtree: &banyan_model::SubtreeRoot,
-        work: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub(crate) fn in_actor(&self, subtree: &SubtreeRoot, work: impl Future<Output = ()> + Send + 'static) {
         self.inner.subtrees.send_work(&self.inner, subtree, Box::pin(work));
     }
 

@@ -4,6 +4,7 @@
 pub(super) mod channel;
 pub(super) mod commands;
 pub(super) mod expiry;
+pub(super) mod feeds;
 pub(super) mod observer;
 pub(super) mod outbox;
 pub(super) mod signals;

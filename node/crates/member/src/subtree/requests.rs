@@ -2,6 +2,7 @@
 //! view of the state on the caller's thread.
 
 pub(super) mod authorise;
+pub(super) mod broker;
 mod onem2m;
 pub(super) mod read;
 pub(super) mod registry;
@@ -12,5 +13,6 @@ mod aggregation;
 mod discover;
 mod explain;
 mod readings;
+mod topics;
 
 pub use explain::Explanation;

@@ -1,6 +1,7 @@
 //! The stored state of a shard: the state machine that applies the log, the records as the model reads them, and the slots
 //! that the shard owns.
 
+mod clock;
 pub(super) mod merge_state;
 pub(super) mod read_cache;
 pub(super) mod replica;

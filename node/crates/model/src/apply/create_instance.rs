@@ -5,16 +5,18 @@ use super::{
     Answer,
     creation_time::{arrival_time, creation_time},
     instances::{self, Limits},
-    measured, name,
+    measured, name, retained,
     subscription::{self, ResourceChange, event},
     writer::{CommandContext, INSTANCES, conflict},
 };
 use crate::{
-    Body, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value, forwarded,
+    Body, Content, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value,
+    envelope::Annotations,
+    forwarded,
     key::Key,
     onem2m::{event::EventKind, extra, view},
     readings::{MeasuredSpan, NewReadings},
-    record::{Instance, Record, instance_id, instance_sequence},
+    record::{Instance, InstancesState, Record, instance_id, instance_sequence},
     repetition, represent,
 };
 
@@ -75,20 +77,20 @@ pub(super) fn add<V: TreeView>(
     representation: &Representation,
     readings: Option<NewReadings>,
 ) -> Answer<V> {
-    let terms = writer
-        .tree()
-        .inspect(container, |resource| (Limits::of(&resource.representation), resource.subscriptions))?;
-    let (Some((limits, subscriptions)), Some(mut state)) = (terms, writer.tree().instances(container)?)
-    else {
-        return Ok(Err(Refusal::not_found()));
+    let content = match representation.get("content") {
+        Some(Value::Content(content)) => Some(content),
+        _ => None,
     };
-    let Some(Value::Content(content)) = representation.get("content") else {
-        return Ok(Err(Refusal::attribute("content", "missing")));
+    let (mut target, content) = match (Target::find(writer, container)?, content) {
+        (None, _) => return Ok(Err(Refusal::not_found())),
+        (_, None) => return Ok(Err(Refusal::attribute("content", "missing"))),
+        (Some(target), Some(content)) => (target, content),
     };
-    let content_size = u64::try_from(content.bytes.len()).unwrap_or(u64::MAX);
-    if limits.bytes.is_some_and(|max| content_size > max) {
-        return Ok(Err(Refusal::attribute("content", "larger than maxByteSize")));
-    }
+    let content_size = match target.size_of(content) {
+        Ok(size) => size,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    let state = &mut target.state;
     let (sequence, id) = match instance_name {
         InstanceName::ByContainer => (state.next, instance_id(state.next)),
         InstanceName::At(sequence) => (sequence, instance_id(sequence)),
@@ -105,12 +107,12 @@ pub(super) fn add<V: TreeView>(
     if content_types.is_empty() {
         content_types.extend(content.content_type.clone());
     }
-    let created = creation_time(writer, container, &state, representation, sent_time)?;
+    let created = creation_time(writer, container, state, representation, sent_time)?;
     let (span, arrived) = if forwarded::is_marked(representation) {
         // Readings taken at the creationTime need no stored time span, so the container need not track measurement
         // order for them.
         let span = forwarded::span(representation).filter(|span| *span != MeasuredSpan::at(created));
-        (span, arrival_time(writer.at, &state, created))
+        (span, arrival_time(writer.at, state, created))
     } else {
         (readings.and_then(|readings| readings.span), created)
     };
@@ -126,39 +128,93 @@ pub(super) fn add<V: TreeView>(
         content_size,
         content: content.clone(),
         span,
-        behind: measured::place(&mut state, span, created),
+        behind: measured::place(state, span, created),
         is_retained: readings.is_some_and(|readings| readings.is_retained),
         extras: extra::of(representation).filter(|(name, _)| is_extra(name)).cloned().collect(),
     };
 
-    let due_before = instances::due(writer, container, &state, &limits)?;
     let with_content = readings.is_none_or(|readings| !readings.once);
     let mut response =
         represent::stored_instance(writer.scl, container, &instance, StatusCode::Created, with_content);
     if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
         response.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
     }
-    let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
-    let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
-    writer.put_instance(container, instance);
-    state.next = sequence + 1;
-    state.count += 1;
-    state.bytes += content_size;
-    state.latest = sequence;
-    if state.count == 1 {
-        state.oldest = sequence;
-    }
-    state.change(writer.at.max(arrived));
-    instances::evict(writer, container, &mut state, &limits, usize::MAX)?;
-    let due_after = instances::due(writer, container, &state, &limits)?;
-    instances::reschedule_expiry(writer, container, due_before, due_after);
-    writer.put_instances(container, state);
-
-    if let Some(instance) = notified_instance {
-        subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Instance(&instance))?;
-    }
-    if let Some(view) = event_view {
-        event::notify_all(writer, container, EventKind::ChildCreated, &view, &[])?;
-    }
+    target.insert(writer, instance, Annotations::default())?;
     Ok(Ok(response))
+}
+
+/// A container that receives an instance.
+pub(super) struct Target<'a> {
+    container: &'a Path,
+    limits: Limits,
+    /// Number of subscriptions to the container itself.
+    subscriptions: u32,
+    pub(super) state: InstancesState,
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn find<V: TreeView>(
+        writer: &CommandContext<'_, V>,
+        container: &'a Path,
+    ) -> Result<Option<Target<'a>>, V::Error> {
+        let tree = writer.tree();
+        let terms = tree
+            .inspect(container, |resource| (Limits::of(&resource.representation), resource.subscriptions))?;
+        let found = terms.zip(tree.instances(container)?);
+        Ok(found.map(|((limits, subscriptions), state)| Target { container, limits, subscriptions, state }))
+    }
+
+    /// Returns the size of a content, or rejects one that can never fit.
+    pub(super) fn size_of(&self, content: &Content) -> Result<u64, Refusal> {
+        let size = u64::try_from(content.bytes.len()).unwrap_or(u64::MAX);
+        if self.limits.bytes.is_some_and(|max| size > max) {
+            return Err(Refusal::attribute("content", "larger than maxByteSize"));
+        }
+        Ok(size)
+    }
+
+    /// Stores the instance, evicts the oldest instances until the container is within its limits, and notifies the
+    /// subscribers.
+    pub(super) fn insert<V: TreeView>(
+        self,
+        writer: &mut CommandContext<'_, V>,
+        mut instance: Instance,
+        annotations: Annotations,
+    ) -> Result<(), V::Error> {
+        let Target { container, limits, subscriptions, mut state } = self;
+        let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
+        let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
+        let order = writer.journal.next_order(writer.at);
+        annotations.append(order, &mut instance.extras);
+        if order.is_some() {
+            retained::before_insertion(writer, container, &state, instance.is_retained)?;
+        }
+        writer.journal.record(container, &instance);
+
+        let due_before = instances::due(writer, container, &state, &limits)?;
+        state.next = instance.sequence + 1;
+        state.count += 1;
+        state.bytes += instance.content_size;
+        state.latest = instance.sequence;
+        if state.count == 1 {
+            state.oldest = instance.sequence;
+        }
+        state.change(writer.at.max(instance.last_modified_time));
+        writer.put_instance(container, instance);
+        let is_oldest_kept = due_before.is_some_and(|due| due > writer.at) && !limits.exceeded_by(&state);
+        if !is_oldest_kept {
+            instances::evict(writer, container, &mut state, &limits, usize::MAX)?;
+            let due_after = instances::due(writer, container, &state, &limits)?;
+            instances::reschedule_expiry(writer, container, due_before, due_after);
+        }
+        writer.put_instances(container, state);
+
+        if let Some(instance) = notified_instance {
+            subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Instance(&instance))?;
+        }
+        if let Some(view) = event_view {
+            event::notify_all(writer, container, EventKind::ChildCreated, &view, &[])?;
+        }
+        Ok(())
+    }
 }

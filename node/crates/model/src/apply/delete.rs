@@ -3,13 +3,13 @@
 use super::{
     Answer, Effect, announcement, collection, create, dependent,
     instances::{self, Limits},
-    online,
+    online, retained,
     subscription::{self, ResourceChange, event},
     writer::{CommandContext, INSTANCES, expiry, instances_of},
 };
 use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, channel, conditions,
-    index,
+    envelope, index,
     key::{Key, Range},
     onem2m::{event::EventKind, view},
     primitive::Conditions,
@@ -68,6 +68,7 @@ pub(super) fn delete_instance<V: TreeView>(
     let limits = Limits::of(&resource.representation);
     let due_before = instances::due(writer, container, &state, &limits)?;
     instances::take(writer, container, &mut state, &instance)?;
+    retained::after_deletion(writer, container, &instance)?;
     let due_after = instances::due(writer, container, &state, &limits)?;
     instances::reschedule_expiry(writer, container, due_before, due_after);
     state.change(writer.at);
@@ -99,7 +100,7 @@ pub(super) fn remove<V: TreeView>(
                     keys.push(Key { space: range.space, bytes: key.to_vec() });
                 }
                 Record::Instance(instance) => {
-                    if !(instance.search_strings.is_empty() && instance.extras.is_empty())
+                    if !(instance.search_strings.is_empty() && envelope::attributes(&instance).is_empty())
                         && let Some(container) = Key::container(key)
                     {
                         keys.extend(index::of_instance(&container, &instance));
@@ -118,6 +119,11 @@ pub(super) fn remove<V: TreeView>(
     if let Some(corrupt) = corrupt {
         return Err(corrupt);
     }
+    let range = Range::broker_subtree(path);
+    writer.staged.scan(&range, false, &mut |key, _| {
+        keys.push(Key { space: range.space, bytes: key.to_vec() });
+        ControlFlow::Continue(())
+    })?;
     for below in &resources {
         writer.reschedule_expiry(&below.path, below.representation.datetime("expirationTime"), None);
         match below.representation.resource_type {

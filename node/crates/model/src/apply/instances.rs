@@ -1,6 +1,9 @@
 //! The instances of one container: limits, eviction, and the references to the oldest and latest instance.
 
-use super::writer::{CommandContext, INSTANCES, InstanceRemoval};
+use super::{
+    retained,
+    writer::{CommandContext, INSTANCES, InstanceRemoval},
+};
 use crate::{
     Path, Representation, Timestamp, TreeView, Value,
     key::{Key, Range},
@@ -32,7 +35,7 @@ impl Limits {
         self.age.and_then(|age| creation_time.checked_add(age))
     }
 
-    fn exceeded_by(&self, state: &InstancesState) -> bool {
+    pub(super) fn exceeded_by(&self, state: &InstancesState) -> bool {
         self.count.is_some_and(|max| state.count > max) || self.bytes.is_some_and(|max| state.bytes > max)
     }
 }
@@ -91,6 +94,9 @@ pub(super) fn evict<V: TreeView>(
         }
         release(state, &instance);
         removals.push(InstanceRemoval::new(container, &instance));
+        if sequence + 1 == state.next {
+            retained::before_eviction(writer, container, instance);
+        }
         next = (state.count > 0).then_some(sequence + 1);
     }
     state.oldest = first_kept.unwrap_or(0);

@@ -1,9 +1,9 @@
 //! The context of a command: the tree including the changes so far, and the methods that change it.
 
-use super::{Change, Effect, staged::WriteSet};
+use super::{Effect, Journal, Outcome, reply, staged::WriteSet};
 use crate::{
-    Command, Path, Refusal, Representation, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace, TreeView,
-    Value, index,
+    Command, Path, Refusal, Representation, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace,
+    TreeView, Value, index,
     key::Key,
     late,
     onem2m::extra,
@@ -26,6 +26,8 @@ pub(super) struct CommandContext<'a, V> {
     /// See [`Operation::NamingMembers`](crate::Operation::NamingMembers).
     pub(super) names_members: bool,
     pub(super) staged: WriteSet<'a, V>,
+    /// The command's part of the journal.
+    pub(super) journal: Journal,
     effects: BTreeSet<Effect>,
 }
 
@@ -81,16 +83,30 @@ impl InstanceRemoval {
 }
 
 impl<'a, V: TreeView> CommandContext<'a, V> {
-    pub(super) fn new(view: &'a V, scl: &'a Scl, at: Timestamp, command: &Command) -> CommandContext<'a, V> {
-        let Command { hops, trace, .. } = *command;
+    pub(super) fn new(view: &'a V, scl: &'a Scl, at: Timestamp, journal: &Journal) -> CommandContext<'a, V> {
         CommandContext {
             scl,
             at,
-            hops,
-            trace,
+            hops: 0,
+            trace: None,
             names_members: false,
             staged: WriteSet::new(view),
+            journal: journal.next_part(),
             effects: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn of_command(
+        view: &'a V,
+        scl: &'a Scl,
+        at: Timestamp,
+        command: &Command,
+        journal: &Journal,
+    ) -> CommandContext<'a, V> {
+        CommandContext {
+            hops: command.hops,
+            trace: command.trace,
+            ..CommandContext::new(view, scl, at, journal)
         }
     }
 
@@ -232,9 +248,17 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
         }
     }
 
-    /// Returns the write set and the hints.
-    pub(super) fn finish(self) -> (Vec<Change>, Vec<Effect>) {
-        (self.staged.into_changes(), self.effects.into_iter().collect())
+    /// Records the request as applied, adds to the shard's journal, and returns the write set and the hints.
+    pub(super) fn finish(
+        mut self,
+        id: RequestId,
+        response: ResponsePrimitive,
+        journal: &mut Journal,
+    ) -> Result<Outcome, V::Error> {
+        let reply = reply::remember(&mut self, id)?;
+        journal.extend(self.journal);
+        let changes = self.staged.into_changes();
+        Ok(Outcome { response, replayed: None, reply, changes, effects: self.effects.into_iter().collect() })
     }
 
     /// Returns the number of keys changed so far.

@@ -43,6 +43,7 @@ pub use announce::announcement;
 pub use contact::contact;
 pub use notify_content::carries_instances;
 pub use registration::{link_is_own, names_itself, registration};
+pub use rules::message;
 use std::sync::Arc;
 
 /// Limits set by the operator; times in milliseconds, 0 = unlimited.

@@ -5,7 +5,7 @@
 
 use super::RetrieveResult;
 use crate::{
-    Body, Content, Path, Refusal, Timestamp, TreeView,
+    Body, Content, Path, Refusal, Timestamp, TreeView, envelope,
     key::{Key, Range},
     late,
     late_group::LateGroup,
@@ -270,7 +270,12 @@ impl<V: TreeView> Search<'_, V> {
                 (None, None) => break,
             };
             bytes += instance.content_size;
-            page.instances.push(measured(instance));
+            let has_readings = envelope::readings_type(&instance) != Some("");
+            let mut instance = measured(instance);
+            if !has_readings {
+                instance.content.bytes.clear();
+            }
+            page.instances.push(instance);
         }
         Ok(page)
     }
@@ -284,7 +289,8 @@ impl<V: TreeView> Search<'_, V> {
 
 /// Converts an instance to the form that readings queries return.
 pub(super) fn measured(instance: Instance) -> MeasuredInstance {
+    let readings_type = envelope::readings_type(&instance).filter(|name| !name.is_empty()).map(str::to_owned);
     let Instance { id, sequence, creation_time, span, content, content_types, .. } = instance;
-    let content_type = content.content_type.or_else(|| content_types.into_iter().next());
+    let content_type = readings_type.or(content.content_type).or_else(|| content_types.into_iter().next());
     MeasuredInstance { id, sequence, creation_time, span, content: Content { content_type, ..content } }
 }

@@ -78,6 +78,7 @@ const QUEUED: u8 = b'q';
 const DEFERRED: u8 = b'v';
 const KEPT: u8 = b't';
 const LINK: u8 = b'j';
+const BROKER: u8 = b'y';
 
 const CLAIM: u8 = b'u';
 const DUE: u8 = b'd';
@@ -92,6 +93,7 @@ const INDEX: u8 = b'x';
 const KEPT_OF_SHARD: u8 = b'e';
 const LANE: u8 = b'f';
 const STORED: u8 = b'g';
+const BROKER_INDEX: u8 = b'z';
 
 /// Separates a parent from its child's name; lower than the first byte of any segment.
 const CHILD: u8 = 1;
@@ -293,6 +295,32 @@ impl Key {
         of_subtree(place, path_bytes(CLAIM, place))
     }
 
+    /// A record of the MQTT broker, which is deleted with the resource at `path` or one of its ancestors.
+    pub fn broker(path: &Path, suffix: &[u8]) -> Key {
+        let mut bytes = path_bytes(BROKER, path);
+        bytes.push(CHILD);
+        bytes.extend_from_slice(suffix);
+        of_subtree(path, bytes)
+    }
+
+    /// Returns the suffix of a key that [`Key::broker`] has made.
+    pub fn broker_suffix(bytes: &[u8]) -> Option<&[u8]> {
+        bytes.get(bytes.iter().position(|byte| *byte == CHILD)? + 1..)
+    }
+
+    /// An entry of one of the MQTT broker's indexes. Entries sort by `rank`, and move with `slot`.
+    pub fn broker_index(index: u8, rank: u64, slot: Slot, suffix: &[u8]) -> Key {
+        let bytes = [&[BROKER_INDEX, index][..], &rank.to_be_bytes(), &slot.0.to_be_bytes(), suffix].concat();
+        Key { space: Space::Shard, bytes }
+    }
+
+    /// Returns the rank, the slot and the suffix of an entry of the MQTT broker's indexes.
+    pub fn broker_index_parts(bytes: &[u8]) -> Option<(u64, Slot, &[u8])> {
+        let (rank, rest) = bytes.get(2..)?.split_first_chunk()?;
+        let (slot, suffix) = rest.split_first_chunk()?;
+        Some((u64::from_be_bytes(*rank), Slot(u64::from_be_bytes(*slot)), suffix))
+    }
+
     /// Returns the link and the SCL of an entry; `None` for other kinds or invalid bytes.
     pub fn link_entry(bytes: &[u8]) -> Option<(String, String)> {
         let (LINK, rest) = bytes.split_first().map(|(kind, rest)| (*kind, rest))? else { return None };
@@ -320,7 +348,7 @@ impl Key {
     }
 
     /// Returns true for keys of `Record::Resource` and `Record::Instances`, which every request looks up on its way
-    /// down the tree.
+    /// down the tree, and for records of the MQTT broker, which every message looks up.
     pub fn is_node(&self) -> bool {
         is_node(&self.bytes)
     }
@@ -363,7 +391,7 @@ impl Key {
 
 /// Like [`Key::is_node`], for the bytes of a key.
 pub fn is_node(bytes: &[u8]) -> bool {
-    matches!(bytes.first(), Some(&(RESOURCE | INSTANCES)))
+    matches!(bytes.first(), Some(&(RESOURCE | INSTANCES | BROKER)))
 }
 
 /// Like [`Key::is_instance`], for the bytes of a key.
@@ -402,6 +430,7 @@ impl RecordOwner {
                 _ => RecordOwner::Slot(slot(rest)?),
             },
             INDEX => RecordOwner::Slot(slot(rest.get(8..)?)?),
+            BROKER_INDEX => RecordOwner::Slot(Key::broker_index_parts(bytes)?.1),
             _ => RecordOwner::Shard,
         })
     }
@@ -440,6 +469,23 @@ impl Range {
     pub fn subtree(path: &Path) -> [Range; 7] {
         [RESOURCE, INSTANCES, INSTANCE, INSTANCE_ID, LATE, CHANNEL, QUEUED]
             .map(|kind| Range::prefix(space(path), path_bytes(kind, path)))
+    }
+
+    /// The MQTT broker's records at or below a path.
+    pub fn broker_subtree(path: &Path) -> Range {
+        Range::prefix(space(path), path_bytes(BROKER, path))
+    }
+
+    /// The MQTT broker's records at a path whose suffix starts with `prefix`.
+    pub fn broker(path: &Path, prefix: &[u8]) -> Range {
+        let Key { space, bytes } = Key::broker(path, prefix);
+        Range::prefix(space, bytes)
+    }
+
+    /// The entries of one of the MQTT broker's indexes with at least this rank.
+    pub fn broker_index(index: u8, rank: u64) -> Range {
+        let from = Key::broker_index(index, rank, Slot(0), &[]).bytes;
+        Range { from, ..Range::prefix(Space::Shard, vec![BROKER_INDEX, index]) }
     }
 
     /// The instances of a container with `from <= sequence < to`.

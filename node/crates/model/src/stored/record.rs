@@ -25,7 +25,7 @@ pub enum Record {
     Pointer(u64),
     /// An undelivered notification, or a message to another subtree.
     Outbox(OutboxEntry),
-    /// The stored response to a request: an encoded `ResponsePrimitive`, which is opaque to this crate.
+    /// Bytes that are opaque to this crate: the encoded response to a request, or a record of the MQTT broker.
     Reply(Bytes),
     /// The state of a client session.
     Session {
@@ -174,9 +174,9 @@ pub struct Instance {
     pub span: Option<MeasuredSpan>,
     /// For a late instance (`late`): the time of the newest on-time reading when the instance arrived.
     pub behind: Option<Timestamp>,
-    /// True for an MQTT retained message, which new subscribers receive while it is the newest instance.
+    /// True for an MQTT retained message, which new subscribers receive until another one replaces it.
     pub is_retained: bool,
-    /// oneM2M-only attributes. Most instances have none.
+    /// oneM2M-only attributes, followed by the entries of [`envelope`](crate::envelope).
     pub extras: Vec<(&'static str, Value)>,
 }
 

@@ -1,45 +1,84 @@
-//! The CONNECT packet.
+//! The contents of CONNECT and CONNACK.
 
-use super::{Message, fault::Fault};
-use banyan_http::identity::Secret;
-use std::{num::NonZeroU16, time::Duration};
+use super::Publication;
+use bytes::Bytes;
+use std::{fmt, num::NonZeroU16, time::Duration};
 
 /// Maximum session expiry interval. It also applies to MQTT 3 clients, which cannot specify one.
 pub const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Set by Mosquitto in the protocol level of its bridges.
-const BRIDGE: u8 = 0x80;
-/// The Clean Session (Clean Start) flag.
-const IS_CLEAN: u8 = 0b10;
+/// MQTT versions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Version {
+    /// MQTT 3.1.
+    V3_1,
+    /// MQTT 3.1.1.
+    V3_1_1,
+    /// MQTT 5.
+    V5,
+}
 
 /// The contents of a client's CONNECT.
-#[derive(Clone, Debug)]
-pub struct Login {
-    /// Empty if the server is to assign the id.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Connect {
+    /// The protocol version of the connection.
+    pub version: Version,
+    /// Empty if the server is to assign the ID.
     pub client_id: String,
     /// The user name, if there is one.
     pub user: Option<String>,
-    /// The password, if there is one.
-    pub password: Option<Secret>,
+    /// The password, if there is one. It is binary data.
+    pub password: Option<Bytes>,
     /// True if the client wants a new session.
     pub is_clean: bool,
-    /// How long the session persists without a connection. With zero, it ends with the connection.
+    /// How long the session persists without a connection, at most [`SESSION_EXPIRY_MAX`]. With zero, it ends with the
+    /// connection.
     pub session_expiry: Duration,
     /// `None` disables the keep-alive timeout.
     pub keep_alive: Option<Duration>,
     /// The client's Receive Maximum: the number of unacknowledged messages that it accepts.
-    pub in_flight_max: Option<NonZeroU16>,
+    pub receive_max: Option<NonZeroU16>,
     /// The message to publish if the connection is lost.
-    pub will: Option<Will>,
+    pub will: Option<LastWill>,
+}
+
+impl fmt::Debug for Connect {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Connect")
+            .field("version", &self.version)
+            .field("client_id", &self.client_id)
+            .field("user", &self.user)
+            .field("has_password", &self.password.is_some())
+            .field("is_clean", &self.is_clean)
+            .field("session_expiry", &self.session_expiry)
+            .field("keep_alive", &self.keep_alive)
+            .field("receive_max", &self.receive_max)
+            .field("will", &self.will)
+            .finish()
+    }
 }
 
 /// A message that is published if the client's connection is lost.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Will {
-    /// The message.
-    pub message: Message,
-    /// The will delay, during which the client can reconnect to cancel the will.
+pub struct LastWill {
+    /// The message. It shares no memory with the input buffer.
+    pub message: Publication,
+    /// The Will Delay Interval as requested. The will is due earlier if the session expires first.
     pub delay: Duration,
+}
+
+/// The response to an accepted CONNECT.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Accept<'a> {
+    /// The assigned client ID, if the client sent none.
+    pub assigned_client_id: Option<&'a str>,
+    /// True if an existing session is resumed. MQTT 3.1 has no such flag.
+    pub is_session_present: bool,
+    /// The session expiry interval. It is sent only if it differs from the requested one.
+    pub session_expiry: Duration,
+    /// True if the server supports shared subscriptions.
+    pub has_shared_subscriptions: bool,
 }
 
 /// The rejection of a CONNECT.
@@ -59,44 +98,22 @@ impl LoginRefusal {
     }
 }
 
-/// MQTT versions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Version {
-    /// 3.1 and 3.1.1.
-    Three,
-    Five,
-}
-
-/// Properties of a CONNECT that the decoder does not report.
+/// The options of a CONNECT that determine how the other packets of the connection are read and written.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Prepared {
+pub(super) struct Dialect {
     pub(super) version: Version,
-    pub(super) is_clean: bool,
+    /// True for a Mosquitto bridge.
     pub(super) is_bridge: bool,
-    pub(super) is_version_3_1: bool,
+    /// The client's Maximum Packet Size.
+    pub(super) packet_bytes_max: usize,
+    /// Request Problem Information. If it is false, only CONNACK and DISCONNECT may have a reason string.
+    pub(super) wants_reasons: bool,
+    /// The Session Expiry Interval as requested.
+    pub(super) session_expiry_seconds: u32,
 }
 
-/// Reads the version of a complete CONNECT, and patches legal packets that the decoder would reject: those of bridges,
-/// and those of MQTT 5 clients that resume a session with an empty client id, as paho does when it reconnects.
-pub(super) fn prepare(packet: &mut [u8]) -> Result<Prepared, Fault> {
-    let malformed = || Fault::malformed("a CONNECT");
-    let length_bytes = packet.iter().skip(1).take_while(|byte| **byte & 0x80 != 0).count() + 1;
-    let header = packet.get_mut(1 + length_bytes..).ok_or_else(malformed)?;
-    let name_length = match header {
-        [high, low, ..] => usize::from(u16::from_be_bytes([*high, *low])),
-        _ => return Err(malformed()),
-    };
-    let (name, rest) = header[2..].split_at_mut_checked(name_length).ok_or_else(malformed)?;
-    let [level, flags, ..] = rest else { return Err(malformed()) };
-    let is_bridge = *level & BRIDGE != 0;
-    *level &= !BRIDGE;
-    let version = match (&*name, *level) {
-        (b"MQIsdp", 3) | (b"MQTT", 4) => Version::Three,
-        (b"MQTT", 5) => Version::Five,
-        (b"MQTT" | b"MQIsdp", _) => return Err(Fault::unsupported_version()),
-        _ => return Err(malformed()),
-    };
-    let is_clean = *flags & IS_CLEAN != 0;
-    *flags |= IS_CLEAN;
-    Ok(Prepared { version, is_clean, is_bridge, is_version_3_1: *level == 3 })
+impl Dialect {
+    pub(super) fn is_v5(&self) -> bool {
+        self.version == Version::V5
+    }
 }

@@ -1,136 +1,107 @@
-//! Splits a byte stream into packets. An oversized message is skipped: everything but its topic and id is discarded as
-//! it arrives. Closing the connection instead would make the client resend the message.
+//! The fixed header, which splits a byte stream into packets (2.1), and the Variable Byte Integer (1.5.5).
 
-use super::{Receipt, fault::Fault};
-use bytes::{Buf, BytesMut};
-use std::num::NonZeroU16;
+use super::Fault;
+use bytes::{BufMut, BytesMut};
 
-/// The packet type of a PUBLISH, in the upper half of the first byte.
-const PUBLISH: u8 = 3;
-/// Maximum size of the Remaining Length field.
-const LENGTH_BYTES_MAX: usize = 4;
+// The first byte of each packet type, with the flags that the type requires.
+pub(super) const CONNECT: u8 = 0x10;
+pub(super) const CONNACK: u8 = 0x20;
+pub(super) const PUBLISH: u8 = 0x30;
+pub(super) const PUBACK: u8 = 0x40;
+pub(super) const PUBREC: u8 = 0x50;
+pub(super) const PUBREL: u8 = 0x62;
+pub(super) const PUBCOMP: u8 = 0x70;
+pub(super) const SUBSCRIBE: u8 = 0x82;
+pub(super) const SUBACK: u8 = 0x90;
+pub(super) const UNSUBSCRIBE: u8 = 0xa2;
+pub(super) const UNSUBACK: u8 = 0xb0;
+pub(super) const PINGREQ: u8 = 0xc0;
+pub(super) const PINGRESP: u8 = 0xd0;
+pub(super) const DISCONNECT: u8 = 0xe0;
+pub(super) const AUTH: u8 = 0xf0;
 
-/// Finds the packets of one connection.
-#[derive(Debug)]
-pub(super) struct Frames {
-    packet_bytes_max: usize,
-    skipping: Option<Skipped>,
-}
+// The flags of a PUBLISH. Its QoS is in the two bits between them.
+pub(super) const DUP: u8 = 0b1000;
+pub(super) const RETAIN: u8 = 0b0001;
 
-/// The next item in the buffer.
-#[derive(Debug)]
-pub(super) enum Frame {
-    /// A whole packet, which is still in the buffer, with its length.
-    Whole(usize),
-    /// A message that was too large.
-    Skipped { topic: String, receipt: Receipt },
-}
-
-/// A message that is being skipped.
-#[derive(Debug)]
-struct Skipped {
-    is_acknowledged: bool,
-    has_release: bool,
-    /// The length-prefixed topic and the packet id.
-    head: BytesMut,
-    octets_left: usize,
-}
-
-impl Frames {
-    pub(super) fn new(packet_bytes_max: usize) -> Frames {
-        Frames { packet_bytes_max, skipping: None }
-    }
-
-    /// Looks for the next packet; `None` if its end has not arrived.
-    pub(super) fn next(&mut self, bytes: &mut BytesMut) -> Result<Option<Frame>, Fault> {
-        if self.skipping.is_none() {
-            let Some(Header { first, length, body_length }) = header(bytes)? else { return Ok(None) };
-            let packet_length = length + body_length;
-            if packet_length <= self.packet_bytes_max {
-                return Ok((bytes.len() >= packet_length).then_some(Frame::Whole(packet_length)));
-            }
-            if first >> 4 != PUBLISH {
-                return Err(Fault::too_large(packet_length, self.packet_bytes_max));
-            }
-            bytes.advance(length);
-            self.skipping = Some(Skipped {
-                is_acknowledged: first & 0b0110 != 0,
-                has_release: first & 0b0100 != 0,
-                head: BytesMut::new(),
-                octets_left: body_length,
-            });
-        }
-        match self.skipping.take_if(|skipped| skipped.skip(bytes)) {
-            Some(skipped) => skipped.frame().map(Some),
-            None => Ok(None),
-        }
-    }
-
-    /// Returns the number of bytes missing from the packet at the start of a buffer, if known.
-    pub(super) fn missing(&self, bytes: &[u8]) -> Option<usize> {
-        let header = header(bytes).ok()??;
-        let whole = header.length + header.body_length;
-        (self.skipping.is_none() && whole <= self.packet_bytes_max).then(|| whole.saturating_sub(bytes.len()))
-    }
-}
+/// The largest Variable Byte Integer.
+pub(super) const INTEGER_MAX: usize = 268_435_455;
+/// Maximum size of a Variable Byte Integer.
+const INTEGER_BYTES_MAX: usize = 4;
 
 /// The fixed header of a packet.
-struct Header {
-    first: u8,
-    /// Length of this header.
-    length: usize,
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Header {
+    /// The packet type and the flags.
+    pub(super) first: u8,
+    /// The length of this header.
+    pub(super) length: usize,
     /// The Remaining Length.
-    body_length: usize,
+    pub(super) body_length: usize,
 }
 
-fn header(bytes: &[u8]) -> Result<Option<Header>, Fault> {
-    let Some((first, rest)) = bytes.split_first() else { return Ok(None) };
-    let mut body_length = 0;
-    for (position, byte) in rest.iter().take(LENGTH_BYTES_MAX).enumerate() {
-        body_length |= usize::from(byte & 0x7f) << (7 * position);
+impl Header {
+    /// Reads the header at the start of `bytes`. Returns `None` if it is incomplete.
+    pub(super) fn read(bytes: &[u8]) -> Result<Option<Header>, Fault> {
+        let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
+        Ok(read_integer(rest)?.map(|(body_length, length)| Header { first, length: 1 + length, body_length }))
+    }
+
+    pub(super) fn packet_length(&self) -> usize {
+        self.length + self.body_length
+    }
+}
+
+/// Returns the first byte that a packet of the same type has if its flags are the required ones. For a PUBLISH, no flag is set.
+pub(super) fn packet_type(first: u8) -> u8 {
+    match first & 0xf0 {
+        0x60 => PUBREL,
+        0x80 => SUBSCRIBE,
+        0xa0 => UNSUBSCRIBE,
+        other => other,
+    }
+}
+
+/// Returns the Variable Byte Integer at the start of `bytes` and its length, or `None` if it is incomplete.
+pub(super) fn read_integer(bytes: &[u8]) -> Result<Option<(usize, usize)>, Fault> {
+    let mut value = 0;
+    for (position, byte) in bytes.iter().take(INTEGER_BYTES_MAX).enumerate() {
+        value |= usize::from(byte & 0x7f) << (7 * position);
         if byte & 0x80 == 0 {
-            return Ok(Some(Header { first: *first, length: position + 2, body_length }));
+            return Ok(Some((value, position + 1)));
         }
     }
-    if rest.len() < LENGTH_BYTES_MAX { Ok(None) } else { Err(Fault::malformed("the length of a packet")) }
+    if bytes.len() < INTEGER_BYTES_MAX {
+        Ok(None)
+    } else {
+        Err(Fault::malformed("a variable byte integer has more than four bytes"))
+    }
 }
 
-impl Skipped {
-    /// Consumes bytes of the message, and returns true at its end.
-    fn skip(&mut self, bytes: &mut BytesMut) -> bool {
-        loop {
-            let missing = self.head_length() - self.head.len();
-            let head = bytes.split_to(missing.min(bytes.len()).min(self.octets_left));
-            if head.is_empty() {
-                break;
-            }
-            self.octets_left -= head.len();
-            self.head.extend_from_slice(&head);
-        }
-        let rest = self.octets_left.min(bytes.len());
-        bytes.advance(rest);
-        self.octets_left -= rest;
-        self.octets_left == 0
+/// Checks that an integer which took `length` bytes has no shorter encoding. Only MQTT 5 requires this.
+pub(super) fn check_minimal(value: usize, length: usize) -> Result<(), Fault> {
+    if length == integer_length(value) {
+        Ok(())
+    } else {
+        Err(Fault::malformed(format!("the variable byte integer {value} is padded to {length} bytes")))
     }
+}
 
-    fn head_length(&self) -> usize {
-        let id_length = if self.is_acknowledged { 2 } else { 0 };
-        match *self.head {
-            [high, low, ..] => 2 + usize::from(u16::from_be_bytes([high, low])) + id_length,
-            _ => 2,
-        }
+/// Returns the number of bytes that [`put_integer`] writes.
+pub(super) fn integer_length(value: usize) -> usize {
+    match value {
+        0..0x80 => 1,
+        0x80..0x4000 => 2,
+        0x4000..0x20_0000 => 3,
+        _ => INTEGER_BYTES_MAX,
     }
+}
 
-    fn frame(mut self) -> Result<Frame, Fault> {
-        if self.head.len() < self.head_length() {
-            return Err(Fault::malformed("a message"));
-        }
-        let mut id = None;
-        if self.is_acknowledged {
-            let bytes = self.head.split_off(self.head.len() - 2);
-            id = NonZeroU16::new(u16::from_be_bytes([bytes[0], bytes[1]]));
-        }
-        let topic = String::from_utf8_lossy(&self.head[2..]).into_owned();
-        Ok(Frame::Skipped { topic, receipt: Receipt { id, has_release: self.has_release } })
+/// Writes a Variable Byte Integer, which must not exceed [`INTEGER_MAX`].
+pub(super) fn put_integer(output: &mut BytesMut, mut value: usize) {
+    while value >= 0x80 {
+        output.put_u8(value as u8 | 0x80);
+        value >>= 7;
     }
+    output.put_u8(value as u8);
 }

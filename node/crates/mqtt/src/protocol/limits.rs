@@ -5,7 +5,7 @@ use std::{num::NonZeroU16, time::Duration};
 /// Limits for a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Maximum packet size in bytes. A longer message is skipped and rejected.
+    /// Maximum packet size in bytes. A longer packet closes the connection.
     pub packet_bytes_max: usize,
     /// Maximum number of unacknowledged messages in each direction. It is announced to MQTT 5 clients, which can
     /// request fewer.

@@ -4,12 +4,15 @@
 //! its connection, as Mosquitto's clients do.
 
 /// Returns true if the text can be sent as an MQTT string.
-pub(super) fn is_valid(text: &str) -> bool {
-    u16::try_from(text.len()).is_ok() && text.chars().all(is_allowed)
+pub fn is_valid(text: &str) -> bool {
+    // Nearly all text is printable ASCII. Without an early exit, the compiler vectorizes this check.
+    let is_printable =
+        text.bytes().fold(true, |is_printable, byte| is_printable & matches!(byte, b' '..=b'~'));
+    u16::try_from(text.len()).is_ok() && (is_printable || text.chars().all(is_allowed))
 }
 
 /// Returns false for control characters and Unicode noncharacters.
-pub(super) fn is_allowed(character: char) -> bool {
+pub fn is_allowed(character: char) -> bool {
     let is_noncharacter =
         matches!(character, '\u{fdd0}'..='\u{fdef}') || u32::from(character) & 0xfffe == 0xfffe;
     !character.is_control() && !is_noncharacter

@@ -1,20 +1,21 @@
-//! The clients that are connected to this edge, by entity and client id. A client has one connection: a new connection
-//! replaces the old one, whose will is published before the new one is accepted.
+//! The clients that are connected to this edge, by the path of their sessions. A new connection waits for the previous one
+//! to end, which spares the cluster a takeover, and devices that share a client id are reported.
 
+use super::{
+    batcher::Origin,
+    inbox::{Dismissal, Inbox},
+};
 use crate::metrics::MqttMetrics;
+use banyan_model::Path;
 use banyan_program::backoff::doubled;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
-    future::pending,
     net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// A connection that is replaced sooner suggests two devices with the same client id, which disconnect each other.
@@ -26,9 +27,6 @@ const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Time for an old connection to store its last messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Entity and client id.
-pub(super) type ClientKey = (String, String);
-
 /// The connected clients.
 pub(super) struct Clients {
     state: Mutex<State>,
@@ -37,7 +35,7 @@ pub(super) struct Clients {
 
 #[derive(Default)]
 struct State {
-    connections: HashMap<ClientKey, Entry>,
+    connections: HashMap<Path, Entry>,
     next: u64,
 }
 
@@ -49,25 +47,15 @@ struct Entry {
     is_present: bool,
     /// The number of consecutive short-lived connections that were replaced.
     conflicts: u32,
-    dismissal: watch::Sender<Option<Takeover>>,
+    inbox: Arc<Inbox>,
     ended: CancellationToken,
-}
-
-/// The reason why a connection must close.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Takeover {
-    /// The client has reconnected to this edge; `is_clean` is true for a new session.
-    Replaced { is_clean: bool },
-    /// The client has connected to another edge, and resumes its session there.
-    Elsewhere,
 }
 
 /// The registration of a connected client, which is removed on drop.
 pub(super) struct ClientRegistration {
     clients: Arc<Clients>,
-    key: ClientKey,
+    key: Path,
     number: u64,
-    dismissal: watch::Receiver<Option<Takeover>>,
     ended: CancellationToken,
 }
 
@@ -76,32 +64,36 @@ impl Clients {
         Clients { state: Mutex::default(), metrics }
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.state.lock().connections.len()
+    }
+
     /// Registers a client, and waits for its previous connection to close.
     pub(super) async fn enter(
         self: &Arc<Self>,
-        key: ClientKey,
-        address: SocketAddr,
-        is_clean: bool,
+        key: Path,
+        origin: &Origin,
+        inbox: &Arc<Inbox>,
     ) -> ClientRegistration {
         if let Some((rival, conflicts)) = self.rival(&key) {
             let why = format!(
                 "the client id keeps reconnecting, also from {}; use a unique id for each device",
                 rival.ip()
             );
-            self.metrics.refusals.add(&key.0, &key.1, address, "", &why);
+            self.metrics.report(origin, "", &why);
             sleep(doubled(BACKOFF_MIN, BACKOFF_MAX, conflicts)).await;
         }
-        let (seat, older) = self.register(key, address);
+        let (registration, older) = self.register(key, origin.address, inbox);
         if let Some(older) = older {
-            older.dismissal.send_replace(Some(Takeover::Replaced { is_clean }));
+            older.inbox.dismiss(Dismissal::TakenOver);
             // A message that the cluster cannot store now must not block the new connection.
             let _ = timeout(CLOSE_TIMEOUT, older.ended.cancelled()).await;
         }
-        seat
+        registration
     }
 
     /// If the current connection has recently replaced others, returns its address and the number of conflicts.
-    fn rival(&self, key: &ClientKey) -> Option<(SocketAddr, u32)> {
+    fn rival(&self, key: &Path) -> Option<(SocketAddr, u32)> {
         let state = self.state.lock();
         let entry = state.connections.get(key)?;
         (entry.conflicts > 0 && entry.is_in_conflict()).then_some((entry.address, entry.conflicts))
@@ -110,10 +102,10 @@ impl Clients {
     /// Registers a connection, and returns the entry that it replaces.
     fn register(
         self: &Arc<Self>,
-        key: ClientKey,
+        key: Path,
         address: SocketAddr,
+        inbox: &Arc<Inbox>,
     ) -> (ClientRegistration, Option<Entry>) {
-        let (dismissal, dismissed) = watch::channel(None);
         let ended = CancellationToken::new();
         let mut state = self.state.lock();
         let number = state.next;
@@ -126,12 +118,12 @@ impl Clients {
             since: Instant::now(),
             is_present: true,
             conflicts: rival.map_or(0, |rival| rival.conflicts + 1),
-            dismissal,
+            inbox: Arc::clone(inbox),
             ended: ended.clone(),
         };
         state.connections.insert(key.clone(), entry);
         drop(state);
-        (ClientRegistration { clients: Arc::clone(self), key, number, dismissal: dismissed, ended }, older)
+        (ClientRegistration { clients: Arc::clone(self), key, number, ended }, older)
     }
 }
 
@@ -150,19 +142,6 @@ impl ClientRegistration {
         {
             entry.is_present = false;
         }
-    }
-
-    /// Resolves when the connection must close.
-    pub(super) async fn dismissed(&mut self) -> Takeover {
-        match self.dismissal.wait_for(Option::is_some).await.map(|dismissal| *dismissal) {
-            Ok(Some(dismissal)) => dismissal,
-            // Only another connection of the client drops the sender, after it has sent the reason.
-            _ => pending().await,
-        }
-    }
-
-    pub(super) fn key(&self) -> &ClientKey {
-        &self.key
     }
 }
 

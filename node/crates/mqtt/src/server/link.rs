@@ -1,7 +1,7 @@
 //! A connection with its socket. Reading and writing are concurrent, because a client that sends a lot before it reads
 //! would otherwise deadlock with an edge that does the same.
 
-use crate::protocol::Connection;
+use crate::protocol::Wire;
 use banyan_net::{
     Stream,
     websocket::{self, HandshakeError},
@@ -27,14 +27,14 @@ const LINGER: Duration = Duration::from_secs(1);
 
 pub(super) struct Link {
     stream: Box<dyn Stream>,
-    pub(super) connection: Connection,
+    pub(super) wire: Wire,
     /// Since when the client has not read any pending output, or `None` if nothing is pending.
     stuck_since: Option<Instant>,
 }
 
 impl Link {
-    pub(super) fn new(stream: Box<dyn Stream>, connection: Connection) -> Link {
-        Link { stream, connection, stuck_since: None }
+    pub(super) fn new(stream: Box<dyn Stream>, wire: Wire) -> Link {
+        Link { stream, wire, stuck_since: None }
     }
 
     /// Performs the WebSocket handshake if the first bytes request one. Otherwise they are MQTT, and stay in the
@@ -43,45 +43,43 @@ impl Link {
         mut self,
         check: impl FnOnce(&HeaderMap) -> Result<(), String>,
     ) -> Result<Link, HandshakeError> {
-        if !self.exchange(true).await || !websocket::is_request(self.connection.input()) {
+        if !self.receive().await || !websocket::is_request(self.wire.input()) {
             return Ok(self);
         }
-        let request = self.connection.input().split();
+        let request = self.wire.input().split();
         let socket = websocket::accept_checked(self.stream, request, "mqtt", check).await?;
         Ok(Link { stream: Box::new(socket), ..self })
     }
 
-    /// Sends pending output, or reads more bytes if `is_reading`. Returns false once the connection is closed.
-    pub(super) async fn exchange(&mut self, is_reading: bool) -> bool {
-        poll_fn(|context| self.poll_exchange(context, is_reading)).await
+    /// Reads more bytes. Returns false once the connection is closed.
+    pub(super) async fn receive(&mut self) -> bool {
+        poll_fn(|context| self.poll_receive(context)).await
     }
 
-    fn poll_exchange(&mut self, context: &mut Context<'_>, is_reading: bool) -> Poll<bool> {
-        let has_output = !self.connection.output().is_empty() || self.stuck_since.is_some();
-        if has_output && let Poll::Ready(sent) = self.poll_send(context) {
-            return Poll::Ready(sent.is_ok());
-        }
-        if !is_reading {
-            return Poll::Pending;
-        }
-        let length = ready!(pin!(self.stream.read_buf(self.connection.input())).poll(context));
+    pub(super) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<bool> {
+        let length = ready!(pin!(self.stream.read_buf(self.wire.input())).poll(context));
         Poll::Ready(length.is_ok_and(|length| length > 0))
     }
 
-    /// Sends everything.
-    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.stuck_since.get_or_insert_with(Instant::now);
-        while !self.connection.output().is_empty() {
-            let length = ready!(Pin::new(&mut self.stream).poll_write(context, self.connection.output()))?;
-            if length == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            self.connection.output().advance(length);
-            self.stuck_since = Some(Instant::now());
+    /// Sends as much of the pending output as the client takes. Returns true if that has made room.
+    pub(super) fn poll_send(&mut self, context: &mut Context<'_>, now: Instant) -> io::Result<bool> {
+        if self.wire.output().is_empty() && self.stuck_since.is_none() {
+            return Ok(false);
         }
-        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
-        self.stuck_since = None;
-        Poll::Ready(Ok(()))
+        let was_full = !self.wire.has_room();
+        self.stuck_since.get_or_insert(now);
+        while !self.wire.output().is_empty() {
+            match Pin::new(&mut self.stream).poll_write(context, self.wire.output())? {
+                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(length) => self.wire.output().advance(length),
+                Poll::Pending => return Ok(was_full && self.wire.has_room()),
+            }
+            self.stuck_since = Some(now);
+        }
+        if Pin::new(&mut self.stream).poll_flush(context)?.is_ready() {
+            self.stuck_since = None;
+        }
+        Ok(was_full)
     }
 
     /// Returns the time at which a client counts as lost because it does not read.
@@ -93,7 +91,7 @@ impl Link {
     /// connection, and the client might lose the responses.
     pub(super) async fn end(mut self) {
         let ending = async {
-            self.stream.write_all_buf(self.connection.output()).await?;
+            self.stream.write_all_buf(self.wire.output()).await?;
             self.stream.shutdown().await?;
             let mut rest = [0; 256];
             while self.stream.read(&mut rest).await? > 0 {}

@@ -1,8 +1,9 @@
 //! The start of a connection: reading the CONNECT and authenticating the client.
 
 use super::{Cluster, Service, link::Link};
-use crate::protocol::{self as mqtt, Client, Event, Login, LoginRefusal};
+use crate::protocol::{self as mqtt, Authentication, Connect, LoginRefusal, Packet};
 use banyan_edge_core::guard::CredentialWatch;
+use banyan_model::Entity;
 use banyan_net::{HalfOpen, Peer};
 use http::HeaderMap;
 use std::{
@@ -20,8 +21,10 @@ const IDENTIFY_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// An authenticated client that has not received its CONNACK yet.
 pub(super) struct AuthenticatedClient {
     pub(super) link: Link,
-    pub(super) login: Login,
-    pub(super) client: Client,
+    pub(super) connect: Connect,
+    pub(super) entity: Entity,
+    /// The user name, if its password was verified.
+    pub(super) user: Option<String>,
     pub(super) credential: CredentialWatch,
     pub(super) cluster: Arc<Cluster>,
 }
@@ -34,8 +37,8 @@ pub(super) async fn log_in(
     half_open: HalfOpen,
 ) -> Option<AuthenticatedClient> {
     let address = peer.address;
-    let (mut link, login) = match timeout(service.login_timeout, read_login(service, link, peer)).await {
-        Ok(Some((link, Some(login)))) => (link, login),
+    let (mut link, connect) = match timeout(service.login_timeout, read_connect(service, link, peer)).await {
+        Ok(Some((link, Some(connect)))) => (link, connect),
         Ok(Some((link, None))) => {
             link.end().await;
             return None;
@@ -46,16 +49,18 @@ pub(super) async fn log_in(
             return None;
         }
     };
-    let identifying = service.stop.run_until_cancelled(identify(service, peer, &login, half_open));
+    let identifying = service.stop.run_until_cancelled(identify(service, peer, &connect, half_open));
     // On timeout no CONNACK is sent, because some clients never reconnect after "server unavailable".
     let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
     match client {
-        Ok((client, credential)) => Some(AuthenticatedClient { link, login, client, credential, cluster }),
+        Ok((Authentication { client, user, .. }, credential)) => {
+            Some(AuthenticatedClient { link, connect, entity: client.entity, user, credential, cluster })
+        }
         Err(refusal) => {
             // Without a password, the user name may be a token.
-            let user = login.user.as_deref().filter(|_| login.password.is_some()).unwrap_or_default();
-            service.metrics.refusals.add(user, &login.client_id, address, "", refusal.why());
-            link.connection.refuse(&refusal);
+            let user = connect.user.as_deref().filter(|_| connect.password.is_some()).unwrap_or_default();
+            service.metrics.refusals.add(user, &connect.client_id, address, "", refusal.why());
+            link.wire.reject(&refusal);
             link.end().await;
             None
         }
@@ -63,7 +68,7 @@ pub(super) async fn log_in(
 }
 
 /// Reads the first packet, possibly over a WebSocket. Returns `None` if the connection is already closed.
-async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Login>)> {
+async fn read_connect(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Connect>)> {
     let check = |headers: &HeaderMap| {
         service.guard.check_page(service.plain_address, peer, headers).map_err(|refusal| {
             service.metrics.refusals.add("", "", peer.address, "", &refusal.info);
@@ -78,8 +83,8 @@ async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link,
         }
     };
     loop {
-        match link.connection.read(Instant::now()) {
-            Ok(Some(Event::Login(login))) => return Some((link, Some(*login))),
+        match link.wire.read(Instant::now()) {
+            Ok(Some(Packet::Connect(connect))) => return Some((link, Some(*connect))),
             Ok(_) => {}
             // Scanners and health checks, mostly.
             Err(fault) => {
@@ -87,7 +92,7 @@ async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link,
                 return Some((link, None));
             }
         }
-        if !link.exchange(true).await {
+        if !link.receive().await {
             return Some((link, None));
         }
     }
@@ -97,21 +102,29 @@ async fn read_login(service: &Service, link: Link, peer: &Peer) -> Option<(Link,
 async fn identify(
     service: &Service,
     peer: &Peer,
-    login: &Login,
+    connect: &Connect,
     half_open: HalfOpen,
-) -> (Arc<Cluster>, Result<(Client, CredentialWatch), LoginRefusal>) {
+) -> (Arc<Cluster>, Result<(Authentication, CredentialWatch), LoginRefusal>) {
     // Counted before the credential is checked, so that failed logins count too. Until then the connection is half open,
     // which limits the number of logins that one source can have waiting.
     service.guard.wait_source(peer.address).await;
     drop(half_open);
     let cluster = Arc::clone(service.cluster.wait().await);
-    let operator = cluster.is_open.then(|| cluster.writer.scl());
+    let operator = cluster.is_open.then_some(&cluster.scl);
     loop {
-        match mqtt::authenticate(&cluster.identity, peer, login, operator).await {
-            Ok((client, credential)) => {
-                let credential = service.guard.watch(&credential);
+        match mqtt::authenticate(
+            &cluster.identity,
+            peer,
+            connect.user.as_deref(),
+            connect.password.as_deref(),
+            operator,
+        )
+        .await
+        {
+            Ok(client) => {
+                let credential = service.guard.watch(&client.credential);
                 // Looking for the client's session is a request to the cluster.
-                service.guard.wait_entity(cluster.writer.scl(), &client.entity).await;
+                service.guard.wait_entity(&cluster.scl, &client.client.entity).await;
                 return (cluster, Ok((client, credential)));
             }
             Err(Some(refusal)) => return (cluster, Err(refusal)),

@@ -127,7 +127,8 @@ fn answer(headers: &HeaderMap, protocol: &str) -> Option<String> {
     // Browsers close the connection unless the response echoes a subprotocol that they offered. Old scripts offer
     // `mqttv3.1`.
     let named = names(headers, header::SEC_WEBSOCKET_PROTOCOL)
-        .find(|name| name.get(..protocol.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(protocol)))
+        .filter(|name| name.get(..protocol.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(protocol)))
+        .min_by_key(|name| name.len())
         .map(|name| format!("Sec-WebSocket-Protocol: {name}\r\n"));
     Some(format!(
         "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\

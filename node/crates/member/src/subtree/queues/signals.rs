@@ -4,6 +4,7 @@
 use super::{
     channel::Channels,
     commands::WaitingCommands,
+    feeds::ShardFeeds,
     observer::{NewInstances, WatchRegistry},
     shard_time::ShardTime,
 };
@@ -47,6 +48,7 @@ pub(crate) struct Signals {
     rights: Arc<dyn Rights>,
     channels: Arc<Channels>,
     observers: Arc<WatchRegistry>,
+    feeds: ShardFeeds,
     governed: broadcast::Sender<Path>,
 }
 
@@ -94,6 +96,7 @@ impl Signals {
             rights,
             channels: Arc::default(),
             observers: Arc::default(),
+            feeds: ShardFeeds::default(),
             governed: broadcast::Sender::new(GOVERNED_MAX),
         }
     }
@@ -158,6 +161,7 @@ impl Signals {
         self.leading.store(true, Ordering::Release);
         self.channels.lead();
         self.observers.lead();
+        self.feeds.lead();
         self.queues.lock().all = true;
         self.ring();
         self.commands.lock().add_all();
@@ -184,6 +188,7 @@ impl Signals {
         *self.due.lock() = None;
         self.channels.follow();
         self.observers.follow();
+        self.feeds.follow();
     }
 
     /// Releases all waiting polls and watches after a split. Those whose channel or container has moved must go to the
@@ -200,6 +205,10 @@ impl Signals {
 
     pub(crate) fn observers(&self) -> &Arc<WatchRegistry> {
         &self.observers
+    }
+
+    pub(crate) fn feeds(&self) -> &ShardFeeds {
+        &self.feeds
     }
 
     pub(crate) fn governed(&self) -> broadcast::Receiver<Path> {

@@ -2,7 +2,7 @@
 
 use super::{
     authorise::{self, CheckOutcome, Leases, Verdict},
-    readings,
+    broker, readings,
 };
 use crate::subtree::{
     ShardError, Source,
@@ -11,13 +11,13 @@ use crate::subtree::{
 };
 use banyan_client::Permit;
 use banyan_model::{
-    Command, Execution, Method, Operation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive,
-    StatusCode, SubtreeRoot, apply,
+    Command, Execution, Method, Operation, Path, RequestId, RequestPrimitive, ResourceType,
+    ResponsePrimitive, StatusCode, SubtreeRoot, apply,
     group::VerifiedMembers,
     path::Slot,
     validate::{self, Policy},
 };
-use banyan_proto::{convert, release::Feature};
+use banyan_proto::{convert, release::Feature, v1};
 use banyan_raft::ProposeError;
 use banyan_storage::planted::{self, Bug};
 use banyan_trace::{Kind, Step, Trace};
@@ -46,15 +46,23 @@ pub struct Write {
 /// A write in the mailbox of its subtree.
 pub(crate) struct WriteJob {
     pub(crate) subtree: SubtreeRoot,
-    request: RequestPrimitive,
+    work: Work,
     id: RequestId,
-    verified: Option<VerifiedMembers>,
     arrived: Instant,
     deadline: Instant,
     leases: Leases,
     /// Trace of the caller.
     trace: Option<Trace>,
     pub(crate) reply: Reply,
+}
+
+/// What a write asks for.
+#[allow(clippy::large_enum_variant)] // The job that holds it is boxed.
+pub(crate) enum Work {
+    /// A request, with verified information about the members if it targets a group.
+    Request(RequestPrimitive, Option<VerifiedMembers>),
+    /// A batch of the MQTT broker.
+    Broker(v1::BrokerBatch),
 }
 
 /// The response callback of a write. If it is dropped unused, it responds with an error.
@@ -95,12 +103,23 @@ impl Drop for Reply {
 impl WriteJob {
     pub(crate) fn new(shard: &Arc<Inner>, write: Write) -> WriteJob {
         let Write { subtree, request, id, verified, deadline, answer } = write;
+        WriteJob::of_work(shard, subtree, Work::Request(request, verified), id, deadline, answer)
+    }
+
+    pub(crate) fn of_work(
+        shard: &Arc<Inner>,
+        subtree: SubtreeRoot,
+        work: Work,
+        id: RequestId,
+        deadline: Instant,
+        answer: Answer,
+    ) -> WriteJob {
         let reply =
             Reply { shard: shard.clone(), answer: Some(answer), begun: false, proposed: false, permit: None };
         let arrived = Instant::now();
         let leases = Leases::new();
         let trace = banyan_trace::current();
-        WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, reply }
+        WriteJob { subtree, work, id, arrived, deadline, leases, trace, reply }
     }
 
     /// Authorizes and proposes the write, or responds immediately. Does not wait.
@@ -112,11 +131,16 @@ impl WriteJob {
             shard.metrics.refused.late.inc();
             return self.reply.answer(Err(ShardError::busy("the deadline expired before the write started")));
         }
-        let WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, mut reply } = self;
+        let WriteJob { subtree, work, id, arrived, deadline, leases, trace, mut reply } = self;
         reply.begun = true;
         let view = shard.view();
         let decision = if view.answers_for(subtree.slot()) && !shard.owned_slots.is_closed(subtree.slot()) {
-            decide(shard, &view, request, id, verified.as_ref(), &leases, arrived)
+            match work {
+                Work::Request(request, verified) => {
+                    decide(shard, &view, request, id, verified, &leases, arrived)
+                }
+                Work::Broker(batch) => broker::decide(shard, &view, id, batch, &leases),
+            }
         } else {
             Ok(Decision::Elsewhere)
         };
@@ -128,9 +152,7 @@ impl WriteJob {
             Ok(Decision::Elsewhere) => reply.answer(Err(ShardError::NotLeader { leader: None })),
             Ok(Decision::Propose(mut command)) => {
                 readings::mark_forwarded(shard, &mut command);
-                reply.proposed = true;
-                Step::since(trace, "decide", arrived);
-                let mut step = Step::of(trace, Kind::Own, "commit");
+                let step = commit_step(trace, arrived);
                 command.trace = step.as_ref().map(Step::trace).or(trace);
                 let for_device = match &command.operation {
                     Operation::Execute(Execution::Command { path, .. } | Execution::Cancel { path }) => {
@@ -144,35 +166,15 @@ impl WriteJob {
                     }
                     _ => None,
                 };
-                let answering = shard.clone();
-                let proposed = Instant::now();
-                shard.group.propose(convert::command_into_bytes(command), move |outcome| {
-                    if let (Some(step), Err(error)) = (&mut step, &outcome) {
-                        step.fail(error.to_string());
-                    }
-                    drop(step);
-                    let metrics = &answering.metrics;
-                    match &outcome {
-                        Ok(_) => {
-                            let took = arrived.elapsed();
-                            answering.subtrees.answered(&answering, took);
-                            metrics.writes.took(took);
-                            metrics.commits.took(proposed.elapsed());
-                            if let Some(command) = for_device {
-                                answering.signals.command_waits(command);
-                            }
-                        }
-                        Err(ProposeError::Busy) => _ = metrics.refused.proposals.inc(),
-                        Err(_) => {}
-                    }
-                    reply.answer(outcome_of(outcome).map(acknowledgement));
-                });
+                propose(shard, convert::command_into_bytes(command), (step, arrived), for_device, reply);
             }
-            Ok(Decision::Missing(source, request)) => {
+            Ok(Decision::ProposeEncoded(entry)) => {
+                propose(shard, entry, (commit_step(trace, arrived), arrived), None, reply);
+            }
+            Ok(Decision::Missing(source, work)) => {
                 reply.begun = false;
-                let request = *request;
-                let job =
-                    WriteJob { subtree, request, id, verified, arrived, deadline, leases, trace, reply };
+                let work = *work;
+                let job = WriteJob { subtree, work, id, arrived, deadline, leases, trace, reply };
                 crate::task::spawn(job.fetch(shard.clone(), source));
             }
             Err(error) => reply.answer(Err(shard.fail(&error))),
@@ -201,14 +203,55 @@ impl WriteJob {
     }
 }
 
-enum Decision {
+/// Ends the span of the decision, and starts that of the commit.
+fn commit_step(trace: Option<Trace>, arrived: Instant) -> Option<Step> {
+    Step::since(trace, "decide", arrived);
+    Step::of(trace, Kind::Own, "commit")
+}
+
+/// Proposes a log entry, and responds with its outcome. `for_device` is a command that then waits for a managed device.
+fn propose(
+    shard: &Arc<Inner>,
+    entry: Bytes,
+    (mut step, arrived): (Option<Step>, Instant),
+    for_device: Option<Path>,
+    mut reply: Reply,
+) {
+    reply.proposed = true;
+    let answering = shard.clone();
+    let proposed = Instant::now();
+    shard.group.propose(entry, move |outcome| {
+        if let (Some(step), Err(error)) = (&mut step, &outcome) {
+            step.fail(error.to_string());
+        }
+        drop(step);
+        let metrics = &answering.metrics;
+        match &outcome {
+            Ok(_) => {
+                let took = arrived.elapsed();
+                answering.subtrees.answered(&answering, took);
+                metrics.writes.took(took);
+                metrics.commits.took(proposed.elapsed());
+                if let Some(command) = for_device {
+                    answering.signals.command_waits(command);
+                }
+            }
+            Err(ProposeError::Busy) => _ = metrics.refused.proposals.inc(),
+            Err(_) => {}
+        }
+        reply.answer(outcome_of(outcome).map(acknowledgement));
+    });
+}
+
+pub(super) enum Decision {
     /// The write was already applied; this is its recorded response.
     Known(Bytes),
     Answer(ResponsePrimitive),
     /// The subtree has moved to another shard.
     Elsewhere,
     Propose(Command),
-    Missing(Source, Box<RequestPrimitive>),
+    ProposeEncoded(Bytes),
+    Missing(Source, Box<Work>),
 }
 
 /// Fabricates a success response when the deliberately injected bug `AcknowledgesWhenStale` acknowledges a write that
@@ -225,7 +268,7 @@ fn decide(
     view: &View<'_>,
     mut request: RequestPrimitive,
     id: RequestId,
-    verified: Option<&VerifiedMembers>,
+    verified: Option<VerifiedMembers>,
     leases: &Leases,
     arrived: Instant,
 ) -> Result<Decision, ViewError> {
@@ -236,7 +279,9 @@ fn decide(
     let mut admission = match authorise::authorise(shard, view, &request, leases)? {
         Verdict::Granted(admission) => admission,
         Verdict::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
-        Verdict::Missing(source) => return Ok(Decision::Missing(source, Box::new(request))),
+        Verdict::Missing(source) => {
+            return Ok(Decision::Missing(source, Box::new(Work::Request(request, verified))));
+        }
     };
     if let Some(response) = admission.retarget() {
         return Ok(Decision::Answer(response));
@@ -244,22 +289,28 @@ fn decide(
     match authorise::registration(shard, view, &request, &admission, leases, arrived)? {
         CheckOutcome::Done => {}
         CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
-        CheckOutcome::Missing(source) => return Ok(Decision::Missing(source, Box::new(request))),
+        CheckOutcome::Missing(source) => {
+            return Ok(Decision::Missing(source, Box::new(Work::Request(request, verified))));
+        }
     }
     if let CheckOutcome::Missing(source) = authorise::link_entry(&request, leases) {
-        return Ok(Decision::Missing(source, Box::new(request)));
+        return Ok(Decision::Missing(source, Box::new(Work::Request(request, verified))));
     }
     match authorise::contact(shard, view, &request, leases, arrived)? {
         CheckOutcome::Done => {}
         CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
-        CheckOutcome::Missing(source) => return Ok(Decision::Missing(source, Box::new(request))),
+        CheckOutcome::Missing(source) => {
+            return Ok(Decision::Missing(source, Box::new(Work::Request(request, verified))));
+        }
     }
     // A oneM2M UPDATE leaves announceTo unchanged.
     if request.onem2m.is_none() || request.method != Method::Update {
         match authorise::announcement(shard, view, &mut request, &mut admission, leases, arrived)? {
             CheckOutcome::Done => {}
             CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
-            CheckOutcome::Missing(path) => return Ok(Decision::Missing(path, Box::new(request))),
+            CheckOutcome::Missing(path) => {
+                return Ok(Decision::Missing(path, Box::new(Work::Request(request, verified))));
+            }
         }
     }
     // The router has already rejected requests that depend on the feature; the remaining ones are ordinary
@@ -269,7 +320,8 @@ fn decide(
     }
     let policy = Policy { name_seed: rand::random(), ..shard.config.policy.clone() };
     let at = shard.signals.stamp();
-    let command = validate::group_command(view, &shard.scl, &policy, at, id, request, &admission, verified)?;
+    let command =
+        validate::group_command(view, &shard.scl, &policy, at, id, request, &admission, verified.as_ref())?;
     Ok(match command {
         Ok(mut command) => {
             if command.operation.stores_instances() && shard.group.uses(Feature::InstanceTimes) {

@@ -17,6 +17,7 @@
 //! all nodes; a repeated step of an earlier merge has no effect.
 
 use super::{
+    clock::Clock,
     split_state::{BYTES_MAX, RECORDS_MAX, StepContext},
     territory::{Acceptor, SplitState, Step, Taking, Territory},
     view::{self, ViewError},
@@ -245,19 +246,10 @@ impl Takeover<'_> {
 
     /// Adopts the later of both shards' times, so that time never goes backward for the records of either.
     fn take_time(&self, batch: &mut Batch) -> Result<(), ViewError> {
-        let newest = |work: &StepContext<'_>| {
-            let key = view::newest_key(work.shard);
-            match work.state.get(&key)? {
-                Some(bytes) => match <[u8; 8]>::try_from(bytes.as_ref()) {
-                    Ok(bytes) => Ok(Some(i64::from_be_bytes(bytes))),
-                    Err(_) => Err(ViewError::Corrupt { key }),
-                },
-                None => Ok(None),
-            }
-        };
-        if let Some(newest) = newest(&self.own)?.max(newest(&self.above)?) {
-            let bytes = Bytes::copy_from_slice(&newest.to_be_bytes());
-            batch.put(view::newest_key(self.own.shard), bytes, false);
+        let own = Clock::read(self.own.shard, self.own.state)?;
+        let clock = own.merged(Clock::read(self.above.shard, self.above.state)?);
+        if clock != Clock::START {
+            clock.write(self.own.shard, batch);
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! The leader decodes even the commands that it proposed itself; caching them until they are applied would avoid that.
 
 use super::{
+    clock::Clock,
     merge_state,
     read_cache::ReadCache,
     split_state::{self, ELSEWHERE},
@@ -11,9 +12,10 @@ use super::{
     view::{self, StagedView, View, ViewError},
 };
 use crate::subtree::queues::{observer::NewInstances, signals::Signals};
+use banyan_broker::records::Hints;
 use banyan_model::{
-    Command, Operation, RequestId, Scl, Timestamp,
-    apply::{self, Change, Effect, Outcome},
+    Command, Operation, Path, RequestId, Scl, Timestamp,
+    apply::{self, Change, Effect, Journal, Outcome},
     key::Key,
     path::Slot,
     placement::ShardId,
@@ -21,7 +23,7 @@ use banyan_model::{
 };
 use banyan_program::error_chain::with_causes;
 use banyan_proto::{
-    convert::{self, Entry},
+    convert::{self, ConversionError, Entry},
     v1,
 };
 use banyan_raft::{Replica, Stop};
@@ -45,8 +47,13 @@ pub(crate) struct ShardReplica {
 
 #[derive(Default)]
 struct AppliedState {
-    /// The newest applied time; `None` until it is read from the state.
-    newest: Option<Timestamp>,
+    /// `None` until it is read from the state.
+    clock: Option<Clock>,
+    /// The instances of the last batch for MQTT subscribers, and its hints for the broker, until it is visible.
+    journal: Journal,
+    hints: Hints,
+    /// True if the last batch may have stored instances that are not in the journal.
+    is_unrecorded: bool,
     /// Effects of the last batch, until it is visible.
     effects: Vec<Effect>,
     /// New instances in the last batch, until it is visible. The allocation is reused, because nearly all entries
@@ -76,35 +83,51 @@ impl ShardReplica {
         &self,
         staged: &mut StagedView<'_>,
         newest: &mut Timestamp,
-        effects: &mut Vec<Effect>,
-        arrivals: &mut Vec<NewInstances>,
+        applied: &mut AppliedState,
         slots: &mut Vec<Slot>,
         bytes: Bytes,
     ) -> Result<Bytes, String> {
-        let mut command: Command = convert::command_from_bytes(bytes).map_err(|error| with_causes(&error))?;
+        let entry = ShardEntry::decode(bytes).map_err(|error| with_causes(&error))?;
         // The subtree moved to another shard before this entry, or is about to. The client must resend the request
         // there with the same id.
-        let slot = command.operation.slot();
+        let slot = entry.slot();
         if staged.below().is_closed() || slot.is_some_and(|slot| !staged.below().answers_for(slot)) {
             return Ok(Bytes::from_static(ELSEWHERE));
         }
         slots.extend(slot);
-        if planted::has(Bug::DropsDedup) {
-            command.id = RequestId::default();
-        }
         // The clock of a new leader may be behind that of its predecessor.
-        *newest = command.at.max(*newest);
-        let outcome =
-            apply::apply(&*staged, &self.scl, *newest, &command).map_err(|error| with_causes(&error))?;
-        let Outcome { response, replayed, reply: recorded, changes, effects: caused } = outcome;
+        *newest = entry.at().max(*newest);
+        let AppliedState { effects, arrivals, journal, hints, .. } = applied;
+        let outcome = match entry {
+            ShardEntry::Command(mut command) => {
+                if planted::has(Bug::DropsDedup) {
+                    command.id = RequestId::default();
+                }
+                apply::apply_with(&*staged, &self.scl, *newest, &command, journal).and_then(|outcome| {
+                    // The changes are not staged yet, so the records of deleted sessions can still be read.
+                    hints.add_deleted_sessions(&*staged, &outcome.effects)?;
+                    if let Operation::CreateInstance { container, .. }
+                    | Operation::StoreNotify { container, .. } = command.operation
+                        && let Some(first) = outcome.changes.iter().find_map(first_instance)
+                    {
+                        arrivals.push(NewInstances { container, first });
+                    }
+                    Ok(outcome)
+                })
+            }
+            ShardEntry::Broker(v1::BrokerEntry { id, batch, .. }) => {
+                let batch = (id.map(RequestId::from).unwrap_or_default(), batch.unwrap_or_default());
+                let outcome =
+                    banyan_broker::apply::apply(&*staged, &self.scl, *newest, batch, journal, hints);
+                let stored = hints.stored.drain(..);
+                arrivals.extend(stored.map(|(container, first)| NewInstances { container, first }));
+                outcome
+            }
+        };
+        let Outcome { response, replayed, reply: recorded, changes, effects: caused } =
+            outcome.map_err(|error| with_causes(&error))?;
         effects.extend(caused);
         let reply = replayed.unwrap_or_else(|| convert::response_into_bytes(response));
-        if let Operation::CreateInstance { container, .. } | Operation::StoreNotify { container, .. } =
-            command.operation
-            && let Some(first) = changes.iter().find_map(first_instance)
-        {
-            arrivals.push(NewInstances { container, first });
-        }
         for change in changes {
             match change {
                 Change::Put { key, record, new } => staged.put(&key, record, new),
@@ -118,9 +141,9 @@ impl ShardReplica {
         Ok(reply)
     }
 
-    /// Reads the newest applied time. A new leader needs it even if no command was applied since a restart or a merge.
-    fn stored_time(&self) -> Result<Timestamp, ViewError> {
-        View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache).newest()
+    /// Reads the clock. A new leader needs it even if no command was applied since a restart or a merge.
+    fn stored_clock(&self) -> Result<Clock, ViewError> {
+        View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache).clock()
     }
 
     /// Applies a step of a split or merge. The proposer reads the result from the state.
@@ -131,10 +154,43 @@ impl ShardReplica {
         let mut applied = self.applied.lock();
         if part.merge.is_some() && next.is_some() {
             // The other shard's time may be newer.
-            (applied.has_taken, applied.newest) = (true, None);
+            (applied.has_taken, applied.clock) = (true, None);
         }
         applied.territory = next;
         Ok(vec![Bytes::new()])
+    }
+}
+
+/// A log entry that changes the tree.
+#[allow(clippy::large_enum_variant)] // It lives only while it is applied.
+enum ShardEntry {
+    Command(Command),
+    Broker(v1::BrokerEntry),
+}
+
+impl ShardEntry {
+    fn decode(bytes: Bytes) -> Result<ShardEntry, ConversionError> {
+        match convert::broker_entry_from_bytes(&bytes)? {
+            Some(entry) => Ok(ShardEntry::Broker(entry)),
+            None => convert::command_from_bytes(bytes).map(ShardEntry::Command),
+        }
+    }
+
+    fn slot(&self) -> Option<Slot> {
+        match self {
+            ShardEntry::Command(command) => command.operation.slot(),
+            ShardEntry::Broker(entry) => entry
+                .batch
+                .as_ref()
+                .map(|batch| batch.subtree.clone().map(Path::from).unwrap_or_default().slot()),
+        }
+    }
+
+    fn at(&self) -> Timestamp {
+        match self {
+            ShardEntry::Command(command) => command.at,
+            ShardEntry::Broker(entry) => Timestamp(entry.at_ms),
+        }
     }
 }
 
@@ -169,24 +225,27 @@ impl Replica for ShardReplica {
         }
         let mut applied = self.applied.lock();
         let view = View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache);
-        let mut newest = match applied.newest {
-            Some(newest) => newest,
-            None => view.newest().map_err(|error| Stop { reason: with_causes(&error), command: None })?,
+        let Clock { mut newest, order } = match applied.clock {
+            Some(clock) => clock,
+            None => view.clock().map_err(|error| Stop { reason: with_causes(&error), command: None })?,
         };
+        applied.journal.order = order;
+        applied.journal.instances = self.signals.feeds().has_filters().then(Vec::new);
+        applied.is_unrecorded = applied.journal.instances.is_none();
         let mut staged = StagedView::new(&view);
         let mut slots = Vec::with_capacity(commands.len());
         let mut replies = Vec::with_capacity(commands.len());
-        let AppliedState { effects, arrivals, .. } = &mut *applied;
         for (at, command) in commands.iter().enumerate() {
             let reply = self
-                .apply_one(&mut staged, &mut newest, effects, arrivals, &mut slots, command.clone())
+                .apply_one(&mut staged, &mut newest, &mut applied, &mut slots, command.clone())
                 .map_err(|reason| Stop::at(at, reason))?;
             replies.push(reply);
         }
+        let clock = Clock { newest, order: applied.journal.order };
         if !commands.is_empty() {
-            staged.write(newest, batch);
+            staged.write(clock, batch);
         }
-        applied.newest = Some(newest);
+        applied.clock = Some(clock);
         self.owned_slots.wrote(&slots);
         Ok(replies)
     }
@@ -200,26 +259,37 @@ impl Replica for ShardReplica {
     }
 
     fn applied(&self) {
-        let (newest, effects, mut arrivals, territory) = {
-            let AppliedState { newest, effects, arrivals, territory, has_taken, .. } =
-                &mut *self.applied.lock();
-            if mem::take(has_taken) {
-                // The cache does not know the replies that the merge has copied.
-                self.read_cache.clear();
-            } else {
-                self.read_cache.open();
-            }
-            (*newest, mem::take(effects), mem::take(arrivals), territory.take())
-        };
-        if let Some(territory) = territory
-            && self.owned_slots.set(territory)
-        {
+        let mut applied = self.applied.lock();
+        if mem::take(&mut applied.has_taken) {
+            // The cache does not know the replies that the merge has copied.
+            self.read_cache.clear();
+        } else {
+            self.read_cache.open();
+        }
+        let clock = applied.clock;
+        let effects = mem::take(&mut applied.effects);
+        let mut arrivals = mem::take(&mut applied.arrivals);
+        let territory = applied.territory.take();
+        let is_complete = !mem::take(&mut applied.is_unrecorded) || arrivals.is_empty();
+        let instances = is_complete.then(|| applied.journal.instances.take().unwrap_or_default());
+        let hints = mem::take(&mut applied.hints);
+        drop(applied);
+        let is_reshaped = territory.as_ref().is_some_and(|next| next.last != self.owned_slots.now().last);
+        let has_parted = territory.is_some_and(|territory| self.owned_slots.set(territory));
+        if has_parted {
             tracing::info!(shard = self.shard.0, "slots moved to another shard");
             self.signals.parted();
         }
-        match newest.map_or_else(|| self.stored_time(), Ok) {
-            Ok(newest) => self.signals.publish(newest, effects, &arrivals),
+        match clock.map_or_else(|| self.stored_clock(), Ok) {
+            Ok(Clock { newest, order }) => {
+                self.signals.publish(newest, effects, &arrivals);
+                self.signals.feeds().publish(newest, order, instances, hints);
+            }
             Err(error) => self.applied.lock().unreadable = Some(with_causes(&error)),
+        }
+        if is_reshaped {
+            // After the clock was published, so that the next attachments start from that of a merged shard.
+            self.signals.feeds().release();
         }
         arrivals.clear();
         self.applied.lock().arrivals = arrivals;

@@ -4,6 +4,7 @@
 //! Raft's own keys start with a different byte.
 
 use super::{
+    clock::Clock,
     oldest::Lookup,
     read_cache::{self, ChangedData, ReadCache},
     territory::{OwnedSlots, Territory},
@@ -29,8 +30,8 @@ const SHARD: u8 = 0;
 const SLOT: u8 = 1;
 const PREFIX_BYTES: usize = 9;
 
-/// Kind of the key that holds the newest applied time, below all kinds of the model. The key keeps time monotonic in
-/// the state, regardless of a new leader's clock.
+/// Kind of the key that holds the shard's [`Clock`], below all kinds of the model. The key keeps time monotonic in the
+/// state, regardless of a new leader's clock.
 const NEWEST: u8 = 0;
 /// Kind of the key that holds the shard's slots, once it was split.
 const TERRITORY: u8 = 1;
@@ -183,14 +184,11 @@ impl<'a> View<'a> {
 
     /// Returns the newest applied time.
     pub(crate) fn newest(&self) -> Result<Timestamp, ViewError> {
-        let key = newest_key(self.shard);
-        match self.base.get(&key)? {
-            None => Ok(Timestamp(i64::MIN)),
-            Some(bytes) => match bytes.as_ref().try_into() {
-                Ok(bytes) => Ok(Timestamp(i64::from_be_bytes(bytes))),
-                Err(_) => Err(ViewError::Corrupt { key }),
-            },
-        }
+        Ok(self.clock()?.newest)
+    }
+
+    pub(crate) fn clock(&self) -> Result<Clock, ViewError> {
+        Clock::read(self.shard, &self.base)
     }
 
     /// Visits the records of a range with the length of their bytes.
@@ -408,10 +406,9 @@ impl<'a> StagedView<'a> {
         }
     }
 
-    /// Writes all changes and the newest time into the batch; excludes the changed data from [`ReadCache`] until it is visible.
-    pub(crate) fn write(mut self, newest: Timestamp, batch: &mut Batch) {
-        let newest_bytes = Bytes::copy_from_slice(&newest.0.to_be_bytes());
-        batch.put(newest_key(self.below.shard), newest_bytes, false);
+    /// Writes all changes and the clock into the batch; excludes the changed data from [`ReadCache`] until it is visible.
+    pub(crate) fn write(mut self, clock: Clock, batch: &mut Batch) {
+        clock.write(self.below.shard, batch);
         for (key, Change { record, new }) in self.changes {
             let bytes = record.as_ref().map(convert::record_to_bytes);
             if !new && key::is_instance(model_bytes(&key)) {

@@ -150,19 +150,31 @@ pub(super) fn content(
     let size = bytes.len() as u64;
     let of_container = container.and_then(|container| container.long("maxByteSize"));
     let of_container = of_container.and_then(|bytes| u64::try_from(bytes).ok());
-    for (limit, whose) in [(policy.content_bytes_max, "this SCL"), (of_container.unwrap_or(0), "maxByteSize")]
-    {
-        if limit > 0 && size > limit {
-            let why = format_args!("has {size} bytes, but {whose} allows at most {limit}");
-            return Err(Refusal::attribute("content", why));
-        }
-    }
+    check_size(size, policy.content_bytes_max, "this SCL")?;
+    check_size(size, of_container.unwrap_or(0), "maxByteSize")?;
     let content_types = content_type.clone().map(|content_type| Value::List(vec![content_type]));
     if let (None, Some(content_types)) = (instance.get("contentTypes"), content_types) {
         instance.set("contentTypes", content_types);
     }
     if instance.get("searchStrings").is_none() {
         instance.set("searchStrings", Value::List(Vec::new()));
+    }
+    Ok(())
+}
+
+/// Checks the content type and the size of an MQTT message. `apply` checks the limits of its container.
+///
+/// # Errors
+/// The message cannot be stored.
+pub fn message(policy: &Policy, content_type: &str, size: usize) -> Result<(), Refusal> {
+    check_content_type("contentType", content_type)?;
+    check_size(size as u64, policy.content_bytes_max, "this SCL")
+}
+
+fn check_size(size: u64, limit: u64, whose: &str) -> Result<(), Refusal> {
+    if limit > 0 && size > limit {
+        let why = format_args!("has {size} bytes, but {whose} allows at most {limit}");
+        return Err(Refusal::attribute("content", why));
     }
     Ok(())
 }

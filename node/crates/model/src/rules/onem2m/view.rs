@@ -31,7 +31,7 @@ pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Resul
 /// Returns the view of an instance.
 pub fn of_instance(scl: &Scl, container: &Path, instance: &Instance) -> Representation {
     let mut view = represent::instance(scl, container, instance, true);
-    view.attributes.extend(instance.extras.iter().cloned());
+    view.attributes.extend(crate::envelope::attributes(instance).iter().cloned());
     let sequence = i64::try_from(instance.sequence).unwrap_or(i64::MAX);
     view.set(
         extra::STATE_TAG,

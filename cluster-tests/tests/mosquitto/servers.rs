@@ -1,0 +1,94 @@
+//! The servers under test: Mosquitto as a process, a Banyan cluster, or servers that are already running.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use banyan_testkit::skip;
+use banyan_testkit::wait::{TIMEOUT, eventually};
+use cluster_tests::binaries;
+use cluster_tests::cluster::{Cluster, Config, free_ports};
+use cluster_tests::process::Process;
+use tempfile::TempDir;
+use tokio::net::TcpStream;
+
+/// With `allow_duplicate_messages`, Mosquitto sends a copy for each overlapping subscription in every version. Without
+/// it, an MQTT 3 client receives one copy with the QoS of an arbitrary subscription, which violates MQTT-3.3.5-1.
+const MOSQUITTO_SETTINGS: &str = "\
+allow_anonymous true
+allow_duplicate_messages true
+max_inflight_messages 100
+max_packet_size 1048576
+set_tcp_nodelay true
+connection_messages false
+";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Product {
+    Mosquitto,
+    Banyan,
+}
+
+/// A server, which is stopped when this value is dropped if the test has started it.
+pub(crate) struct Server {
+    pub(crate) product: Product,
+    addresses: Vec<SocketAddr>,
+    _mosquitto: Option<(Process, TempDir)>,
+    _cluster: Option<Cluster>,
+}
+
+impl Server {
+    /// Starts Mosquitto, or reports a skip if it is not installed.
+    pub(crate) async fn mosquitto() -> Option<Server> {
+        // Debian installs the server in a directory that only root has in its PATH.
+        let installed = Path::new("/usr/sbin/mosquitto");
+        if !installed.exists() && !skip::has_program("mosquitto", "mosquitto") {
+            return None;
+        }
+        let address = SocketAddr::from(([127, 0, 0, 1], free_ports(1)[0]));
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
+        let file = directory.path().join("mosquitto.conf");
+        let settings = format!("listener {} {}\n{MOSQUITTO_SETTINGS}", address.port(), address.ip());
+        std::fs::write(&file, settings).expect("the temporary directory is writable");
+        let mut command = Command::new(if installed.exists() { installed } else { Path::new("mosquitto") });
+        command.arg("-c").arg(file);
+        let process =
+            Process::start("mosquitto", command, directory.path()).expect("mosquitto can be started");
+        let attempt =
+            async || TcpStream::connect(address).await.map_err(|error| format!("{error}\n{}", process.log()));
+        eventually(TIMEOUT, attempt).await;
+        let addresses = vec![address];
+        Some(Server {
+            product: Product::Mosquitto,
+            addresses,
+            _mosquitto: Some((process, directory)),
+            _cluster: None,
+        })
+    }
+
+    /// Starts three nodes and two edges in open mode.
+    pub(crate) async fn banyan(planted: Option<&'static str>) -> Server {
+        let cluster =
+            Cluster::start(binaries::build(), Config { mqtt: true, planted, ..Config::default() }).await;
+        let addresses =
+            (0..2).map(|edge| cluster.mqtt(edge).parse().expect("an edge has an address")).collect();
+        Server { product: Product::Banyan, addresses, _mosquitto: None, _cluster: Some(cluster) }
+    }
+
+    /// Returns the running server whose comma-separated loopback addresses are in an environment variable.
+    pub(crate) fn running(variable: &str, product: Product) -> Option<Server> {
+        let parse = |text: &str| {
+            let address = text.parse().ok().filter(|address: &SocketAddr| address.ip().is_loopback());
+            address.unwrap_or_else(|| {
+                panic!("{variable}: expected a loopback address with a port, got {text:?}")
+            })
+        };
+        let addresses = std::env::var(variable).ok()?.split(',').map(parse).collect();
+        Some(Server { product, addresses, _mosquitto: None, _cluster: None })
+    }
+
+    /// Returns the address of an edge. The numbers wrap around.
+    pub(crate) fn address(&self, edge: usize) -> SocketAddr {
+        self.addresses[edge % self.addresses.len()]
+    }
+}

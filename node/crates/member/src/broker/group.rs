@@ -1,0 +1,262 @@
+//! Distributes the messages of one shard among the members of a shared subscription (MQTT 5, 4.8.2).
+//!
+//! The group has no queue. Its dispatcher takes the next message only when a member has credit, so the backlog stays in the
+//! containers. The position up to which all messages are acknowledged is stored with the members' sessions, and the next
+//! leader starts from there.
+
+mod source;
+
+use super::Broker;
+use crate::subtree::{EventQueue, ShardEvent, ShardHandle};
+use banyan_broker::{Position, Slots};
+use banyan_client::Client;
+use banyan_model::{Path, envelope, placement::ShardId};
+use banyan_proto::v1::{self, broker_operation::Kind};
+use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{sync::mpsc, time::sleep};
+
+/// Minimum time between two saves of the position.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Size of a member's unacknowledged messages at which it gets no more.
+const MEMBER_BYTES_MAX: usize = 1 << 20;
+
+/// The dispatchers of a node.
+#[derive(Clone, Default)]
+pub(super) struct Groups {
+    /// The commands are limited by the number of members and their credit.
+    dispatchers: Arc<Mutex<HashMap<GroupKey, mpsc::UnboundedSender<Command>>>>,
+    members: Arc<AtomicU64>,
+}
+
+/// The shard with its first and last slot, and the group's container, name and number.
+type GroupKey = (ShardId, u64, u64, Path, String, u64);
+
+enum Command {
+    Join(Member),
+    Leave(u64),
+    Ack { member: u64, ticket: u64 },
+}
+
+struct Member {
+    id: u64,
+    /// The edge's number for the member, its feed, and the tag of its attachment.
+    number: u64,
+    feed: (EventQueue, u64),
+    credit: u32,
+    unacknowledged_bytes: usize,
+}
+
+/// A member's place in a group. Dropping it gives the unacknowledged messages to the other members.
+pub(super) struct Membership {
+    id: u64,
+    commands: mpsc::UnboundedSender<Command>,
+}
+
+impl Membership {
+    pub(super) fn acknowledge(&self, ticket: u64) {
+        self.send(Command::Ack { member: self.id, ticket });
+    }
+
+    fn send(&self, command: Command) {
+        // A dispatcher runs until its last member has left, unless the process is exiting.
+        let _ = self.commands.send(command);
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        self.send(Command::Leave(self.id));
+    }
+}
+
+impl Broker {
+    pub(super) fn join(
+        &self,
+        shard: &ShardHandle,
+        slots: Slots,
+        join: v1::FeedJoin,
+        feed: (EventQueue, u64),
+    ) -> Membership {
+        let v1::FeedJoin { member: number, group, selectors, credit } = join;
+        let group = group.unwrap_or_default();
+        let sessions = group.sessions.clone().map(Path::from).unwrap_or_default();
+        let key = (shard.id(), slots.first.0, slots.last.0, sessions, group.name.clone(), group.number);
+        let mut dispatchers = self.groups.dispatchers.lock();
+        let commands = dispatchers.entry(key.clone()).or_insert_with(|| {
+            let (commands, receiver) = mpsc::unbounded_channel();
+            let store = Store { client: self.router.client().clone(), group };
+            let dispatcher = Dispatcher::new(shard.clone());
+            crate::task::spawn(dispatcher.run(self.groups.clone(), key, store, slots, selectors, receiver));
+            commands
+        });
+        let id = self.groups.members.fetch_add(1, Ordering::Relaxed);
+        let membership = Membership { id, commands: commands.clone() };
+        membership.send(Command::Join(Member { id, number, feed, credit, unacknowledged_bytes: 0 }));
+        membership
+    }
+}
+
+/// The stored position of a group.
+#[derive(Clone)]
+struct Store {
+    client: Client,
+    group: v1::MqttGroupId,
+}
+
+impl Store {
+    /// Advances the position, and returns it. Returns `None` if the group no longer exists.
+    async fn advance(self, position: Position) -> Option<Position> {
+        let subtree = self.group.sessions.clone().map(Path::from).unwrap_or_default().subtree().path();
+        let progress = v1::MqttGroupProgress { group: Some(self.group), position: Some((&position).into()) };
+        loop {
+            match self.client.write_batch(&subtree, vec![Kind::GroupProgress(progress.clone())], |_| ()).await
+            {
+                Ok(mut results) => {
+                    return results.pop()?.position.as_ref().map(|position| Some(position).into());
+                }
+                Err(error) => tracing::warn!(%error, "failed to store the position of a shared subscription"),
+            }
+            sleep(SAVE_INTERVAL).await;
+        }
+    }
+}
+
+struct Dispatcher {
+    shard: ShardHandle,
+    /// In the order of their turns.
+    members: VecDeque<Member>,
+    /// Messages that wait for a member, and sent messages with their members, by ticket.
+    waiting: BTreeMap<u64, v1::TopicMessage>,
+    sent: BTreeMap<u64, (u64, v1::TopicMessage)>,
+    tickets: u64,
+    /// The order of the last message that was taken.
+    taken: u64,
+}
+
+impl Dispatcher {
+    fn new(shard: ShardHandle) -> Dispatcher {
+        let members = VecDeque::new();
+        Dispatcher { shard, members, waiting: BTreeMap::new(), sent: BTreeMap::new(), tickets: 0, taken: 0 }
+    }
+
+    /// Runs until the last member has left and the position is saved.
+    async fn run(
+        mut self,
+        groups: Groups,
+        key: GroupKey,
+        store: Store,
+        slots: Slots,
+        selectors: Vec<v1::TopicSelector>,
+        mut commands: mpsc::UnboundedReceiver<Command>,
+    ) {
+        let (output, mut messages) = mpsc::channel(16);
+        let shard = self.shard.clone();
+        let start = store.clone().advance(Position::default());
+        let mut source = std::pin::pin!(async move {
+            if let Some(position) = start.await {
+                source::run(shard, slots, selectors, position, output).await;
+            }
+            pending::<()>().await;
+        });
+        let mut saved = 0;
+        let mut saving: Option<BoxFuture<'static, ()>> = None;
+        loop {
+            self.dispatch();
+            if saving.is_none() && self.acknowledged() > saved {
+                saved = self.acknowledged();
+                let save = store.clone().advance([(slots, saved)].into_iter().collect());
+                saving = Some(save.then(|_| sleep(SAVE_INTERVAL)).boxed());
+            }
+            if self.members.is_empty() && saving.is_none() {
+                let mut dispatchers = groups.dispatchers.lock();
+                if commands.is_empty() {
+                    dispatchers.remove(&key);
+                    return;
+                }
+            }
+            let has_credit = self.waiting.is_empty() && self.members.iter().any(Member::has_credit);
+            let save = async {
+                match &mut saving {
+                    Some(saving) => saving.await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                Some(command) = commands.recv() => self.handle(command),
+                () = save => saving = None,
+                Some(message) = messages.recv(), if has_credit => {
+                    self.tickets += 1;
+                    self.taken = message.order;
+                    self.waiting.insert(self.tickets, message);
+                }
+                () = &mut source => {}
+            }
+        }
+    }
+
+    /// Returns the order up to which all messages are acknowledged.
+    fn acknowledged(&self) -> u64 {
+        let oldest =
+            self.waiting.values().take(1).chain(self.sent.values().take(1).map(|(_, message)| message));
+        oldest.map(|message| message.order.saturating_sub(1)).min().unwrap_or(self.taken)
+    }
+
+    fn handle(&mut self, command: Command) {
+        match command {
+            Command::Join(member) => self.members.push_back(member),
+            Command::Leave(id) => {
+                self.members.retain(|member| member.id != id);
+                let lost = self.sent.extract_if(.., |_, (member, _)| *member == id);
+                self.waiting.extend(lost.map(|(ticket, (_, message))| (ticket, message)));
+            }
+            Command::Ack { member, ticket } => {
+                let mut acknowledged =
+                    self.sent.extract_if(ticket..=ticket, |_, (owner, _)| *owner == member);
+                let member = self.members.iter_mut().find(|known| known.id == member);
+                if let Some(((_, (_, message)), member)) = acknowledged.next().zip(member) {
+                    member.credit += 1;
+                    member.unacknowledged_bytes -= size(&message);
+                }
+            }
+        }
+    }
+
+    /// Sends the waiting messages to the members that have credit, in turn.
+    fn dispatch(&mut self) {
+        while let Some(turn) = self.members.iter().position(Member::has_credit)
+            && let Some((ticket, mut message)) = self.waiting.pop_first()
+        {
+            let member = &mut self.members[turn];
+            member.credit -= 1;
+            member.unacknowledged_bytes += size(&message);
+            let age_ms = self.shard.now().0.saturating_sub(envelope::time_of(message.order).0);
+            message.age_ms = u64::try_from(age_ms).unwrap_or(0);
+            let shared = v1::FeedShared { message: Some(message.clone()), member: member.number, ticket };
+            let (feed, tag) = &member.feed;
+            feed.push_unmetered(*tag, ShardEvent::Plain(v1::feed_event::Kind::Shared(shared)));
+            self.sent.insert(ticket, (member.id, message));
+            self.members.rotate_left(turn + 1);
+        }
+    }
+}
+
+impl Member {
+    fn has_credit(&self) -> bool {
+        self.credit > 0 && self.unacknowledged_bytes < MEMBER_BYTES_MAX
+    }
+}
+
+fn size(message: &v1::TopicMessage) -> usize {
+    message.payload.len() + message.envelope.as_ref().map_or(0, bytes::Bytes::len)
+}

@@ -1,0 +1,132 @@
+//! Reads stored messages page by page, as fast as the subscriber takes them.
+
+use super::Broker;
+use crate::subtree::{ShardError, ShardHandle};
+use banyan_broker::{
+    Slots, address,
+    search::{Merge, Query, Source, Walk},
+};
+use banyan_model::{Entity, placement::ShardId};
+use banyan_proto::v1;
+use futures_util::{Stream, stream};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+/// Timeout for an accessRight from another shard.
+const RIGHTS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A search in progress.
+pub(super) struct Reader {
+    shard: ShardHandle,
+    query: Query,
+    /// The entity of each pattern.
+    entities: Vec<Entity>,
+    /// `None` until the containers have been found.
+    merge: Option<Merge>,
+}
+
+impl Broker {
+    /// Returns the pages of a read. The stream ends after the last page or an error.
+    pub(crate) fn read(
+        &self,
+        mut read: v1::TopicRead,
+    ) -> Result<impl Stream<Item = Result<v1::TopicPage, ShardError>> + Send + use<>, ShardError> {
+        let shard = self.router.shards().get(ShardId(read.shard)).filter(|shard| shard.order() >= read.until);
+        let shard = shard.ok_or(ShardError::NotLeader { leader: None })?;
+        let entity = read
+            .selectors
+            .first()
+            .map(|selector| Entity(selector.entity.clone()))
+            .unwrap_or(Entity(String::new()));
+        let permit = self.router.take_watch(&entity)?;
+        let mut instances = std::mem::take(&mut read.instances).into_iter().enumerate();
+        let is_search = instances.len() == 0;
+        let reader =
+            Reader::new(shard, Slots::from(read.slots), read.selectors, read.until, read.is_retained);
+        let next = instances.next();
+        Ok(stream::try_unfold(Some((reader, instances, next, permit)), move |state| async move {
+            let Some((mut reader, mut instances, current, permit)) = state else { return Ok(None) };
+            let next = instances.next();
+            let page = match current {
+                Some((index, instance)) if !is_search => {
+                    let messages = reader.instance(index, instance).await?.into_iter().collect();
+                    v1::TopicPage { messages, is_last: next.is_none() }
+                }
+                _ => reader.page().await?,
+            };
+            let state = (!page.is_last).then_some((reader, instances, next, permit));
+            Ok(Some((page, state)))
+        }))
+    }
+}
+
+impl Reader {
+    pub(super) fn new(
+        shard: ShardHandle,
+        slots: Slots,
+        selectors: Vec<v1::TopicSelector>,
+        until: u64,
+        is_retained: bool,
+    ) -> Reader {
+        let split = |one: v1::TopicSelector| ((one.pattern, one.after.as_ref().into()), Entity(one.entity));
+        let (patterns, entities) = selectors.into_iter().map(split).unzip();
+        Reader { shard, query: Query { slots, patterns, until, is_retained }, entities, merge: None }
+    }
+
+    /// Returns the next messages that the entities may read.
+    pub(super) async fn page(&mut self) -> Result<v1::TopicPage, ShardError> {
+        let mut merge = match self.merge.take() {
+            Some(merge) => merge,
+            None => self.find_containers().await?,
+        };
+        let mut permissions = HashMap::new();
+        let mut messages = Vec::new();
+        // Checked again, because a slow subscriber may have lost its permission since the search.
+        for (source, message) in self.shard.next_page(&mut merge, &self.query)? {
+            let is_allowed = match permissions.get(&source.container) {
+                Some(is_allowed) => *is_allowed,
+                None => self.may_receive(&source).await?,
+            };
+            permissions.insert(source.container, is_allowed);
+            messages.extend(is_allowed.then_some(message));
+        }
+        let is_last = merge.is_done();
+        self.merge = Some(merge);
+        Ok(v1::TopicPage { messages, is_last })
+    }
+
+    async fn find_containers(&self) -> Result<Merge, ShardError> {
+        let mut walk = Walk::new(&self.query);
+        let mut sources = Vec::new();
+        loop {
+            for source in self.shard.walk(&mut walk, &self.query)? {
+                if self.may_receive(&source).await? {
+                    sources.push(source);
+                }
+            }
+            if walk.is_done() {
+                return Ok(Merge::new(sources));
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn may_receive(&self, source: &Source) -> Result<bool, ShardError> {
+        let deadline = Instant::now() + RIGHTS_TIMEOUT;
+        self.shard.may_receive(&self.entities[source.pattern], &source.container, deadline).await
+    }
+
+    /// Returns one message, if it still exists and the entity with this index may read it.
+    async fn instance(
+        &self,
+        index: usize,
+        instance: v1::InstanceRef,
+    ) -> Result<Option<v1::TopicMessage>, ShardError> {
+        let Some(entity) = self.entities.get(index) else { return Ok(None) };
+        let container = address::path(&instance.address);
+        let is_allowed = self.shard.may_receive(entity, &container, Instant::now() + RIGHTS_TIMEOUT).await?;
+        if is_allowed { self.shard.message(instance) } else { Ok(None) }
+    }
+}

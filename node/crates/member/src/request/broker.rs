@@ -1,0 +1,283 @@
+//! Routes a batch of the MQTT broker to its subtree, after creating the containers that it needs.
+//!
+//! Containers are created with ordinary requests, so that the same rules apply as for any other client.
+
+use super::{Kind, RequestRouter, ResponsibleShard, pending, response_of};
+use crate::{
+    clock,
+    subtree::{MissingContainer, ShardError, ShardHandle, creation},
+};
+use banyan_broker::{
+    address,
+    apply::{rejection, response, result},
+};
+use banyan_model::{
+    Body, Content, Entity, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType,
+    StatusCode, Timestamp, Value, placement::ShardId, primitive::ReferencePoint, readings::ReadingsRequest,
+    time::XsdDuration, value::ContentForm,
+};
+use banyan_proto::{
+    convert,
+    release::LaterFeature,
+    v1::{self, BrokerStatus, answer::What, broker_operation::Kind as Operation},
+};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream, stream::FuturesUnordered};
+use prost::Message;
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Instant,
+};
+use tokio::sync::oneshot;
+
+/// Maximum number of resources that are created concurrently for one batch.
+const CREATIONS_MAX: usize = 64;
+
+/// Request ids reserved for the messages of a batch. The reply table deletes a smaller range key by key, used or not.
+const IDS_PER_BATCH: u64 = 8_192;
+
+/// The outcome of an ordinary write. The outer error is the response to the whole batch, which the edge then repeats.
+type Written = Result<Result<(), Refusal>, What>;
+
+struct RoutedBatch {
+    subtree: Path,
+    batch: v1::BrokerBatch,
+    id: RequestId,
+    shard: ShardHandle,
+    responsible: ResponsibleShard,
+    deadline: Instant,
+}
+
+impl RequestRouter {
+    pub(super) fn broker(
+        &self,
+        batch: Bytes,
+        claimed: ShardId,
+        id: RequestId,
+        deadline: Instant,
+        answer: pending::Answer,
+    ) {
+        let batch = match v1::BrokerBatch::decode(batch) {
+            Ok(batch) => batch,
+            Err(error) => return answer(What::Refused(error.to_string())),
+        };
+        let subtree = batch.subtree.clone().map(Path::from).unwrap_or_default();
+        let (responsible, shard) = match self.replica_of(&subtree.subtree(), claimed) {
+            Ok(replica) => replica,
+            Err(elsewhere) => return answer(elsewhere),
+        };
+        let missing = match shard.missing_containers(&subtree, id, &batch) {
+            Ok(missing) => missing,
+            Err(error) => return answer(responsible.encode(Err(error))),
+        };
+        let is_in_use = shard.group().uses_later(LaterFeature::MqttBroker);
+        let is_enabled = || {
+            let view = self.inner.views.borrow();
+            view.as_ref().is_some_and(|view| LaterFeature::MqttBroker.is_in(&view.state.features))
+        };
+        if !is_in_use && is_enabled() {
+            // The shard is about to record the feature. The client takes this redirect as "elected but not ready".
+            return answer(responsible.not_leader(shard.group().leadership().borrow().leader));
+        }
+        let Some(ticket) = self.register(subtree.slot(), deadline, Kind::Write, answer) else { return };
+        let mut routed = RoutedBatch { subtree, batch, id, shard, responsible, deadline };
+        if missing.is_empty() && is_in_use {
+            return routed.write(ticket);
+        }
+        let router = self.clone();
+        crate::task::spawn(async move {
+            match router.create_containers(&mut routed, missing).await {
+                Err(what) => ticket.answer(what),
+                Ok(()) if is_in_use => routed.write(ticket),
+                Ok(()) => ticket.answer(router.write_separately(routed).await.unwrap_or_else(|what| what)),
+            }
+        });
+    }
+
+    /// Creates the missing resources level by level, and decides the operations for which that fails.
+    async fn create_containers(
+        &self,
+        routed: &mut RoutedBatch,
+        missing: Vec<MissingContainer>,
+    ) -> Result<(), What> {
+        let operations = &mut routed.batch.operations;
+        let mut levels: BTreeMap<usize, Vec<(usize, Path)>> = BTreeMap::new();
+        for MissingContainer { operation, resources } in missing {
+            for resource in resources {
+                levels.entry(resource.segments().len()).or_default().push((operation, resource));
+            }
+        }
+        for level in levels.into_values() {
+            let mut requests: HashMap<(Path, Entity), (RequestPrimitive, Vec<usize>)> = HashMap::new();
+            for (index, resource) in level {
+                let Some((container, entity, limits)) = creation(&operations[index]) else { continue };
+                let entity = Entity(entity.to_owned());
+                let Some(request) = create(&resource, resource == container, &entity, limits) else {
+                    operations[index].kind = Some(Operation::Decided(result(BrokerStatus::NoApplication)));
+                    continue;
+                };
+                let (known, indexes) =
+                    requests.entry((resource.clone(), entity)).or_insert((request.clone(), Vec::new()));
+                if resource == container {
+                    *known = request;
+                }
+                indexes.push(index);
+            }
+            let writes: Vec<_> = requests.into_values().collect();
+            let (shard, deadline) = (routed.shard.id(), routed.deadline);
+            let mut outcomes = stream::iter(writes)
+                .map(|(request, indexes)| {
+                    let written = self.write_locally(request, shard, RequestId::default(), deadline);
+                    async move { (written.await, indexes) }
+                })
+                .buffer_unordered(CREATIONS_MAX);
+            while let Some((written, indexes)) = outcomes.next().await {
+                let Some(refusal) = written?.err().filter(|refusal| refusal.status != StatusCode::Conflict)
+                else {
+                    continue;
+                };
+                for index in indexes {
+                    operations[index].kind = Some(Operation::Decided(rejection(refusal.clone())));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the messages of a batch as release 0.3.0 does, until the feature is in use: each in its own log entry, and
+    /// without its envelope.
+    async fn write_separately(&self, routed: RoutedBatch) -> Result<What, What> {
+        let RoutedBatch { batch, id, shard, deadline, .. } = routed;
+        let mut results = vec![result(BrokerStatus::UpgradePending); batch.operations.len()];
+        let mut by_container: HashMap<String, Vec<(usize, Box<v1::MqttPublish>)>> = HashMap::new();
+        for (index, operation) in batch.operations.into_iter().enumerate() {
+            match operation.kind {
+                Some(Operation::Publish(publish)) => {
+                    by_container.entry(publish.address.clone()).or_default().push((index, publish))
+                }
+                Some(Operation::Decided(decided)) => results[index] = decided,
+                _ => {}
+            }
+        }
+        let shard = shard.id();
+        let mut containers = FuturesUnordered::new();
+        for messages in by_container.into_values() {
+            containers.push(async move {
+                let mut written = Vec::new();
+                for (index, publish) in messages {
+                    // Each message needs its own id, in a session that no other request uses.
+                    let id = RequestId {
+                        session: id.session.rotate_left(1) | 1,
+                        sequence: id.sequence.saturating_mul(IDS_PER_BATCH).saturating_add(index as u64),
+                        acked_below: id.acked_below.saturating_mul(IDS_PER_BATCH),
+                    };
+                    written.push((index, self.write_locally(instance(*publish), shard, id, deadline).await?));
+                }
+                Ok::<_, What>(written)
+            });
+        }
+        while let Some(written) = containers.next().await {
+            for (index, outcome) in written? {
+                results[index] = outcome.map_or_else(rejection, |()| result(BrokerStatus::Done));
+            }
+        }
+        Ok(response_of(&response(results)))
+    }
+
+    /// Executes an ordinary write at this node.
+    fn write_locally(
+        &self,
+        request: RequestPrimitive,
+        shard: ShardId,
+        id: RequestId,
+        deadline: Instant,
+    ) -> impl Future<Output = Written> + use<> {
+        let (sender, response) = oneshot::channel();
+        // The batch may have failed because of another write.
+        self.route_to_shard(request, shard, id, deadline, Box::new(move |what| drop(sender.send(what))));
+        async move {
+            let unknown = |why: &str| What::OutcomeUnknown(why.to_owned());
+            let bytes = match response.await.map_err(|_| unknown("the write was dropped"))? {
+                What::Response(bytes) => bytes,
+                other => return Err(other),
+            };
+            let response =
+                convert::response_from_bytes(bytes.clone()).map_err(|error| unknown(&error.to_string()))?;
+            match response.status {
+                StatusCode::Created | StatusCode::Ok => Ok(Ok(())),
+                StatusCode::ServiceUnavailable | StatusCode::RequestTimeout => Err(What::Response(bytes)),
+                status => Ok(Err(Refusal::new(status, response.info))),
+            }
+        }
+    }
+}
+
+impl RoutedBatch {
+    fn write(self, ticket: pending::Ticket) {
+        let RoutedBatch { subtree, batch, id, shard, responsible, deadline } = self;
+        let answer =
+            Box::new(move |outcome: Result<Bytes, ShardError>| ticket.answer(responsible.encode(outcome)));
+        shard.write_batch(subtree.subtree(), batch, id, deadline, answer);
+    }
+}
+
+/// Returns the request that creates an application or a container, or `None` if the operation may not create the resource.
+fn create(
+    resource: &Path,
+    is_target: bool,
+    entity: &Entity,
+    limits: v1::MqttCreation,
+) -> Option<RequestPrimitive> {
+    let collection = resource.parent()?;
+    let name = Value::Text(resource.name()?.to_owned());
+    let representation = match collection.name()? {
+        "applications" if limits.with_application => {
+            let mut application = Representation::new(ResourceType::Application);
+            application.set("appId", name);
+            application
+        }
+        "containers" | "subcontainers" => {
+            let mut container = Representation::new(ResourceType::Container);
+            container.set("id", name);
+            let seconds = if is_target { limits.age_seconds_max } else { limits.parent_age_seconds_max };
+            if seconds > 0 {
+                let age = XsdDuration { negative: false, months: 0, millis: seconds.saturating_mul(1_000) };
+                container.set("maxInstanceAge", Value::Duration(age));
+            }
+            if limits.lifetime_seconds > 0 {
+                let end =
+                    clock::now().0.saturating_add_unsigned(limits.lifetime_seconds.saturating_mul(1_000));
+                container.set("expirationTime", Value::Datetime(Timestamp(end)));
+            }
+            if is_target && limits.instances_max > 0 {
+                container.set(
+                    "maxNrOfInstances",
+                    Value::Long(limits.instances_max.try_into().unwrap_or(i64::MAX)),
+                );
+            }
+            container
+        }
+        _ => return None,
+    };
+    Some(RequestPrimitive {
+        body: Body::Representation(representation),
+        reference_point: if limits.is_dia { ReferencePoint::Dia } else { ReferencePoint::Mia },
+        ..RequestPrimitive::new(Method::Create, collection, entity.clone())
+    })
+}
+
+/// Returns the ordinary request that stores a message.
+fn instance(publish: v1::MqttPublish) -> RequestPrimitive {
+    let is_text = std::str::from_utf8(&publish.payload).is_ok();
+    let form = if is_text { ContentForm::Text } else { ContentForm::Binary };
+    let content = Content { content_type: Some(publish.content_type), bytes: publish.payload, form };
+    let mut instance = Representation::new(ResourceType::ContentInstance);
+    instance.set("content", Value::Content(content));
+    let span = publish.span.filter(|_| publish.readings_type.is_none()).and_then(|span| span.try_into().ok());
+    let target = address::path(&publish.address).child("contentInstances");
+    RequestPrimitive {
+        body: Body::Representation(instance),
+        readings: Some(ReadingsRequest::Store { span, once: false, is_retained: publish.is_retained }),
+        ..RequestPrimitive::new(Method::Create, target, Entity(publish.entity))
+    }
+}

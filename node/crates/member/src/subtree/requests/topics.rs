@@ -1,0 +1,190 @@
+//! Reads for MQTT subscribers and for the broker's timers.
+//!
+//! They need no confirmed leadership, so they do not wake a sleeping shard: a subscriber reads only up to an order that the
+//! shard has reached, and gets everything later from its feed.
+
+use super::authorise::{self, Leases, Verdict};
+use crate::subtree::{
+    ShardError, ShardHandle,
+    state::view::{View, ViewError},
+};
+use banyan_broker::{
+    Slots, address,
+    records::{self, Connection},
+    search::{self, Merge, Query, Source, Walk},
+};
+use banyan_model::{Entity, Method, Path, RequestPrimitive, Timestamp, envelope, tree::Tree};
+use banyan_proto::v1;
+use banyan_storage::planted::{self, BrokerBug};
+use std::{ops::ControlFlow, time::Instant};
+
+/// The due timers of a shard, each with the will to publish first, and the time of the next timer.
+#[derive(Default)]
+pub(crate) struct DueTimers {
+    pub(crate) timers: Vec<(v1::MqttTimer, Option<v1::MqttPublish>)>,
+    pub(crate) next: Option<Timestamp>,
+}
+
+impl ShardHandle {
+    /// Reads the state if this replica leads these slots, as far as it knows.
+    pub(in crate::subtree) fn read_slots<T>(
+        &self,
+        slots: Slots,
+        work: impl FnOnce(&View<'_>) -> Result<T, ViewError>,
+    ) -> Result<T, ShardError> {
+        let work = |view: &View<'_>| {
+            let is_owner = view.answers_for(slots.first) && view.answers_for(slots.last);
+            if is_owner { work(view).map(Some) } else { Ok(None) }
+        };
+        if !self.group().is_asleep() {
+            self.group().check_lease()?;
+        }
+        self.inner.report(work)?.ok_or(ShardError::NotLeader { leader: None })
+    }
+
+    /// Returns true if this replica leads these slots, as far as it knows.
+    pub(crate) fn leads(&self, slots: Slots) -> bool {
+        self.read_slots(slots, |_| Ok(())).is_ok()
+    }
+
+    /// Returns the slots of the shard.
+    pub(crate) fn slots(&self) -> Slots {
+        let owned = self.inner.owned_slots.now();
+        Slots { first: owned.first, last: owned.last }
+    }
+
+    /// Returns the shard's time, which is never before that of an applied entry.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.inner.signals.stamp()
+    }
+
+    /// Returns the order up to which the shard's instances are in this replica's state.
+    pub(crate) fn order(&self) -> u64 {
+        self.inner.signals.feeds().order()
+    }
+
+    /// Returns true if an entity may read the instances of a container.
+    pub(crate) async fn may_receive(
+        &self,
+        entity: &Entity,
+        container: &Path,
+        deadline: Instant,
+    ) -> Result<bool, ShardError> {
+        if entity.0 == self.inner.scl.base {
+            return Ok(true);
+        }
+        let request =
+            RequestPrimitive::new(Method::Retrieve, container.child("contentInstances"), entity.clone());
+        let mut leases = Leases::new();
+        loop {
+            let mut is_unsure = false;
+            let verdict = self.read_slots(Slots::only(container.slot()), |view| {
+                authorise::judge(&self.inner, view, &request, &leases, |grounds| {
+                    is_unsure = authorise::is_unsure(&self.inner, grounds.governing, &leases);
+                    Ok(())
+                })
+            })?;
+            match verdict {
+                Verdict::Granted(_) => return Ok(true),
+                Verdict::Refused(_) if is_unsure => {
+                    return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
+                }
+                Verdict::Refused(_) => return Ok(false),
+                Verdict::Missing(source) => self.lease(source, &mut leases, deadline).await?,
+            }
+        }
+    }
+
+    /// Continues a search for containers.
+    pub(crate) fn walk(&self, walk: &mut Walk, query: &Query) -> Result<Vec<Source>, ShardError> {
+        self.read_slots(query.slots, |view| walk.step(view, &self.inner.scl, query))
+    }
+
+    /// Returns the next messages of a search.
+    pub(crate) fn next_page(
+        &self,
+        merge: &mut Merge,
+        query: &Query,
+    ) -> Result<Vec<(Source, v1::TopicMessage)>, ShardError> {
+        let scl = &self.inner.scl;
+        let page = self.read_slots(query.slots, |view| {
+            let mut page = merge.page(view, scl, query)?;
+            if query.is_retained && planted::has_broker_bug(BrokerBug::ClearsRetained) {
+                let state =
+                    |source: &Source| Tree::new(view, scl).instances(&source.container).ok().flatten();
+                page.retain(|(source, kept)| {
+                    state(source).is_some_and(|state| state.latest == kept.sequence)
+                });
+            }
+            Ok(page)
+        })?;
+        let now = self.now();
+        let messages = page.into_iter().filter_map(|(source, instance)| {
+            let message = search::message(address::of(&source.container)?, instance, now);
+            Some((source, message))
+        });
+        Ok(messages.collect())
+    }
+
+    /// Returns a message, if it is still stored as an instance or as a retained message.
+    pub(crate) fn message(&self, wanted: v1::InstanceRef) -> Result<Option<v1::TopicMessage>, ShardError> {
+        let container = address::path(&wanted.address);
+        let instance = self.read_slots(Slots::only(container.slot()), |view| {
+            match Tree::new(view, &self.inner.scl).instance(&container, wanted.sequence)? {
+                None => envelope::retained(view, &container, 0),
+                instance => Ok(instance),
+            }
+        })?;
+        let instance = instance.filter(|instance| envelope::order(instance) == wanted.order);
+        Ok(instance.map(|instance| search::message(wanted.address, instance, self.now())))
+    }
+
+    /// Returns a page of an edge's connections.
+    pub(crate) fn connections(
+        &self,
+        edge: u64,
+        after: Option<&Connection>,
+        count: usize,
+    ) -> Result<Vec<Connection>, ShardError> {
+        self.read_slots(self.slots(), |view| records::connections(view, edge, after, count))
+    }
+
+    /// Returns the edges that have connections.
+    pub(crate) fn connected_edges(&self) -> Result<Vec<u64>, ShardError> {
+        self.read_slots(self.slots(), |view| records::edges(view))
+    }
+
+    /// Returns at most `count` due timers that `is_wanted` selects.
+    pub(crate) fn due_timers(
+        &self,
+        count: usize,
+        is_wanted: impl Fn(&v1::MqttTimer) -> bool,
+    ) -> Result<DueTimers, ShardError> {
+        // Taken first, so that any later signal is newer than the read.
+        self.inner.signals.feeds().take_due();
+        let now = self.now();
+        self.read_slots(self.slots(), |view| {
+            let mut due = DueTimers::default();
+            let mut timers = Vec::new();
+            records::timers(view, |timer| {
+                if timer.at_ms > now.0 || timers.len() >= count {
+                    due.next = Some(Timestamp(timer.at_ms));
+                    return ControlFlow::Break(());
+                }
+                timers.extend(is_wanted(&timer).then_some(timer));
+                ControlFlow::Continue(())
+            })?;
+            for mut timer in timers {
+                let (connection, will) = records::due_will(view, &timer)?.unzip();
+                timer.published_will = connection.unwrap_or(0);
+                due.timers.push((timer, will));
+            }
+            Ok(due)
+        })
+    }
+
+    /// Waits until a batch adds a timer or a connection, and returns when that needs attention.
+    pub(crate) async fn timer_added(&self) -> Option<Timestamp> {
+        self.inner.signals.feeds().due_sooner().await
+    }
+}

@@ -1,0 +1,48 @@
+//! The newest time and the last order of a shard. Both only increase, also across splits and merges.
+
+use super::view::{ViewError, newest_key};
+use banyan_model::{Timestamp, envelope::order_at, placement::ShardId};
+use banyan_storage::{Batch, ReadView};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Clock {
+    /// The time of the newest applied entry.
+    pub(crate) newest: Timestamp,
+    /// See [`Journal::order`](banyan_model::apply::Journal::order). Without it, the clock is stored as in release 0.3.0.
+    pub(crate) order: Option<u64>,
+}
+
+impl Clock {
+    /// The clock of a shard that has applied no entry.
+    pub(crate) const START: Clock = Clock { newest: Timestamp(i64::MIN), order: None };
+
+    pub(crate) fn read(shard: ShardId, state: &ReadView<'_>) -> Result<Clock, ViewError> {
+        let key = newest_key(shard);
+        let Some(bytes) = state.get(&key)? else { return Ok(Clock::START) };
+        let time = |bytes: &[u8; 8]| Timestamp(i64::from_be_bytes(*bytes));
+        match bytes.as_chunks() {
+            ([newest], []) => Ok(Clock { newest: time(newest), order: None }),
+            ([newest, order], []) => {
+                Ok(Clock { newest: time(newest), order: Some(u64::from_be_bytes(*order)) })
+            }
+            _ => Err(ViewError::Corrupt { key }),
+        }
+    }
+
+    pub(crate) fn write(self, shard: ShardId, batch: &mut Batch) {
+        let mut bytes = Vec::with_capacity(if self.order.is_some() { 16 } else { 8 });
+        bytes.extend(self.newest.0.to_be_bytes());
+        bytes.extend(self.order.into_iter().flat_map(u64::to_be_bytes));
+        batch.put(newest_key(shard), bytes.into(), false);
+    }
+
+    /// Returns the clock of a shard that continues two others.
+    pub(crate) fn merged(self, other: Clock) -> Clock {
+        // Subscribers of a shard without orders may have a position at the end of its newest millisecond.
+        let reached = |clock: Clock| {
+            clock.order.unwrap_or_else(|| order_at(Timestamp(clock.newest.0.saturating_add(1))))
+        };
+        let order = self.order.or(other.order).map(|_| reached(self).max(reached(other)));
+        Clock { newest: self.newest.max(other.newest), order }
+    }
+}

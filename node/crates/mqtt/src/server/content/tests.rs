@@ -1,0 +1,194 @@
+use super::*;
+use banyan_codec::readings::stored;
+use banyan_model::Timestamp;
+
+/// 2026-01-05T10:00:00Z.
+const TIME: Timestamp = Timestamp(1_767_607_200_000);
+const SPAN: Option<MeasuredSpan> = Some(MeasuredSpan { first: TIME, last: TIME });
+
+/// The timestamp field of a Sparkplug B payload, with [`TIME`].
+const TIMESTAMP: &[u8] = b"\x08\x80\xd2\xe5\xec\xb8\x33";
+
+const NBIRTH: &str = "spBv1.0/plant/NBIRTH/line";
+const NDATA: &str = "spBv1.0/plant/NDATA/line";
+
+/// Returns a birth message that defines an Int8 with the alias 1.
+fn birth(name: &str) -> Vec<u8> {
+    let length = u8::try_from(name.len()).unwrap();
+    [TIMESTAMP, &[0x12, length + 8, 0x0a, length], name.as_bytes(), b"\x10\x01\x20\x01\x50\x00"].concat()
+}
+
+/// Returns a data message with a value for the alias 1, without a datatype.
+fn data() -> Vec<u8> {
+    [TIMESTAMP, b"\x12\x04\x10\x01\x50\x05"].concat()
+}
+
+fn classify(content_type: Option<&str>, payload: impl AsRef<[u8]>) -> Result<Classification, MessageRefusal> {
+    Classifier::default().classify("hall", content_type, &Bytes::copy_from_slice(payload.as_ref()), true)
+}
+
+fn publish(classifier: &mut Classifier, topic: &str, payload: &[u8], has_readings: bool) -> Classification {
+    classifier.classify(topic, None, &Bytes::copy_from_slice(payload), has_readings).unwrap()
+}
+
+/// Publishes a message and returns the names of the readings that a query finds in its instance.
+fn names(classifier: &mut Classifier, topic: &str, payload: &[u8]) -> Vec<String> {
+    let Classification { content_type, readings_type, span } = publish(classifier, topic, payload, true);
+    let readings = stored(Some(&readings_type.unwrap_or(content_type)), payload, TIME, span);
+    readings.iter().map(|reading| reading.name.as_deref().unwrap_or_default().to_owned()).collect()
+}
+
+#[test]
+fn the_content_type_is_the_publishers_if_the_tree_accepts_it() {
+    let longest = "a".repeat(CONTENT_TYPE_BYTES_MAX);
+    let too_long = format!("{longest}a");
+    for (declared, payload, expected) in [
+        (None, &b"21.5"[..], "text/plain"),
+        (None, b"{}", "application/json"),
+        (None, b"\xff", "application/octet-stream"),
+        (Some("image/png"), b"{}", "image/png"),
+        (Some(&*longest), b"{}", &*longest),
+        (Some(&*too_long), b"{}", "application/json"),
+        (Some(" "), b"21.5", "text/plain"),
+        (Some("a\n"), b"21.5", "text/plain"),
+        (Some("a\u{ffff}"), b"21.5", "text/plain"),
+    ] {
+        let expected = Classification { content_type: expected.to_owned(), readings_type: None, span: None };
+        assert_eq!(classify(declared, payload), Ok(expected));
+    }
+}
+
+#[test]
+fn every_kind_of_timestamp_gives_a_span() {
+    for name in ["time", "TS", "timeStamp", "datetime", "received_at", "t", "bt", r"t\u0073"] {
+        assert_eq!(classify(None, format!(r#"{{"v":1,"{name}":1767607200}}"#)).unwrap().span, SPAN, "{name}");
+    }
+    for (content_type, payload, expected) in [
+        (None, &br#"{"a":"\"","b":{"ts":1767607200,"c":1}}"#[..], SPAN),
+        (Some("text/csv"), b"time,a\n1767607200,1\n", SPAN),
+        (Some("application/senml+json"), br#"[{"t":1767607200,"v":1}]"#, SPAN),
+        (Some(sparkplug::MEDIA_TYPE), &birth("tilt"), SPAN),
+        (None, br#"{"uptime":1767607200}"#, None),
+        (None, br#"{"time":"yesterday","a":1}"#, None),
+    ] {
+        assert_eq!(classify(content_type, payload).unwrap().span, expected, "{}", payload.escape_ascii());
+    }
+}
+
+#[test]
+fn too_many_readings_are_rejected_unless_readings_are_disabled() {
+    let list = |count| format!("[{}]", vec!["1"; count].join(","));
+    assert!(classify(None, list(READINGS_MAX)).is_ok());
+    let refusal = classify(None, list(READINGS_MAX + 1)).unwrap_err();
+    assert_eq!(refusal.cause, RefusalCause::Quota);
+    assert!(refusal.why.contains("[[mqtt.keep]] rule with readings = false"), "{}", refusal.why);
+    let classification =
+        publish(&mut Classifier::default(), "hall", list(READINGS_MAX + 1).as_bytes(), false);
+    assert_eq!(classification.readings_type.as_deref(), Some(""));
+}
+
+#[test]
+fn empty_payloads_deaths_and_commands_have_no_readings() {
+    for (topic, payload) in [
+        ("hall", Vec::new()),
+        (NDATA, Vec::new()),
+        ("spBv1.0/plant/NDEATH/line", birth("tilt")),
+        ("spBv1.0/plant/NCMD/line", birth("tilt")),
+        ("spBv1.0/plant/DDEATH/line/pump", birth("tilt")),
+        ("spBv1.0/plant/DCMD/line/pump", birth("tilt")),
+    ] {
+        let classification = publish(&mut Classifier::default(), topic, &payload, true);
+        assert_eq!(
+            (classification.readings_type.as_deref(), classification.span),
+            (Some(""), None),
+            "{topic}"
+        );
+    }
+}
+
+#[test]
+fn data_messages_use_the_latest_birth_message_of_their_node_or_device() {
+    for prefix in ["", "factory/", "$apps/factory/", "$apps/"] {
+        let classifier = &mut Classifier::default();
+        let mut names = |topic, payload: Vec<u8>| names(classifier, &format!("{prefix}{topic}"), &payload);
+        assert_eq!(names(NBIRTH, birth("tilt")), ["tilt"]);
+        assert_eq!(names("spBv1.0/plant/DBIRTH/line/pump", birth("flow")), ["flow"]);
+        assert_eq!(names(NDATA, data()), ["tilt"]);
+        assert_eq!(names("spBv1.0/plant/DDATA/line/pump", data()), ["flow"]);
+        assert_eq!(names("spBv1.0/plant/DDATA/line/fan", data()), [""; 0]);
+        names(NBIRTH, birth("level"));
+        assert_eq!(names(NDATA, data()), ["level"]);
+        names(NBIRTH, b"invalid".to_vec());
+        assert_eq!(names(NDATA, data()), [""; 0]);
+    }
+}
+
+#[test]
+fn the_readings_type_is_omitted_if_it_equals_the_content_type() {
+    let mut classifier = Classifier::default();
+    let content_type = sparkplug::MEDIA_TYPE.to_owned();
+    let expected = Classification { content_type, readings_type: None, span: SPAN };
+    assert_eq!(publish(&mut classifier, NBIRTH, &birth("tilt"), true), expected);
+    let readings_type = Some("application/x-sparkplug-b; metrics=AwEABHRpbHQA".to_owned());
+    let expected =
+        Classification { content_type: "application/protobuf".to_owned(), readings_type, span: SPAN };
+    assert_eq!(classifier.classify(NDATA, Some("application/protobuf"), &data().into(), true), Ok(expected));
+}
+
+#[test]
+fn other_payloads_below_the_sparkplug_namespace_are_ordinary() {
+    for topic in ["spBv1.0/STATE/host", NDATA, NBIRTH] {
+        let state = br#"{"online":true,"timestamp":1767607200000}"#;
+        assert_eq!(names(&mut Classifier::default(), topic, state), ["online"], "{topic}");
+    }
+}
+
+#[test]
+fn a_missing_birth_message_is_requested_once() {
+    for (stored, expected) in [(Some(birth("tilt")), vec!["tilt"]), (None, vec![])] {
+        let mut classifier = Classifier::default();
+        assert_eq!(classifier.missing_birth(NBIRTH), None);
+        assert_eq!(classifier.missing_birth(NDATA).as_deref(), Some(NBIRTH));
+        classifier.learn_birth(NBIRTH, stored.as_deref());
+        assert_eq!(classifier.missing_birth(NDATA), None);
+        assert_eq!(names(&mut classifier, NDATA, &data()), expected);
+        // This birth message is not parsed, but makes the previous one obsolete.
+        publish(&mut classifier, NBIRTH, &birth("level"), false);
+        assert_eq!(classifier.missing_birth(NDATA).as_deref(), Some(NBIRTH));
+    }
+}
+
+#[test]
+fn birth_messages_are_evicted_when_they_exceed_their_memory_limit() {
+    let mut classifier = Classifier::default();
+    let topic = |kind: &str, node: usize| format!("spBv1.0/plant/{kind}/{node:x<1000}");
+    let capacity = births::BYTES_MAX / 1_000;
+    for node in 0..capacity + 100 {
+        classifier.learn_birth(&topic("NBIRTH", node), None);
+        assert_eq!(classifier.missing_birth(&topic("NDATA", node)), None);
+    }
+    let known = (0..capacity + 100).filter(|node| classifier.missing_birth(&topic("NDATA", *node)).is_none());
+    assert!((capacity / 2..capacity).contains(&known.count()));
+}
+
+#[test]
+fn only_birth_messages_have_a_certificate() {
+    for topic in [NBIRTH, "spBv1.0/plant/DBIRTH/line/pump", "spBv1.0/spBv1.0/plant/NBIRTH/line"] {
+        assert_eq!(certificate_topic(topic), Some(format!("$sparkplug/certificates/{topic}")));
+    }
+    for topic in [
+        NDATA,
+        "",
+        "spBv1.0/plant/NBIRTH",
+        "spBv1.0/plant/NBIRTH/",
+        "spBv1.0//NBIRTH/line",
+        "spBv1.0/plant/NBIRTH/line/pump",
+        "spBv1.0/plant/DBIRTH/line",
+        "spBv1.0/STATE/NBIRTH/line",
+        "a/b/spBv1.0/plant/NBIRTH/line",
+        "$SYS/spBv1.0/plant/NBIRTH/line",
+        "$sparkplug/certificates/spBv1.0/plant/NBIRTH/line",
+    ] {
+        assert_eq!(certificate_topic(topic), None, "{topic}");
+    }
+}

@@ -1,0 +1,93 @@
+//! The end of a connection. Received messages are stored even then, because most devices send a value and disconnect.
+
+use super::{Ending, FINISH_TIMEOUT, Reading, Session};
+use crate::{protocol::DisconnectReason, server::inbox::Dismissal};
+use banyan_proto::v1;
+use std::{
+    future::poll_fn,
+    task::{Context, Poll},
+    time::Instant,
+};
+use tokio::time::timeout;
+
+impl Session {
+    /// Stores what the client has sent, closes the connection, and records its end.
+    pub(super) async fn finish(mut self: Box<Self>, mut ending: Ending) {
+        tracing::debug!(client = self.origin.client_id, ?ending, "MQTT connection closed");
+        self.client.leave();
+        // A client whose edge cannot reach the cluster should move to another edge without delay.
+        let is_urgent = matches!(ending, Ending::Fenced(_) | Ending::Revoked(_))
+            || ending == Dismissal::Unconfirmed.into();
+        if !is_urgent && !self.requests.has_failed {
+            // The client may have sent messages, acknowledgements and a DISCONNECT just before it left.
+            let mut is_reading = ending == Ending::Broken || ending == Dismissal::TakenOver.into();
+            let mut will_discarded = None;
+            let draining = poll_fn(|context| {
+                let drained = self.drain(context, &mut ending, &mut is_reading);
+                if drained.is_pending() && ending == Ending::Goodbye && self.store.is_recorded() {
+                    // Otherwise the client's next connection could end this one first, and publish its will.
+                    let save =
+                        || self.write_save(v1::MqttSave { discards_will: true, ..v1::MqttSave::default() });
+                    will_discarded = will_discarded.take().or_else(|| self.store.has_will.then(save));
+                }
+                drained
+            });
+            if timeout(FINISH_TIMEOUT, draining).await.is_err() {
+                (0..self.requests.len()).for_each(|_| _ = self.service.metrics.messages.lost.inc());
+            }
+        }
+        match ending {
+            Ending::Closed(reason, why) => self.link.wire.disconnect(reason, why),
+            Ending::Revoked(why) => self.link.wire.disconnect(DisconnectReason::NotAuthorized, why),
+            Ending::Fenced(reason) => self.link.wire.disconnect(reason, ""),
+            Ending::Goodbye | Ending::Lost | Ending::Broken => {}
+        }
+        let publishes_will =
+            !matches!(ending, Ending::Goodbye | Ending::Revoked(_)) && !self.credential.has_ended();
+        let storing = self.store_end(publishes_will, self.requests.len() > 0);
+        // The next connection of the client needs the permits of the subscriptions.
+        self.unsubscribe_all();
+        let Session { link, client, .. } = *self;
+        // The next connection waits for the end to be stored, but not for this socket to close.
+        let storing = async move {
+            storing.await;
+            drop(client);
+        };
+        tokio::join!(storing, link.end());
+    }
+
+    /// Executes the remaining requests and, while `is_reading`, those that have already arrived.
+    fn drain(&mut self, context: &mut Context<'_>, ending: &mut Ending, is_reading: &mut bool) -> Poll<()> {
+        loop {
+            let now = Instant::now();
+            let mut has_progressed = match self.execute(context) {
+                Ok(has_progressed) => has_progressed,
+                Err(failure) => {
+                    if matches!(failure, Ending::Revoked(_)) {
+                        *ending = failure;
+                    }
+                    return Poll::Ready(());
+                }
+            };
+            if self.link.poll_send(context, now).is_err() {
+                self.link.wire.output().clear();
+            }
+            if *is_reading {
+                match self.receive(context, now) {
+                    Ok(true) => has_progressed = true,
+                    Ok(false) => *is_reading = self.reading == Reading::Full,
+                    Err(last) => {
+                        has_progressed = true;
+                        *is_reading = false;
+                        if last == Ending::Goodbye {
+                            *ending = last;
+                        }
+                    }
+                }
+            }
+            if !has_progressed {
+                return if self.requests.len() == 0 { Poll::Ready(()) } else { Poll::Pending };
+            }
+        }
+    }
+}

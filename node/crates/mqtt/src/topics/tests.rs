@@ -1,0 +1,73 @@
+//! Topics, filters and settings as clients and operators write them.
+
+mod mapping;
+mod properties;
+mod retention;
+mod spaces;
+
+use super::*;
+use banyan_broker::address::{self, ONE, REST, SEPARATOR};
+use banyan_model::Timestamp;
+use banyan_program::settings_file;
+
+const OPERATOR: &str = "/m2m";
+const HOME: &str = "/m2m/applications/home";
+const OTHER: &str = "/m2m/applications/other";
+const GATEWAY: &str = "/m2m/scls/gw";
+const FOREIGN: &str = "http://scl.example.com/app";
+
+fn scl() -> Scl {
+    Scl {
+        id: "nscl".to_owned(),
+        base: "/m2m".to_owned(),
+        authorities: vec!["banyan.example.com".to_owned()],
+        founded_at: Timestamp(0),
+    }
+}
+
+/// Parses the keys of `[mqtt]`.
+fn parse(settings: &str) -> Result<Topics, ConfigError> {
+    settings_file::parse::<Mqtt>(settings).unwrap().topics()
+}
+
+fn topics(settings: &str) -> Topics {
+    parse(settings).unwrap()
+}
+
+fn client(topics: &Topics, entity: &str) -> ClientTopics {
+    topics.for_client(&scl(), &Entity(entity.to_owned()), None, "id")
+}
+
+/// Writes an address or a pattern in the notation of topics.
+fn show(address: &str) -> String {
+    address.replace(SEPARATOR, "/").replace(ONE, "+").replace(REST, "#")
+}
+
+/// Returns the address of a topic, or the reason for its rejection.
+fn place(client: &ClientTopics, topic: &str) -> String {
+    match client.place(topic) {
+        Ok(Some(to)) => format!("{}{}", show(&to.address), if to.may_create { "" } else { " of others" }),
+        Ok(None) => "nowhere".to_owned(),
+        Err(refusal) => refusal.why,
+    }
+}
+
+/// Returns the patterns of a filter, or the reason for its rejection.
+fn patterns(client: &ClientTopics, text: &str) -> String {
+    match client.filter(text) {
+        Ok(filter) => {
+            filter.patterns().iter().map(|(_, pattern)| show(pattern)).collect::<Vec<_>>().join(" ")
+        }
+        Err(refusal) => refusal.why,
+    }
+}
+
+/// Returns the topic under which a message reaches a subscriber, and checks that exactly one pattern finds such a message.
+fn delivered(publisher: &ClientTopics, topic: &str, subscriber: &ClientTopics, text: &str) -> Option<String> {
+    let to = publisher.place(topic).unwrap().unwrap();
+    let filter = subscriber.filter(text).unwrap();
+    let topic = filter.topic(&to.address, to.full_topic.as_deref())?;
+    let found = filter.patterns().iter().filter(|(_, pattern)| address::matches(pattern, &to.address));
+    assert_eq!(found.count(), 1, "{text} for {}", show(&to.address));
+    Some(topic)
+}
