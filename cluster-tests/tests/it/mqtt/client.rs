@@ -27,7 +27,10 @@ pub(super) const DUP: u8 = 0x08;
 /// Reason codes of MQTT 5.
 pub(super) const NOT_AUTHORIZED: u8 = 0x87;
 pub(super) const SHUTTING_DOWN: u8 = 0x8b;
+pub(super) const KEEP_ALIVE_TIMEOUT: u8 = 0x8d;
 pub(super) const TAKEN_OVER: u8 = 0x8e;
+pub(super) const RECEIVE_MAXIMUM_EXCEEDED: u8 = 0x93;
+pub(super) const PACKET_TOO_LARGE: u8 = 0x95;
 pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
 
 /// Timeout for a packet. The cluster needs about 15 s to notice that an edge has failed.
@@ -35,7 +38,7 @@ const PACKET_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long a test waits for something that must not happen.
 pub(super) const QUIET: Duration = Duration::from_millis(500);
 /// The default of `mqtt.in_flight_max`.
-const IN_FLIGHT_MAX: usize = 100;
+pub(super) const IN_FLIGHT_MAX: usize = 100;
 
 /// A received PUBLISH. It is displayed as its topic and its payload, separated by a space.
 #[derive(Clone, Debug)]

@@ -7,13 +7,14 @@ use super::client::Client;
 /// The password of every user in the tests.
 pub(super) const PASSWORD: &str = "sesame";
 
-/// A CONNECT without keep-alive. The default is MQTT 5 with a clean session, no will and no credentials.
+/// A CONNECT. The default is MQTT 5 with a clean session, and without keep-alive, will or credentials.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Connect {
     client_id: String,
     is_version_3: bool,
     session_expiry_s: Option<u32>,
     receive_max: Option<u16>,
+    keep_alive_s: u16,
     /// The topic and the payload.
     will: Option<[String; 2]>,
     will_delay_s: Option<u32>,
@@ -43,6 +44,10 @@ impl Connect {
 
     pub(super) fn receive_max(self, messages: u16) -> Connect {
         Connect { receive_max: Some(messages), ..self }
+    }
+
+    pub(super) fn keep_alive(self, seconds: u16) -> Connect {
+        Connect { keep_alive_s: seconds, ..self }
     }
 
     /// Sets a retained will with QoS 1.
@@ -97,7 +102,7 @@ impl Connect {
             rest.extend(login.iter().flat_map(|field| text(field)));
         }
         let version = if self.is_version_3 { 4 } else { 5 };
-        packet(0x10, &[&text("MQTT"), &[version, flags, 0, 0], &rest])
+        packet(0x10, &[&text("MQTT"), &[version, flags], &self.keep_alive_s.to_be_bytes(), &rest])
     }
 
     fn properties(&self, properties: Vec<u8>) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! The limits on subscriptions and on request rates.
+//! The limits on packets, subscriptions and request rates.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::access::BAD_LOGIN;
-use super::client::QUOTA_EXCEEDED;
+use super::client::{
+    IN_FLIGHT_MAX, PACKET_TOO_LARGE, PUBREC, QOS_2, QUOTA_EXCEEDED, RECEIVE_MAXIMUM_EXCEEDED,
+};
 use super::connect::Connect;
 use super::setup::{LIMIT, authorization, container, credentials, run_cases, start, start_with_edges};
 use crate::support::beside;
@@ -36,12 +38,34 @@ fn an_edge_enforces_its_limits() {
         run_cases!(
             &cluster,
             [
+                a_client_that_exceeds_the_receive_maximum_is_disconnected,
+                an_oversized_packet_is_rejected_by_its_header,
                 the_subscriptions_of_an_entity_are_limited_across_its_connections,
                 each_filter_counts_against_the_rate_limit_and_deliveries_do_not,
                 failed_logins_count_against_the_rate_limit_of_their_source,
             ]
         );
     });
+}
+
+async fn a_client_that_exceeds_the_receive_maximum_is_disconnected(cluster: &Cluster) {
+    let mut client = Connect::new("eager").user("other").open(cluster.mqtt(UNLIMITED)).await;
+    let receive_max = u16::try_from(IN_FLIGHT_MAX).unwrap();
+    for id in 1..=receive_max {
+        client.send_publish(QOS_2, id, "unreleased", b"1").await;
+    }
+    for id in 1..=receive_max {
+        assert_eq!(client.acknowledgement(PUBREC, id).await, 0);
+    }
+    client.send_publish(QOS_2, receive_max + 1, "unreleased", b"1").await;
+    assert_eq!(client.closed().await, Some(RECEIVE_MAXIMUM_EXCEEDED));
+}
+
+async fn an_oversized_packet_is_rejected_by_its_header(cluster: &Cluster) {
+    let mut client = Connect::new("large").user("other").open(cluster.mqtt(UNLIMITED)).await;
+    // The header of a PUBLISH of 256 MiB.
+    client.send(&[0x30, 0xff, 0xff, 0xff, 0x7f]).await;
+    assert_eq!(client.closed().await, Some(PACKET_TOO_LARGE));
 }
 
 async fn the_subscriptions_of_an_entity_are_limited_across_its_connections(cluster: &Cluster) {

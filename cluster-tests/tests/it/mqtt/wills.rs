@@ -14,7 +14,7 @@ use futures_util::{StreamExt, stream};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, sleep_until};
 
-use super::client::{Client, QUIET, SHUTTING_DOWN, TAKEN_OVER};
+use super::client::{Client, KEEP_ALIVE_TIMEOUT, QUIET, SHUTTING_DOWN, TAKEN_OVER};
 use super::connect::Connect;
 use super::sessions::SESSIONS;
 use super::setup::{LIMIT, run_cases, start, stored, two_edges};
@@ -43,6 +43,7 @@ fn a_new_connection_takes_over_at_any_edge() {
                 a_client_without_a_will_or_a_session_is_taken_over,
                 a_resumed_session_cancels_a_delayed_will_and_a_clean_start_publishes_it,
                 a_disconnect_discards_the_will,
+                a_silent_client_is_disconnected_and_its_will_is_published,
                 two_devices_with_the_same_client_id_both_make_progress,
             ]
         );
@@ -88,6 +89,17 @@ async fn a_resumed_session_cancels_a_delayed_will_and_a_clean_start_publishes_it
     let _third = device(TOPIC).open(cluster.mqtt(0)).await;
     assert_eq!(stored(cluster, TOPIC).await, ["Online", "Online", "Offline"]);
     assert_eq!(second.closed().await, Some(TAKEN_OVER));
+}
+
+async fn a_silent_client_is_disconnected_and_its_will_is_published(cluster: &Cluster) {
+    const TOPIC: &str = "tele/silent/LWT";
+    let mut subscriber = Connect::new("monitor").open(cluster.mqtt(1)).await;
+    subscriber.subscribe(TOPIC).await;
+    let start = Instant::now();
+    let silent = device(TOPIC).keep_alive(2).open(cluster.mqtt(0)).await;
+    assert_eq!(silent.closed().await, Some(KEEP_ALIVE_TIMEOUT));
+    assert!(start.elapsed() >= Duration::from_secs(3), "{:?}", start.elapsed());
+    subscriber.expect_only(&[format!("{TOPIC} Offline")]).await;
 }
 
 async fn a_disconnect_discards_the_will(cluster: &Cluster) {

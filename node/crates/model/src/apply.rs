@@ -130,7 +130,7 @@ pub fn apply_with<V: TreeView>(
             refusal.into()
         }
     };
-    writer.finish(command.id, response, journal)
+    reply::finish(writer, command.id, response, journal)
 }
 
 /// Returns the outcome of a request that was already applied.

@@ -4,9 +4,9 @@
 //! that arrives out of order changes neither `highest` nor `acked_below`, and updates `last_used` only if that is a
 //! minute old. A session may therefore expire up to a minute late, but never early.
 
-use super::{Effect, writer::CommandContext};
+use super::{Effect, Journal, Outcome, writer::CommandContext};
 use crate::{
-    RequestId, Timestamp, TreeView,
+    RequestId, ResponsePrimitive, Timestamp, TreeView,
     key::{Key, Range},
     record::Record,
 };
@@ -63,12 +63,21 @@ pub fn recorded<V: TreeView>(view: &V, id: RequestId) -> Result<Option<Bytes>, V
     })
 }
 
+/// Records the request as applied, and returns the outcome of its command.
+pub(super) fn finish<V: TreeView>(
+    mut writer: CommandContext<'_, V>,
+    id: RequestId,
+    response: ResponsePrimitive,
+    journal: &mut Journal,
+) -> Result<Outcome, V::Error> {
+    let reply = remember(&mut writer, id)?;
+    let (changes, effects) = writer.finish(journal);
+    Ok(Outcome { response, replayed: None, reply, changes, effects })
+}
+
 /// Keeps the session alive and deletes the replies that its client has acknowledged. Returns the key under which to
 /// store the new reply.
-pub(super) fn remember<V: TreeView>(
-    writer: &mut CommandContext<'_, V>,
-    id: RequestId,
-) -> Result<Option<Key>, V::Error> {
+fn remember<V: TreeView>(writer: &mut CommandContext<'_, V>, id: RequestId) -> Result<Option<Key>, V::Error> {
     if id.session == 0 {
         return Ok(None);
     }

@@ -1,6 +1,6 @@
 //! A log entry whose steps another crate defines. The MQTT broker uses it to store messages and sessions atomically.
 
-use super::{Journal, Outcome, create_instance::Target, delete, measured, writer::CommandContext};
+use super::{Journal, Outcome, create_instance::Target, delete, measured, reply, writer::CommandContext};
 use crate::{
     Content, Path, Refusal, RequestId, ResponsePrimitive, Scl, Timestamp, TreeView,
     envelope::{Annotations, order_at},
@@ -130,6 +130,6 @@ impl<'a, V: TreeView> Transaction<'a, V> {
         response: ResponsePrimitive,
         journal: &mut Journal,
     ) -> Result<Outcome, V::Error> {
-        self.writer.finish(id, response, journal)
+        reply::finish(self.writer, id, response, journal)
     }
 }

@@ -1,9 +1,9 @@
 //! The context of a command: the tree including the changes so far, and the methods that change it.
 
-use super::{Effect, Journal, Outcome, reply, staged::WriteSet};
+use super::{Change, Effect, Journal, staged::WriteSet};
 use crate::{
-    Command, Path, Refusal, Representation, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace,
-    TreeView, Value, index,
+    Command, Path, Refusal, Representation, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace, TreeView,
+    Value, index,
     key::Key,
     late,
     onem2m::extra,
@@ -248,17 +248,10 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
         }
     }
 
-    /// Records the request as applied, adds to the shard's journal, and returns the write set and the hints.
-    pub(super) fn finish(
-        mut self,
-        id: RequestId,
-        response: ResponsePrimitive,
-        journal: &mut Journal,
-    ) -> Result<Outcome, V::Error> {
-        let reply = reply::remember(&mut self, id)?;
+    /// Adds to the shard's journal, and returns the write set and the hints.
+    pub(super) fn finish(self, journal: &mut Journal) -> (Vec<Change>, Vec<Effect>) {
         journal.extend(self.journal);
-        let changes = self.staged.into_changes();
-        Ok(Outcome { response, replayed: None, reply, changes, effects: self.effects.into_iter().collect() })
+        (self.staged.into_changes(), self.effects.into_iter().collect())
     }
 
     /// Returns the number of keys changed so far.
