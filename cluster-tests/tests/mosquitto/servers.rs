@@ -70,6 +70,11 @@ impl Server {
     pub(crate) async fn banyan(planted: Option<&'static str>) -> Server {
         let cluster =
             Cluster::start(binaries::build(), Config { mqtt: true, planted, ..Config::default() }).await;
+        // A new cluster transfers leaderships, after which a shared subscription may repeat messages.
+        eventually(TIMEOUT, async || {
+            has_final_leaders(&cluster).await.then_some(()).ok_or("leaders are moving")
+        })
+        .await;
         let addresses =
             (0..2).map(|edge| cluster.mqtt(edge).parse().expect("an edge has an address")).collect();
         Server { product: Product::Banyan, addresses, _mosquitto: None, _cluster: Some(cluster) }
@@ -91,4 +96,21 @@ impl Server {
     pub(crate) fn address(&self, edge: usize) -> SocketAddr {
         self.addresses[edge % self.addresses.len()]
     }
+}
+
+/// Returns true if the preferred leaders are spread evenly over the nodes, and each one leads its shard.
+async fn has_final_leaders(cluster: &Cluster) -> bool {
+    let Some(directory) = cluster.directory().await else { return false };
+    let mut counts = Vec::new();
+    for index in 0..cluster.len() {
+        let Ok(status) = cluster.status(index).await else { return false };
+        let id = status.node.map(|node| node.node);
+        let preferred = || directory.shards.iter().filter(|shard| shard.replicas.first().copied() == id);
+        let leads = |shard| status.groups.iter().any(|group| group.group == shard && group.role == "Leader");
+        if !preferred().all(|shard| leads(shard.shard)) {
+            return false;
+        }
+        counts.push(preferred().count());
+    }
+    counts.iter().all(|count| counts.iter().all(|other| count.abs_diff(*other) <= 1))
 }

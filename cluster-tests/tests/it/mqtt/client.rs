@@ -191,6 +191,11 @@ impl Client {
         }
     }
 
+    /// Responds to a QoS 1 message with the reason code "unspecified error".
+    pub(super) async fn reject(&mut self, message: &Message) {
+        self.send(&packet(PUBACK, &[&message.id, &[0x80]])).await;
+    }
+
     /// Receives and acknowledges this many messages, and returns their displayed form.
     pub(super) async fn take(&mut self, count: usize) -> Vec<String> {
         let mut messages = Vec::new();

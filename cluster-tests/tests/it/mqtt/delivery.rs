@@ -23,6 +23,7 @@ fn subscribers_get_their_messages_within_their_limits() {
                 a_message_that_is_never_acknowledged_blocks_no_other,
                 a_slow_subscriber_gets_everything_in_order,
                 a_filter_finds_its_few_retained_messages_among_many,
+                a_message_that_a_member_rejects_goes_to_no_other_member,
             ]
         );
     });
@@ -48,6 +49,21 @@ async fn a_subscriber_gets_new_messages_until_it_unsubscribes(cluster: &Cluster)
     publisher.publish("home/last/x", "4").await;
     plug.expect_only(&["home/last/x 4"]).await;
     plug.subscribe("third").await;
+}
+
+/// MQTT-4.8.2-6.
+async fn a_message_that_a_member_rejects_goes_to_no_other_member(cluster: &Cluster) {
+    let mut rejecting = Connect::new("rejecting").open(cluster.mqtt(DEFAULT)).await;
+    rejecting.subscribe("$share/cooks/orders/#").await;
+    let mut publisher = Connect::new("orders").open(cluster.mqtt(DEFAULT)).await;
+    publisher.publish("orders/soup", "1").await;
+    let message = rejecting.receive().await;
+    let mut other = Connect::new("other-cook").open(cluster.mqtt(DEFAULT)).await;
+    other.subscribe("$share/cooks/orders/#").await;
+    rejecting.reject(&message).await;
+    rejecting.disconnect().await;
+    publisher.publish("orders/soup", "2").await;
+    other.expect_only(&["orders/soup 2"]).await;
 }
 
 async fn a_message_that_is_never_acknowledged_blocks_no_other(cluster: &Cluster) {

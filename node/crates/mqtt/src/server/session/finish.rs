@@ -6,9 +6,13 @@ use banyan_proto::v1;
 use std::{
     future::poll_fn,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
-use tokio::time::timeout;
+use tokio::{sync::oneshot, time::timeout};
+
+/// How long a socket stays open while the end of its connection is stored. A client that sees the socket close can then
+/// rely on its session having ended: for example, it has left its shared subscriptions.
+const CLOSE_DELAY_MAX: Duration = Duration::from_millis(500);
 
 impl Session {
     /// Stores what the client has sent, closes the connection, and records its end.
@@ -49,11 +53,19 @@ impl Session {
         self.unsubscribe_all();
         let Session { link, client, .. } = *self;
         // The next connection waits for the end to be stored, but not for this socket to close.
+        let (stored, has_stored) = oneshot::channel::<()>();
         let storing = async move {
             storing.await;
-            drop(client);
+            drop((client, stored));
         };
-        tokio::join!(storing, link.end());
+        let closing = async move {
+            if !is_urgent {
+                // The socket closes in any case.
+                let _ = timeout(CLOSE_DELAY_MAX, has_stored).await;
+            }
+            link.end().await;
+        };
+        tokio::join!(storing, closing);
     }
 
     /// Executes the remaining requests and, while `is_reading`, those that have already arrived.
