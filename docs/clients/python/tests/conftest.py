@@ -70,3 +70,9 @@ def application(scl_base):
         application.register()
         yield application
         application.deregister()
+
+
+@pytest.fixture
+def container(application):
+    """An empty container."""
+    return application.create_container("measured")

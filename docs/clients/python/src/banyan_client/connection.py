@@ -89,8 +89,12 @@ class Connection:
         repeatable: bool | None = None,
         timeout: float | None = None,
         stream: bool = False,
+        accept: str | None = None,
+        body: bytes | None = None,
     ) -> Any:
         """Sends a request and returns its JSON response, or None if there is no body. With `stream`, returns the response.
+
+        `body` is JSON that is already encoded, and replaces `document`. `accept` overrides the Accept header.
 
         A 503 or 429 with Retry-After means that nothing was executed, so any request is retried. After a connection
         failure, or a 408 in response to a write, only `repeatable` requests are retried: by default, all except POST.
@@ -100,6 +104,9 @@ class Connection:
         repeatable = method != "POST" if repeatable is None else repeatable
         # XML Schema spells booleans in lower case.
         query = {key: str(value).lower() if isinstance(value, bool) else value for key, value in (query or {}).items()}
+        headers = {"Accept": accept or ("text/event-stream" if stream else "application/json")}
+        if body is not None:
+            headers["Content-Type"] = "application/json"
         until, pause, uncertain = None, PAUSE_MIN_S, False
         while True:
             wait, pause = pause, min(2 * pause, PAUSE_MAX_S)
@@ -107,9 +114,10 @@ class Connection:
                 response = self._session.request(
                     method,
                     self._origin + path,
+                    data=body,
                     json=document,
                     params=query,
-                    headers={"Accept": "text/event-stream" if stream else "application/json"},
+                    headers=headers,
                     stream=stream,
                     timeout=(self._timeout, timeout or self._timeout),
                     # Passed per request, because REQUESTS_CA_BUNDLE would override the session's setting.
