@@ -42,13 +42,24 @@ edge:
   limits.identity_watches_max: 0.4.0
   limits.streams_max: 0.3.0
   mid.links: 0.2.0
+  mqtt.age_days_max: 0.4.0
   mqtt.ignored_topics: 0.3.0
   mqtt.in_flight_max: 0.3.0
+  mqtt.keep.age_days_max: 0.4.0
+  mqtt.keep.instances_max: 0.4.0
+  mqtt.keep.readings: 0.4.0
+  mqtt.keep.topics: 0.4.0
   mqtt.listen: 0.3.0
   mqtt.listen_tls: 0.3.0
   mqtt.packet_bytes_max: 0.3.0
   mqtt.proxy_protocol: 0.3.0
   mqtt.proxy_protocol_tls_only: 0.4.0
+  mqtt.spaces.acl: 0.4.0
+  mqtt.spaces.acl_file: 0.4.0
+  mqtt.spaces.members: 0.4.0
+  mqtt.spaces.partition_level: 0.4.0
+  mqtt.spaces.partitions: 0.4.0
+  mqtt.spaces.root: 0.4.0
   mqtt.subscriptions_max: 0.3.0
   mqtt.topics.from: 0.3.0
   mqtt.topics.to: 0.3.0
