@@ -170,7 +170,7 @@ export class Refused extends Error {
 /** Whoever has to sign in first hears of it here. */
 export const signedOut = new EventTarget();
 
-async function call(address: string, init: RequestInit = {}): Promise<Response> {
+export async function call(address: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
   // No other site can send it: that is how the edge knows that this page asks.
   headers.set("X-Console", "1");

@@ -2,6 +2,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Refused, type Session, ask, signedOut } from "./api";
 import { pause, usePaused } from "./live";
+import { Applications } from "./pages/applications";
 import { Cluster } from "./pages/cluster";
 import { Devices } from "./pages/devices";
 import { Recorder } from "./pages/recorder";
@@ -25,6 +26,7 @@ export interface View {
 const views = [
   ["cluster", "Cluster", "c", Cluster],
   ["tree", "Tree", "t", Tree],
+  ["applications", "Applications", "a", Applications],
   ["search", "Search", "s", Search],
   ["devices", "Devices", "d", Devices],
   ["subscriptions", "Subscriptions", "n", Subscriptions],

@@ -41,7 +41,7 @@ export function As({ scl }: { scl: View["scl"] }) {
 export const isRefusal = (status: number) => [401, 403, 404].includes(status);
 
 /** What the SCL says about a refusal. */
-export function said({ body, reason }: Answer): string {
+export function said({ body, reason }: Pick<Answer, "body" | "reason">): string {
   try {
     const { statusCode, additionalInfo } = JSON.parse(body).errorInfo;
     return [statusCode, additionalInfo].filter(Boolean).join(": ");

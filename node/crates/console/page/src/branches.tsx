@@ -1,10 +1,11 @@
 /** The tree as a tree: branches are asked for when they are opened. */
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import type { View } from "./app";
 import { isRefusal, read } from "./asking";
 import { useLive } from "./live";
 import { many } from "./parts";
 import { children } from "./resource";
+import { reveal } from "./reveal";
 import { to } from "./route";
 
 /** Members of one branch that are shown; the resource itself has them all, with a filter. */
@@ -38,12 +39,17 @@ function Branch({ path, name, depth, ...place }: Place & { path: string; name: s
     if (open) opened.add(path);
     else opened.delete(path);
   }, [open]);
+  const item = useRef<HTMLAnchorElement>(null);
+  useEffect(() => {
+    if (at === path) reveal(item.current);
+  }, [at]);
   const isLeaf = leaf(path);
   return (
     <li role="none">
       <div class="branch" style={{ paddingLeft: `${depth * 0.8}rem` }}>
         <button type="button" tabIndex={-1} aria-hidden="true" class={`twig ${isLeaf ? "leaf" : open ? "open" : ""}`} onClick={() => setOpen(!open)} />
         <a
+          ref={item}
           role="treeitem"
           href={to("tree", path)}
           tabIndex={at === path ? 0 : -1}

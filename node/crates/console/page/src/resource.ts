@@ -82,26 +82,6 @@ function decoded(base64: string): string | undefined {
   }
 }
 
-/** The numbers in a content: the whole of it, or the members of a JSON document by their names. */
-export function numbers(text: string | undefined): [string, number][] {
-  const trimmed = text?.trim();
-  if (!trimmed) return [];
-  if (!"{[".includes(trimmed[0]!)) return Number.isFinite(Number(trimmed)) ? [["", Number(trimmed)]] : [];
-  const found: [string, number][] = [];
-  const look = (value: unknown, name: string) => {
-    if (typeof value === "number") found.push([name, value]);
-    else if (value && typeof value === "object") {
-      for (const [key, below] of Object.entries(value)) look(below, name ? `${name}.${key}` : key);
-    }
-  };
-  try {
-    look(JSON.parse(trimmed), "");
-  } catch {
-    return [];
-  }
-  return found;
-}
-
 /** What a collection's members begin as in the editor; by the last segment of its path. */
 export const beginnings: Record<string, unknown> = {
   accessRights: {

@@ -1,12 +1,13 @@
 /** Traffic plots for the last hour across all edges, and the table of edges. */
 import { type Edge, type Minute, ask } from "./api";
+import { ONE_MINUTE } from "./calendar";
 import { useLive } from "./live";
 import { Table, count, span } from "./parts";
-import { Plot, type Points } from "./plot";
+import { Plot } from "./plot/plot";
+import type { Point } from "./plot/points";
 
 /** Edges report every ten seconds. */
 const EVERY = 5000;
-const MINUTE = 60_000;
 /** Number of recent minutes over which the failure rate is computed. */
 const RECENT = 5;
 
@@ -49,14 +50,14 @@ export function failing(all: Sum[]): number {
 }
 
 export function Traffic({ all }: { all: Sum[] }) {
-  const plots: [string, Points][] = [
-    ["Requests per second", all.map(({ at, perSecond }) => [at, Number(perSecond.toFixed(2))])],
-    ["p99 latency (ms)", all.flatMap(({ at, p99 }): Points => (p99 === undefined ? [] : [[at, Number(p99.toFixed(1))]]))],
-    ["Failed requests per minute", all.map(({ at, failed }) => [at, failed])],
+  const plots: [string, Point[]][] = [
+    ["Requests per second", all.map(({ at, perSecond }) => ({ time: at, value: perSecond }))],
+    ["p99 latency (ms)", all.flatMap(({ at, p99 }) => (p99 === undefined ? [] : [{ time: at, value: p99 }]))],
+    ["Failed requests per minute", all.map(({ at, failed }) => ({ time: at, value: failed }))],
   ];
   return (
     <div class="plots">
-      {plots.map(([name, points]) => points.length > 1 && <Plot key={name} name={name} points={points} every={MINUTE} least={0} label={`${name} in the last hour`} />)}
+      {plots.map(([name, points]) => points.length > 1 && <Plot key={name} name={name} points={points} interval={ONE_MINUTE} includesZero label={`${name} in the last hour`} />)}
     </div>
   );
 }

@@ -2,8 +2,8 @@
 import { expect, test } from "@playwright/test";
 import { progress, stageEnd } from "../src/campaign";
 import { fault } from "../src/command";
-import { scale, thinned } from "../src/plot";
-import { children, curl, instance, local, numbers, parse, writable } from "../src/resource";
+import { scale } from "../src/plot/axes";
+import { children, curl, instance, local, parse, writable } from "../src/resource";
 
 const scl = { id: "nscl", base: "/m2m", authorities: ["nscl.example.com"], uri: "https://nscl.example.com", open: false };
 
@@ -29,12 +29,6 @@ test("an instance has its text, however it was sent", () => {
   expect(read({ contentType: "image/png", binaryContent: btoa("\xff\xfe") })).toBe(undefined);
 });
 
-test("numbers are found where there are some", () => {
-  expect(numbers(" 21.5\n")).toEqual([["", 21.5]]);
-  expect(numbers('{"air":{"temperature":21},"on":true,"list":[1,2]}')).toEqual([["air.temperature", 21], ["list.0", 1], ["list.1", 2]]);
-  for (const none of [undefined, "", "open", "{broken", "NaN", "Infinity"]) expect(numbers(none)).toEqual([]);
-});
-
 test("a representation goes back without what the SCL writes", () => {
   const json = '{"container":{"id":"DATA","maxNrOfInstances":5,"creationTime":"t","contentInstancesReference":"/m2m/c"}}';
   expect(writable(parse(json))).toEqual({ container: { maxNrOfInstances: 5 } });
@@ -55,14 +49,6 @@ test("an axis has round values around what it shows", () => {
   expect(scale(21.1, 22.9, 4)).toEqual([21, 21.5, 22, 22.5, 23]);
   expect(scale(0, 100, 4)).toEqual([0, 50, 100]);
   expect(scale(-3, 12, 4)).toEqual([-5, 0, 5, 10, 15]);
-});
-
-test("a long series keeps its extremes", () => {
-  const points = Array.from({ length: 10_000 }, (_, time): [number, number] => [time, time === 5_000 ? 99 : time % 7]);
-  const kept = thinned(points, 300);
-  expect(kept.length).toBeLessThanOrEqual(700);
-  expect(kept.some(([, value]) => value === 99)).toBe(true);
-  expect(kept).toEqual([...kept].sort(([one], [other]) => one - other));
 });
 
 test("a stage ends where the SCL ends it", () => {

@@ -51,7 +51,7 @@ test("the requests of the last hour, with a gap where no edge reported", async (
 
 test("a container shows its values as they come", async ({ page }) => {
   await open(page, `/tree${DATA}`);
-  await expect(page.getByRole("img", { name: `Values of ${DATA}/contentInstances` })).toBeVisible();
+  await expect(page.getByRole("img", { name: /^Value: \d+ readings/ })).toBeVisible();
   await expect(page.getByRole("treeitem", { name: "DATA" })).toHaveAttribute("aria-selected", "true");
   await pictures(page, "tree");
   expect(await send("POST", `${DATA}/contentInstances`, "42.5")).toBe(201);
@@ -60,8 +60,8 @@ test("a container shows its values as they come", async ({ page }) => {
 
 test("several numbers in one content are several lines", async ({ page }) => {
   await open(page, `/tree${METER}/containers/climate`);
-  await expect(page.locator(".plot polyline")).toHaveCount(2);
-  await expect(page.getByRole("img", { name: "humidity of" })).toBeVisible();
+  await expect(page.locator(".plot")).toHaveCount(2);
+  await expect(page.getByRole("img", { name: /^humidity: \d+ readings/ })).toBeVisible();
   await pictures(page, "tree-climate");
 });
 

@@ -28,6 +28,9 @@ function Lists({ scl, session }: View) {
     <>
       <h1>Devices</h1>
       <As scl={scl} />
+      <p class="none">
+        This view lists managed devices and gateways. Meters and sensors that only send data are under <a href={to("applications")}>Applications</a>.
+      </p>
       <div class="bar">
         <h2>Campaigns</h2>
         <span class="actions">

@@ -7,9 +7,9 @@ import { Branches } from "../branches";
 import { isCampaign } from "../campaign";
 import { useLive } from "../live";
 import { Copy, Path, Trouble, When, bytes, count, decoded, many, pretty } from "../parts";
+import { ContainerContents } from "../readings/view";
 import { type Attributes, type Child, type Resource, beginnings, children, local, parse } from "../resource";
 import { go, to } from "../route";
-import { Values } from "../values";
 
 type Scl = View["scl"];
 
@@ -109,7 +109,7 @@ function Shown({ path, as, scl, readOnly, form }: { path: string; as: string; sc
       <Trouble error={error} stale />
       {form === "json" && <pre tabIndex={0}>{pretty(data.json, "json")}</pre>}
       {form === "xml" && <Xml path={path + query} as={as} />}
-      {form === "" && instancesAt && <Values path={instancesAt} as={as} />}
+      {form === "" && instancesAt && <ContainerContents container={instancesAt.slice(0, instancesAt.lastIndexOf("/"))} as={as} />}
       {form === "" && <Listed resource={resource} path={path} scl={scl} hidden={isInstances} />}
     </>
   );
