@@ -98,7 +98,8 @@ impl Server {
     }
 }
 
-/// Returns true if the preferred leaders are spread evenly over the nodes, and each one leads its shard.
+/// Returns true if the preferred leaders are spread evenly over the nodes, and each one leads its shard. The key group
+/// counts like a shard in that balance.
 async fn has_final_leaders(cluster: &Cluster) -> bool {
     let Some(directory) = cluster.directory().await else { return false };
     let mut counts = Vec::new();
@@ -110,7 +111,8 @@ async fn has_final_leaders(cluster: &Cluster) -> bool {
         if !preferred().all(|shard| leads(shard.shard)) {
             return false;
         }
-        counts.push(preferred().count());
+        let has_keys = directory.keys.as_ref().is_some_and(|keys| keys.replicas.first().copied() == id);
+        counts.push(preferred().count() + usize::from(has_keys));
     }
     counts.iter().all(|count| counts.iter().all(|other| count.abs_diff(*other) <= 1))
 }
