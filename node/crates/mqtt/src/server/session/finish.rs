@@ -12,7 +12,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 /// How long a socket stays open while the end of its connection is stored. A client that sees the socket close can then
 /// rely on its session having ended: for example, it has left its shared subscriptions.
-const CLOSE_DELAY_MAX: Duration = Duration::from_millis(500);
+const CLOSE_DELAY_MAX: Duration = Duration::from_secs(2);
 
 impl Session {
     /// Stores what the client has sent, closes the connection, and records its end.
