@@ -121,24 +121,30 @@ pub enum LaterFeature {
     ForwardedTimes,
     /// The MQTT broker: `broker` in the log, its records, and the order and the envelope of an instance.
     MqttBroker,
+    /// Instances that hide earlier readings, which an older edge would still return.
+    DeletedReadings,
 }
 
 impl LaterFeature {
     /// All features after release 0.3.0.
-    pub const ALL: &[LaterFeature] = &[LaterFeature::ForwardedTimes, LaterFeature::MqttBroker];
+    pub const ALL: &[LaterFeature] =
+        &[LaterFeature::ForwardedTimes, LaterFeature::MqttBroker, LaterFeature::DeletedReadings];
 
     /// Returns the name under which the feature is stored, sent and shown.
     pub fn name(self) -> &'static str {
         match self {
             LaterFeature::ForwardedTimes => "forwarded-times",
             LaterFeature::MqttBroker => "mqtt-broker",
+            LaterFeature::DeletedReadings => "deleted-readings",
         }
     }
 
     /// Returns the first release that supports the feature.
     pub fn release(self) -> &'static str {
         match self {
-            LaterFeature::ForwardedTimes | LaterFeature::MqttBroker => "0.4.0",
+            LaterFeature::ForwardedTimes | LaterFeature::MqttBroker | LaterFeature::DeletedReadings => {
+                "0.4.0"
+            }
         }
     }
 

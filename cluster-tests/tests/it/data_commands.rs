@@ -1,5 +1,7 @@
 //! `banyan ls`, `get`, `put`, `tail` and `rm` against `banyan dev`, as a user would type them.
 
+mod imports;
+
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;

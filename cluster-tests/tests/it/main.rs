@@ -22,6 +22,7 @@ mod data_commands;
 mod flow;
 mod gateway;
 mod group_of_thousand;
+mod influx_writes;
 mod kill_all;
 mod kill_leader;
 mod large_collection;

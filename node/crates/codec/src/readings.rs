@@ -11,7 +11,9 @@
 
 mod batch;
 mod builder;
+mod deletion;
 mod document;
+pub mod import;
 mod json;
 mod members;
 mod number;
@@ -23,14 +25,19 @@ pub mod sparkplug;
 mod summary;
 mod table;
 mod time;
+mod totals;
 mod writer;
+mod zone;
 
 pub use batch::{NewBatch, stored, stored_for_writer};
 pub use builder::{Arrival, READINGS_MAX};
+pub use deletion::Deletion;
 pub use document::JsonKind;
 pub use number::Number;
-pub use query::{duration, point_in_time};
+pub use query::{duration, point_in_time, point_in_time_in};
 pub use reading::{Reading, Value};
 pub use summary::{Interval, Summarizer, Summary};
 pub use time::Zone;
+pub use totals::{Column, Totalizer, Totals};
 pub use writer::{Format, Writer, csv_name, csv_text};
+pub use zone::TimeZone;

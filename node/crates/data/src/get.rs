@@ -7,11 +7,12 @@ use crate::{
     edge::{Edge, JSON, NOTHING, Options},
     print::{self, Output, Table},
 };
+use banyan_program::output::note;
 use clap::Args;
 use http::{Method, header};
 use std::io::{self, IsTerminal};
 
-/// Number of readings to print without `--newest` or `--since`.
+/// Number of readings to print without `--newest` or `--since`, unless the command is an export.
 const NEWEST: u64 = 10;
 
 /// Options of `banyan get`.
@@ -20,7 +21,7 @@ pub struct Get {
     /// Container, such as meter/power, or the path of any resource, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Number of newest readings [default: 10, or all with --since]
+    /// Number of newest readings [default: 10; all with --since, --columns or -o csv, and with --every unless the output is a table]
     #[arg(long, short, value_name = "N")]
     newest: Option<u64>,
     /// Only readings measured at or after this time: 2026-12-01, 7d
@@ -32,6 +33,15 @@ pub struct Get {
     /// Aggregate into intervals of this length: min, max, mean, last, count
     #[arg(long, value_name = "SPAN")]
     every: Option<String>,
+    /// Add these columns to the aggregates, separated by commas: first, sum, increase
+    #[arg(long, value_name = "LIST", requires = "every", conflicts_with = "newest")]
+    columns: Option<String>,
+    /// Time zone for days, weeks and months, and for --since and --until [default: UTC]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    zone: Option<String>,
+    /// Only readings with this name. Can be repeated
+    #[arg(long, value_name = "NAME")]
+    name: Vec<String>,
     #[command(flatten)]
     pub(crate) options: Options,
 }
@@ -43,14 +53,21 @@ impl Get {
     }
 
     async fn readings(&self, edge: &Edge) -> Result<(), DataError> {
-        let newest = self.newest.or_else(|| self.since.is_none().then_some(NEWEST));
+        let output = self.options.output;
+        let is_export = output == Output::Csv || self.every.is_some() && output != Output::Table;
+        let is_shortened =
+            self.newest.is_none() && self.since.is_none() && self.columns.is_none() && !is_export;
+        let newest = self.newest.or(is_shortened.then_some(NEWEST));
         let criteria = [
             ("newest", newest.map(|newest| newest.to_string())),
             ("since", self.since.clone()),
             ("until", self.until.clone()),
             ("every", self.every.clone()),
+            ("columns", self.columns.clone()),
+            ("zone", self.zone.clone()),
         ];
-        let path = edge.readings(&self.address, criteria);
+        let names = self.name.iter().map(|name| ("name", Some(name.clone())));
+        let path = edge.readings(&self.address, criteria.into_iter().chain(names));
         let response = match edge.open(Method::GET, &path, self.options.output.media_type(), NOTHING).await {
             Ok(response) => response,
             Err(error) => return Err(edge.explained(&self.address, error).await),
@@ -64,8 +81,15 @@ impl Get {
             }
             Output::Table => {
                 let mut table = Table::default();
+                let mut count = 0;
                 while let Some(rows) = response.rows().await? {
+                    count += rows.len() as u64;
                     print::write(table.page(&rows).as_bytes())?;
+                }
+                if is_shortened && count == NEWEST {
+                    note(format_args!(
+                        "showing only the newest {NEWEST} rows; for more, use --newest, --since or -o csv"
+                    ));
                 }
             }
             Output::Raw => {
@@ -80,7 +104,8 @@ impl Get {
 
     /// Prints a resource as JSON, or its content unchanged.
     async fn resource(&self, edge: &Edge) -> Result<(), DataError> {
-        let criteria = [&self.since, &self.until, &self.every].into_iter().any(Option::is_some);
+        let criteria = [&self.since, &self.until, &self.every, &self.zone].into_iter().any(Option::is_some)
+            || !self.name.is_empty();
         if criteria || self.newest.is_some() || self.options.output == Output::Csv {
             let why = format!("only containers have readings, and {} is not a container", self.address);
             return Err(DataError::Usage(why));

@@ -11,6 +11,7 @@ mod events;
 mod print;
 
 mod get;
+mod import;
 mod ls;
 mod put;
 mod rm;
@@ -32,15 +33,17 @@ pub enum Command {
     ///
     /// Example: banyan get meter/power --since 7d --every 1h -o csv
     Get(get::Get),
-    /// Store a value, or standard input as one batch
+    /// Store a value, or import a file from standard input
     ///
     /// Example: banyan put meter/power 21.5 --unit kW
+    ///
+    /// Example: banyan put meter/energy --zone Europe/Berlin < export.csv
     Put(put::Put),
     /// Print readings as they arrive, until Ctrl-C
     ///
     /// Example: banyan tail meter/power
     Tail(tail::Tail),
-    /// Delete a resource and everything below it
+    /// Delete a resource and everything below it, or some readings of a container
     ///
     /// Example: banyan rm meter/power
     Rm(rm::Rm),

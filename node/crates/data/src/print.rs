@@ -84,8 +84,10 @@ fn for_terminal(mut previous: u8, bytes: &[u8]) -> Vec<u8> {
 pub(crate) type Row = BTreeMap<String, Box<RawValue>>;
 
 /// The fields of a row, in column order.
-const COLUMNS: [&str; 11] =
-    ["path", "time", "name", "value", "min", "max", "mean", "last", "unit", "count", "size"];
+const COLUMNS: [&str; 15] = [
+    "path", "time", "name", "value", "min", "max", "mean", "first", "last", "sum", "increase", "unit",
+    "count", "resets", "size",
+];
 
 /// Formats a field: strings without their quotes, and other values unchanged.
 fn text(value: &RawValue) -> String {

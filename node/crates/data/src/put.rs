@@ -1,16 +1,24 @@
-//! `banyan put`: stores a value, or standard input as one batch of readings.
+//! `banyan put`: stores a value, or imports a file from standard input.
+//!
+//! The file is read here and not at the edge, because it may be larger than a request, and its date order, decimal signs
+//! and repeated hours must be decided for the whole file before any part is stored.
 
 use crate::{
     DataError,
     address::Address,
-    edge::{Content, Edge, JSON, Options},
+    edge::{CSV, Content, Edge, JSON, Options},
+    import::{self, ImportOptions},
     print::{self, Output},
 };
+use banyan_codec::readings::{Format, TimeZone, Writer, import::Import, point_in_time_in};
+use banyan_http::request::readings::now;
 use banyan_program::output::note;
 use bytes::Bytes;
 use clap::Args;
-use http::Method;
-use serde_json::{Number, json};
+use flate2::read::MultiGzDecoder;
+use http::{Method, StatusCode};
+use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::{Number, Value, json};
 use std::{
     io::{self, IsTerminal, Read},
     time::Duration,
@@ -20,8 +28,14 @@ use tokio::time::{Instant, sleep};
 /// How long to retry while the cluster is busy. The shards of a new cluster accept readings slightly later than other
 /// requests.
 const BUSY_MAX: Duration = Duration::from_secs(5);
+/// How long to retry a part of a file. A repeated part is stored only once, so it is also retried after a lost connection.
+const PART_BUSY_MAX: Duration = Duration::from_secs(30);
 /// Delay between retries.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Maximum size of a file that is sent unchanged.
+const UNCHANGED_BYTES_MAX: usize = 512 << 10;
+/// Number of readings that a dry run shows.
+const PREVIEW_READINGS: usize = 10;
 
 /// Options of `banyan put`.
 #[derive(Args, Debug)]
@@ -29,7 +43,7 @@ pub struct Put {
     /// Container, such as meter/power, which is created if missing; or the path of a container, starting with /
     #[arg(value_name = "PATH", value_parser = Address::parse)]
     address: Address,
-    /// Value to store. If omitted, reads standard input: JSON, JSON Lines, SenML, CSV or text
+    /// Value to store. If omitted, reads standard input: CSV, JSON, JSON Lines, SenML, line protocol or text, also gzipped
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
     /// Time of measurement [default: now]
@@ -40,6 +54,15 @@ pub struct Put {
     unit: Option<String>,
     #[command(flatten)]
     pub(crate) options: Options,
+    #[command(flatten)]
+    import: Box<ImportOptions>,
+}
+
+/// The edge's response to one batch.
+struct Stored {
+    is_new: bool,
+    body: Bytes,
+    receipt: Value,
 }
 
 impl Put {
@@ -52,30 +75,168 @@ impl Put {
             return Err(DataError::Usage(why));
         }
         let edge = self.options.open()?;
+        let mut options = self.import.parse()?;
         let content = self.content()?;
-        let path = edge.readings(&self.address, [("time", self.time.clone())]);
-        let mut stored = edge.ask(Method::POST, &path, content.clone()).await;
-        if matches!(stored, Err(DataError::Missing(_))) && make(&edge, &self.address).await? {
-            stored = edge.ask(Method::POST, &path, content.clone()).await;
-        }
-        let until = Instant::now() + BUSY_MAX;
-        let stored = loop {
-            match stored {
-                Ok(stored) => break stored,
-                Err(error) => match edge.explained(&self.address, error).await {
-                    DataError::NoReadings | DataError::Busy { .. } if Instant::now() < until => {
-                        sleep(RETRY_DELAY).await
-                    }
-                    error => return Err(error),
-                },
-            }
-            stored = edge.ask(Method::POST, &path, content.clone()).await;
+        let zone = options.zone.unwrap_or(TimeZone::UTC);
+        let parse = |time: &String| {
+            point_in_time_in(time, now(), zone).ok_or_else(|| {
+                self.rejected(format!(
+                    "time: invalid time {time:?}; expected a time such as 2026-12-23T12:00:00Z"
+                ))
+            })
         };
+        options.time = self.time.as_ref().map(parse).transpose()?;
+        let import = Import::read(content.0, &content.1, &options, now())
+            .map_err(|refusal| self.rejected(refusal.info))?;
+        match import {
+            Some(import) if self.import.dry_run => self.preview(&import),
+            Some(import) => self.store_file(&edge, &import, content, !options.describes_table()).await,
+            None if self.import.dry_run => {
+                note("dry run: the input is not a file with times; it would be stored as one message");
+                Ok(())
+            }
+            None => {
+                let path = edge.readings(
+                    &self.address,
+                    [("time", self.time.clone()), ("zone", self.import.zone.clone())],
+                );
+                let stored = self.store(&edge, &path, content, false).await?;
+                match stored.receipt["readings"].as_u64() {
+                    Some(0) => note("stored the content, but it has no readings"),
+                    Some(count) if self.value.is_none() && count > 1 => {
+                        note(format_args!("stored {count} readings"))
+                    }
+                    _ => {}
+                }
+                self.print(&stored.body)
+            }
+        }
+    }
+
+    /// Stores a file in parts, or unchanged if it is small, `may_be_unchanged` and any edge reads it correctly.
+    async fn store_file(
+        &self,
+        edge: &Edge,
+        import: &Import,
+        content: Content,
+        may_be_unchanged: bool,
+    ) -> Result<(), DataError> {
+        import::describe(import);
+        let is_small = may_be_unchanged && content.1.len() <= UNCHANGED_BYTES_MAX;
+        let unchanged = is_small.then(|| import.unchanged(content.0, &content.1, now())).flatten();
+        let zone = unchanged.as_ref().and_then(|(_, zone)| zone.map(|zone| zone.to_string()));
+        let path = edge.readings(&self.address, [("zone", zone)]);
+        let parts = import.parts().take(if unchanged.is_some() { 0 } else { usize::MAX });
+        let parts = parts.map(|part| (part.batch.count, (Some(CSV), part.bytes.into())));
+
+        let progress = ProgressBar::new(import.count() as u64);
+        let template = "{wide_bar} {human_pos} of {human_len} readings, {eta} left";
+        progress.set_style(ProgressStyle::with_template(template).expect("the template is a valid constant"));
+        let mut receipt = import::receipt(import);
+        let mut replaced = Some(0);
+        let mut known = 0;
+        for (count, content) in unchanged.map(|(batch, _)| (batch.count, content)).into_iter().chain(parts) {
+            let stored = self.store(edge, &path, content, progress.position() > 0).await.and_then(|stored| {
+                let is_complete = stored.receipt["readings"] == count;
+                is_complete
+                    .then_some(stored)
+                    .ok_or_else(|| edge.unexpected(format_args!("it did not confirm {count} readings")))
+            });
+            let stored = stored.inspect_err(|_| {
+                progress.finish_and_clear();
+                if receipt.get("address").is_some() {
+                    note("only the oldest readings are stored; run the same command again to store the rest");
+                }
+            })?;
+            known += if stored.is_new { 0 } else { count };
+            replaced = replaced.zip(stored.receipt["replaced"].as_u64()).map(|(sum, count)| sum + count);
+            receipt["address"] = stored.receipt["address"].clone();
+            progress.inc(count as u64);
+        }
+        progress.finish_and_clear();
+        let time = |name: &str| receipt[name].as_str().unwrap_or_default().to_owned();
+        note(format_args!("stored {} readings from {} to {}", import.count(), time("first"), time("last")));
+        if known > 0 {
+            note(format_args!("{known} of them were already stored"));
+        }
+        if let Some(replaced) = replaced {
+            receipt["replaced"] = replaced.into();
+            if replaced > 0 {
+                note(format_args!(
+                    "replaced {replaced} stored readings that had the same name and time, but other values"
+                ));
+            }
+        }
+        self.print(receipt.to_string().as_bytes())
+    }
+
+    fn preview(&self, import: &Import) -> Result<(), DataError> {
+        import::describe(import);
+        let mut receipt = import::receipt(import);
+        receipt["dryRun"] = true.into();
+        let time = |name: &str| receipt[name].as_str().unwrap_or_default();
+        note(format_args!(
+            "dry run: would store {} readings from {} to {}",
+            import.count(),
+            time("first"),
+            time("last")
+        ));
+        if self.options.output != Output::Table {
+            return self.print(receipt.to_string().as_bytes());
+        }
+        let mut writer = Writer::new(Format::Csv, false);
+        let readings: Vec<_> = import.readings().take(PREVIEW_READINGS).collect();
+        print::write(&[writer.begin(), writer.readings(&readings)].concat())
+    }
+
+    /// Stores one batch, and creates its container if that is missing. `is_later_part` is true once the edge has stored
+    /// a part of the same file.
+    async fn store(
+        &self,
+        edge: &Edge,
+        path: &str,
+        content: Content,
+        is_later_part: bool,
+    ) -> Result<Stored, DataError> {
+        let send = async || {
+            let response = edge.open(Method::POST, path, JSON, content.clone()).await?;
+            let is_new = response.status() == StatusCode::CREATED;
+            let body = response.into_body().collect().await.map_err(|source| edge.silent(source))?;
+            let receipt = serde_json::from_slice(&body).map_err(|error| edge.unexpected(error))?;
+            Ok(Stored { is_new, body, receipt })
+        };
+        let mut stored = send().await;
+        if matches!(stored, Err(DataError::Missing(_))) && !is_later_part && make(edge, &self.address).await?
+        {
+            stored = send().await;
+        }
+        let until = Instant::now() + if is_later_part { PART_BUSY_MAX } else { BUSY_MAX };
+        loop {
+            let error = match stored {
+                Ok(stored) => return Ok(stored),
+                Err(error) => edge.explained(&self.address, error).await,
+            };
+            let may_retry = matches!(error, DataError::NoReadings | DataError::Busy { .. })
+                || is_later_part && matches!(error, DataError::Silent { .. });
+            if !may_retry || Instant::now() >= until {
+                return Err(error);
+            }
+            sleep(RETRY_DELAY).await;
+            stored = send().await;
+        }
+    }
+
+    fn print(&self, receipt: &[u8]) -> Result<(), DataError> {
         match self.options.output {
             Output::Table => Ok(()),
-            Output::Json => print::write(&print::indented(&stored)),
-            _ => print::write(&[&stored[..], b"\n"].concat()),
+            Output::Json => print::write(&print::indented(receipt)),
+            _ => print::write(&[receipt.trim_ascii_end(), b"\n"].concat()),
         }
+    }
+
+    /// Returns the error that an edge would return for the same input.
+    fn rejected(&self, why: String) -> DataError {
+        DataError::Refused { address: self.address.to_string(), status: 400, why }
     }
 
     /// Returns the request body. The edge detects the format if no media type is given.
@@ -89,14 +250,19 @@ impl Put {
     }
 }
 
+/// Reads standard input, and decompresses it if it is gzipped.
 fn standard_input() -> Result<Bytes, DataError> {
     let mut input = io::stdin().lock();
     if input.is_terminal() {
         note("enter the values, then press Ctrl-D");
     }
+    let failure = |source| DataError::File { file: "standard input".into(), source };
     let mut bytes = Vec::new();
-    let read = input.read_to_end(&mut bytes);
-    read.map_err(|source| DataError::File { file: "standard input".into(), source })?;
+    input.read_to_end(&mut bytes).map_err(failure)?;
+    if bytes.starts_with(b"\x1f\x8b") {
+        let compressed = std::mem::take(&mut bytes);
+        MultiGzDecoder::new(&compressed[..]).read_to_end(&mut bytes).map_err(failure)?;
+    }
     Ok(bytes.into())
 }
 

@@ -98,6 +98,9 @@ impl WebService {
             Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
                 (None, Some(api)) => api.respond(binding, request, peer).await,
+                (None, None) if self.apis.get().is_some() && binding.is_influx_request(&request) => {
+                    Box::pin(binding.respond_as_influx(request, peer)).await
+                }
                 (None, None) => binding.respond(request, peer).await,
             },
             Err(_) => cluster_unknown(&request),

@@ -2,7 +2,10 @@
 
 mod expiry;
 mod head;
+mod import;
+mod influx;
 mod portless;
+mod totals;
 mod with_body;
 mod without_body;
 
@@ -15,7 +18,7 @@ use crate::{
     hold::HeldConnections,
     identity::Identity,
     intake::{self, BufferedBody, RequestBody},
-    readings,
+    readings::{self, Document},
     relay::{Hop, Relay, RelayRequest, response_for_requester},
     request::{claims::Claims, via},
     response::{self, ResponseContext},
@@ -235,11 +238,22 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> HandlerOutcome {
         match readings {
-            ReadingsPart::Selected { selection, format } => {
+            ReadingsPart::Selected { selection, format, columns } => {
                 let container = request.target.parent().unwrap_or_default();
-                let writer = Writer::new(format, selection.every.is_some());
-                match self.handler.readings(request, selection).await {
-                    Ok(mut lines) => {
+                let selected = match selection.every {
+                    Some(interval) if !columns.is_empty() => {
+                        let totals = self.totals(request, selection, interval, &columns).await;
+                        totals.map(|(lines, totalizer)| {
+                            (lines, Document::new(Writer::for_totals(format, &columns), Some(totalizer)))
+                        })
+                    }
+                    every => {
+                        let document = Document::new(Writer::new(format, every.is_some()), None);
+                        self.handler.readings(request, selection).await.map(|lines| (lines, document))
+                    }
+                };
+                match selected {
+                    Ok((mut lines, document)) => {
                         if let Some(rest) = lines.rest.take() {
                             match self.watch_request(head, peer).await {
                                 Ok(watch) => {
@@ -250,7 +264,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 }
                             }
                         }
-                        HandlerOutcome::Whole(readings::response(lines, writer, &container, head, context))
+                        HandlerOutcome::Whole(readings::response(lines, document, &container, head, context))
                     }
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
@@ -276,9 +290,25 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 context.prefer_json();
                 let Exchange { response, .. } = self.handler.exchange(request, peer).await;
                 HandlerOutcome::Ours(match batch {
-                    Some(batch) => readings::receipt(response, &batch).into(),
+                    Some(batch) => import::batch_receipt(response, &batch).into(),
                     None => response.into(),
                 })
+            }
+            ReadingsPart::File(import, original) => {
+                context.prefer_json();
+                HandlerOutcome::Ours(self.import(request, &import, original, head, peer).await.into())
+            }
+            ReadingsPart::DryRun(upload) => {
+                context.prefer_json();
+                HandlerOutcome::Ours(self.dry_run(request, &upload, peer).await.into())
+            }
+            ReadingsPart::Deletion => {
+                let Exchange { response, .. } = self.handler.exchange(request, peer).await;
+                let is_done = matches!(response.status, StatusCode::Created | StatusCode::Ok)
+                    && response.retarget.is_none();
+                HandlerOutcome::Ours(
+                    if is_done { ResponsePrimitive::status(StatusCode::Ok) } else { response }.into(),
+                )
             }
         }
     }

@@ -1,12 +1,13 @@
-//! gzip for long documents, for clients that accept it.
+//! gzip for long documents, for clients that accept it, and for uploaded readings.
 //!
 //! Each part is compressed when the connection consumes it, so that a large document does not block a thread for long.
 
 use crate::Response;
+use banyan_model::{Refusal, StatusCode};
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder};
+use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
-use std::io::Write;
+use std::io::{Read, Write};
 
 /// Minimum size of a document to compress, in bytes.
 const DOCUMENT_BYTES_MIN: usize = 16 << 10;
@@ -34,6 +35,31 @@ pub(super) fn apply(request: &HeaderMap, response: &mut Response) {
             headers.insert(header::ETAG, tag);
         }
     }
+}
+
+/// Returns true if the only content coding of a request is gzip.
+pub(super) fn is_encoded(request: &HeaderMap) -> bool {
+    let mut codings = request.get_all(header::CONTENT_ENCODING).iter();
+    codings.next().is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"gzip"))
+        && codings.next().is_none()
+}
+
+/// Returns a request's body without its content coding. `bytes_max` limits the decompressed size.
+pub(super) fn decode(request: &HeaderMap, body: &Bytes, bytes_max: usize) -> Result<Bytes, Refusal> {
+    if !is_encoded(request) || body.is_empty() {
+        return Ok(body.clone());
+    }
+    let mut decoded = Vec::new();
+    let read =
+        MultiGzDecoder::new(&body[..]).take((bytes_max as u64).saturating_add(1)).read_to_end(&mut decoded);
+    read.map_err(|error| Refusal::new(StatusCode::BadRequest, format!("body: invalid gzip: {error}")))?;
+    if decoded.len() > bytes_max {
+        return Err(Refusal::new(
+            StatusCode::PayloadTooLarge,
+            format!("body: larger than {bytes_max} bytes when decompressed"),
+        ));
+    }
+    Ok(decoded.into())
 }
 
 fn accepts(request: &HeaderMap) -> bool {

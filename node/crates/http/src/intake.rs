@@ -1,6 +1,6 @@
 //! Reads a body, with limits for size, time and the total of all bodies in memory, and decodes it.
 
-use crate::request::readings;
+use crate::{gzip, request::readings};
 use banyan_codec::{Expect, Format, Limits, decode_content, readings::JsonKind};
 use banyan_model::{Body, Method, Path, Refusal, ResponsePrimitive, StatusCode, tables};
 use banyan_net::{Budget, Share};
@@ -47,7 +47,7 @@ const GRACE: Duration = Duration::from_secs(5);
 
 /// Rejects headers that leave the length or type of a body ambiguous, because a proxy between the client and this
 /// server may have read a different request. [`crate::guard`] has already rejected the ambiguities that hyper repairs.
-pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(super) fn framing(headers: &HeaderMap, allows_gzip: impl FnOnce() -> bool) -> Result<(), Refusal> {
     let bad = |info: &str| Err(Refusal::new(StatusCode::BadRequest, info));
     // A value that is not text counts as unsupported.
     let all = |name: HeaderName| {
@@ -63,10 +63,10 @@ pub(super) fn framing(headers: &HeaderMap) -> Result<(), Refusal> {
         return bad("Transfer-Encoding: only chunked is supported");
     }
     let mut encodings = all(header::CONTENT_ENCODING).flat_map(|text| text.split(','));
-    if encodings.all(|encoding| is(encoding, "identity")) {
+    if encodings.all(|encoding| is(encoding, "identity")) || gzip::is_encoded(headers) && allows_gzip() {
         return Ok(());
     }
-    let info = "Content-Encoding: only identity is supported";
+    let info = "Content-Encoding: only identity is supported, and gzip for a POST to readings";
     Err(Refusal::new(StatusCode::UnsupportedMediaType, info))
 }
 

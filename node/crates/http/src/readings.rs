@@ -1,4 +1,4 @@
-//! Readings over HTTP: format negotiation, the response to a query, and the receipt for a batch.
+//! Readings over HTTP: format negotiation, and the response to a query.
 
 pub(super) use banyan_codec::readings::Format;
 
@@ -8,10 +8,8 @@ use crate::{
     handler::{LineStream, Lines, ListingError, NextLines, SelectedLines},
     response::{ResponseContext, absolute, set},
 };
-use banyan_codec::readings::{NewBatch, Writer};
-use banyan_model::{
-    Body, Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, readings::MeasuredSpan,
-};
+use banyan_codec::readings::{Totalizer, Writer};
+use banyan_model::{Path, Refusal, StatusCode};
 use banyan_net::percent;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -71,26 +69,56 @@ fn has_decimal_comma(headers: &HeaderMap) -> bool {
     contains(COMMA_LANGUAGES, language) && !contains(POINT_COUNTRIES, country)
 }
 
+/// Writes the lines of a response.
+pub(super) struct Document {
+    writer: Writer,
+    /// Aggregates the readings before they are written, if the client has requested additional columns.
+    totalizer: Option<Totalizer>,
+}
+
+impl Document {
+    pub(super) fn new(writer: Writer, totalizer: Option<Totalizer>) -> Document {
+        Document { writer, totalizer }
+    }
+
+    fn write(&mut self, lines: Lines) -> Vec<u8> {
+        match (lines, &mut self.totalizer) {
+            (Lines::Readings(readings), None) => self.writer.readings(&readings),
+            (Lines::Readings(readings), Some(totalizer)) => self
+                .writer
+                .totals(&readings.into_iter().flat_map(|reading| totalizer.add(reading)).collect::<Vec<_>>()),
+            (Lines::Summaries(summaries), _) => self.writer.summaries(&summaries),
+        }
+    }
+
+    fn end(mut self) -> Vec<u8> {
+        let mut end =
+            self.totalizer.map(|mut totalizer| self.writer.totals(&totalizer.end())).unwrap_or_default();
+        end.extend(self.writer.end());
+        end
+    }
+}
+
 /// Writes the readings that a client has selected.
 pub(super) fn response(
     lines: SelectedLines,
-    mut writer: Writer,
+    mut document: Document,
     container: &Path,
     head: &Parts,
     context: &ResponseContext,
 ) -> Response {
     let SelectedLines { first, rest, next } = lines;
-    let format = writer.format();
-    let mut beginning = writer.begin();
-    for part in &first {
-        beginning.extend(write(&mut writer, part));
+    let format = document.writer.format();
+    let mut beginning = document.writer.begin();
+    for part in first {
+        beginning.extend(document.write(part));
     }
     let body = match rest {
         None => {
-            beginning.extend(writer.end());
+            beginning.extend(document.end());
             Bytes::from(beginning).into()
         }
-        Some(lines) => ResponseBody::stream(beginning.into(), document(lines, writer)),
+        Some(lines) => ResponseBody::stream(beginning.into(), rest_of(lines, document)),
     };
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -114,39 +142,32 @@ pub(super) fn response(
 
 /// The part of a document that is not written yet.
 enum Rest {
-    Lines(LineStream, Writer),
+    Lines(LineStream, Box<Document>),
     Failed(ListingError),
 }
 
 /// Writes the rest of a document as its lines arrive. After an error the last line is `{"error":"..."}` in every
 /// format, and the response is aborted, so that no client mistakes it for complete.
-fn document(lines: LineStream, writer: Writer) -> impl Stream<Item = Result<Bytes, ListingError>> {
-    stream::unfold(Some(Rest::Lines(lines, writer)), |rest| async {
-        let (mut lines, mut writer) = match rest? {
-            Rest::Lines(lines, writer) => (lines, writer),
+fn rest_of(lines: LineStream, document: Document) -> impl Stream<Item = Result<Bytes, ListingError>> {
+    stream::unfold(Some(Rest::Lines(lines, Box::new(document))), |rest| async {
+        let (mut lines, mut document) = match rest? {
+            Rest::Lines(lines, document) => (lines, document),
             Rest::Failed(error) => {
                 sleep(CAUSE_SENT_WITHIN).await;
                 return Some((Err(error), None));
             }
         };
         Some(match lines.next().await {
-            Some(Ok(part)) => (Ok(write(&mut writer, &part).into()), Some(Rest::Lines(lines, writer))),
+            Some(Ok(part)) => (Ok(document.write(part).into()), Some(Rest::Lines(lines, document))),
             Some(Err(error)) => {
                 let line_end =
-                    if matches!(writer.format(), Format::Json | Format::SenMl) { "\n" } else { "" };
+                    if matches!(document.writer.format(), Format::Json | Format::SenMl) { "\n" } else { "" };
                 let line = format!("{line_end}{}\n", json!({ "error": error.0 }));
                 (Ok(line.into()), Some(Rest::Failed(error)))
             }
-            None => (Ok(Bytes::from_static(writer.end())), None),
+            None => (Ok(document.end().into()), None),
         })
     })
-}
-
-fn write(writer: &mut Writer, lines: &Lines) -> Vec<u8> {
-    match lines {
-        Lines::Readings(readings) => writer.readings(readings),
-        Lines::Summaries(summaries) => writer.summaries(summaries),
-    }
 }
 
 /// Returns the query for the next page. The other parameters stay as the client wrote them.
@@ -163,24 +184,4 @@ fn next_query(query: &str, next: NextLines) -> String {
     ];
     let changed = changed.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
     kept.map(str::to_owned).chain(changed).collect::<Vec<_>>().join("&")
-}
-
-/// Replaces the response to a stored batch with a receipt that summarizes the batch. Other responses are unchanged.
-pub(super) fn receipt(response: ResponsePrimitive, batch: &NewBatch) -> ResponsePrimitive {
-    let Body::Representation(instance) = &response.body else { return response };
-    if instance.resource_type != ResourceType::ContentInstance {
-        return response;
-    }
-    let span = batch.span.or_else(|| instance.datetime("creationTime").map(MeasuredSpan::at));
-    let mut receipt = json!({ "address": response.resource_uri, "readings": batch.count });
-    if let Some(span) = span.filter(|_| batch.count > 0) {
-        receipt["first"] = span.first.to_string().into();
-        receipt["last"] = span.last.to_string().into();
-    }
-    ResponsePrimitive {
-        body: Body::Raw { content_type: "application/json".to_owned(), bytes: format!("{receipt}\n").into() },
-        etag: None,
-        last_modified: None,
-        ..response
-    }
 }

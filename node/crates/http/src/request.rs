@@ -4,8 +4,10 @@
 pub mod claims;
 pub(crate) mod conditions;
 pub(crate) mod criteria;
+pub(crate) mod deletion;
 pub(crate) mod live;
 pub mod readings;
 pub(crate) mod selection;
 pub(crate) mod target;
+pub(crate) mod upload;
 pub(crate) mod via;

@@ -24,7 +24,7 @@ def frame(rows: Sequence[Reading | Summary], query: dict[str, Any], wide: bool) 
     if "increase" in requested:
         aggregates.append("resets")
     if wide:
-        return pandas.concat({aggregate: _wide(rows, aggregate, zone) for aggregate in aggregates}, axis="columns")
+        return pandas.concat({aggregate: _wide(rows, aggregate, zone) for aggregate in aggregates}, axis="columns", sort=True)
     return _long(rows, ["name", "unit", *aggregates], zone)
 
 

@@ -1,5 +1,6 @@
 //! Properties that the fuzz targets check: anything that decodes can be encoded in every format and decoded unchanged.
 
+pub mod import;
 pub mod onem2m;
 
 use banyan_codec::{

@@ -3,6 +3,8 @@
 
 mod senml;
 
+pub(super) use senml::is_record;
+
 use super::{
     Number, Value,
     builder::{Builder, StopReason},
@@ -64,6 +66,25 @@ impl<'b> Members<'b> {
         }
     }
 
+    /// Adds the members of a record whose time the caller determines. If `may_be_single`, they may describe one reading.
+    pub(super) fn values(
+        &mut self,
+        members: &[Member<'_>],
+        may_be_single: bool,
+        place: &ErrorLocation<'_>,
+    ) -> Result<(), StopReason> {
+        if may_be_single && is_record(members) {
+            return self.record(members, false, place);
+        }
+        self.members(
+            members,
+            &MessageTime { time: ON_ARRIVAL, member: None, place: *place },
+            "",
+            place,
+            DEPTH_MAX,
+        )
+    }
+
     fn list(&mut self, messages: &[&RawValue], place: &ErrorLocation<'_>) -> Result<(), StopReason> {
         for (at, message) in messages.iter().enumerate() {
             let place = ErrorLocation::Item(place, at);
@@ -85,7 +106,7 @@ impl<'b> Members<'b> {
                 return self.scalar(value, place, &time, [""; 2]);
             }
         };
-        if self.dialect == JsonDialect::SenMl || senml::is_record(&members) {
+        if self.dialect == JsonDialect::SenMl || is_record(&members) {
             return self.record(&members, self.dialect == JsonDialect::SenMl, place);
         }
         let time = match members.iter().find(|member| is_time(member)) {

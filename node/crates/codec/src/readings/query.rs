@@ -1,6 +1,9 @@
 //! Parses times and durations in query parameters.
 
-use super::time::{self, MeasurementTime};
+use super::{
+    TimeZone,
+    time::{self, MeasurementTime},
+};
 use crate::lexical;
 use banyan_model::{Timestamp, time::XsdDuration};
 
@@ -20,12 +23,20 @@ pub fn duration(text: &str) -> Option<XsdDuration> {
 
 /// Parses a point in time: a timestamp, a date, or a duration before `now`, such as `7d`. The default zone is UTC.
 pub fn point_in_time(text: &str, now: Timestamp) -> Option<Timestamp> {
-    if let Some(span) = duration(text) {
+    point_in_time_in(text, now, TimeZone::UTC)
+}
+
+/// Like [`point_in_time`], with this default zone. Both also accept `now` and `now-6h`.
+pub fn point_in_time_in(text: &str, now: Timestamp, zone: TimeZone) -> Option<Timestamp> {
+    if text == "now" {
+        return Some(now);
+    }
+    if let Some(span) = duration(text.strip_prefix("now-").unwrap_or(text)) {
         return now.checked_add(XsdDuration { negative: true, ..span });
     }
     match time::read(text).ok()? {
         MeasurementTime::At(time) => Some(time),
-        MeasurementTime::Local(clock) => Some(Timestamp(clock)),
+        MeasurementTime::Local(clock) => Some(zone.earliest(clock)),
         MeasurementTime::AfterArrival(_) => None,
     }
 }
@@ -43,6 +54,8 @@ mod tests {
             ("2026-12-01 12:30", Some("2026-12-01T12:30:00Z")),
             ("1798027200", Some("2026-12-23T12:00:00Z")),
             ("7d", Some("2026-12-16T12:00:00Z")),
+            ("now", Some("2026-12-23T12:00:00Z")),
+            ("now-6h", Some("2026-12-23T06:00:00Z")),
             ("90m", Some("2026-12-23T10:30:00Z")),
             ("P1M", Some("2026-11-23T12:00:00Z")),
             ("99999999999999999999d", None),

@@ -22,7 +22,7 @@ const TEXT: &str = "text/plain";
 const OCTET_STREAM: &str = "application/octet-stream";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
+pub(super) enum Shape {
     Json,
     SenMl,
     JsonLines,
@@ -72,7 +72,7 @@ pub(super) fn read(media_type: Option<&str>, bytes: &[u8], builder: &mut Builder
 }
 
 impl Shape {
-    fn of(media_type: &str) -> Shape {
+    pub(super) fn of(media_type: &str) -> Shape {
         let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
             // `curl -d` sends this type regardless of the content.

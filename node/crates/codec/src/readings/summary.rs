@@ -2,16 +2,19 @@
 //!
 //! A summary holds only aggregates, so a year of values takes as much memory as an hour.
 
-use super::{Number, Reading, Value};
+use super::{Number, Reading, TimeZone, Value};
 use banyan_model::{
     Timestamp,
     time::{XsdDuration, civil},
 };
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-/// Length of the aggregation intervals, which are aligned to full hours, midnight and Mondays in UTC.
+/// Length of the aggregation intervals, which are aligned to full hours, midnight and Mondays in a time zone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Interval(Length);
+pub struct Interval {
+    length: Length,
+    zone: TimeZone,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Length {
@@ -33,7 +36,7 @@ pub struct Summary {
     pub mean: Option<Number>,
     /// The newest value.
     pub last: Value,
-    /// Number of readings.
+    /// Number of numeric readings, or of all readings if none is numeric.
     pub count: u64,
 }
 
@@ -57,11 +60,12 @@ struct Group {
     count: u64,
 }
 
+const HOUR: i64 = 3_600_000;
 /// Monday, 1970-01-05.
 const MONDAY: i64 = 4 * 86_400_000;
 
 impl Interval {
-    /// Converts a duration to an interval. Returns `None` if it is zero, negative, or mixes months with a fixed time.
+    /// Converts a duration to an interval in UTC. Returns `None` if it is zero, negative, or mixes months with a fixed time.
     pub fn new(duration: XsdDuration) -> Option<Interval> {
         let length = match duration {
             XsdDuration { negative: false, months: 0, millis: 1.. } => {
@@ -70,19 +74,30 @@ impl Interval {
             XsdDuration { negative: false, months: 1.., millis: 0 } => Length::Months(duration.months.into()),
             _ => return None,
         };
-        Some(Interval(length))
+        Some(Interval { length, zone: TimeZone::UTC })
+    }
+
+    /// Aligns the intervals to the local time of a zone. A day then has 23 or 25 hours when the clocks change.
+    #[must_use]
+    pub fn in_zone(self, zone: TimeZone) -> Interval {
+        Interval { zone, ..self }
     }
 
     /// Returns the start of the interval that contains `time`.
     pub fn begin(self, time: Timestamp) -> Timestamp {
-        match self.0 {
-            Length::Millis(length) => Timestamp(time.0 - (time.0 - MONDAY).rem_euclid(length)),
+        let local = self.zone.local(time);
+        match self.length {
+            // Short intervals keep their length, so the two passes through a repeated hour stay apart.
+            Length::Millis(length) if length <= HOUR || length % HOUR != 0 => {
+                Timestamp(time.0 - (local - MONDAY).rem_euclid(length))
+            }
+            Length::Millis(length) => self.zone.earliest(local - (local - MONDAY).rem_euclid(length)),
             Length::Months(length) => {
-                let (year, month, _) = civil(time.0.div_euclid(86_400_000));
+                let (year, month, _) = civil(local.div_euclid(86_400_000));
                 let month = (year * 12 + month - 1).div_euclid(length) * length;
                 let (year, month) = (month.div_euclid(12), month.rem_euclid(12) + 1);
                 let begin = Timestamp::parse(&format!("{year:04}-{month:02}-01T00:00:00Z"));
-                begin.unwrap_or(Timestamp::FIRST)
+                begin.map_or(Timestamp::FIRST, |begin| self.zone.earliest(begin.0))
             }
         }
     }
@@ -158,7 +173,7 @@ impl Group {
             max: digits(self.max),
             mean,
             last: self.last.1,
-            count: self.count,
+            count: if self.numbers > 0.0 { self.numbers as u64 } else { self.count },
         }
     }
 }

@@ -136,7 +136,7 @@ pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), StopReason> 
 }
 
 /// Returns the line number of a row. The position from the CSV reader is before any preceding empty lines.
-fn line_of(begin: &Position, table: &str) -> u64 {
+pub(super) fn line_of(begin: &Position, table: &str) -> u64 {
     let from = usize::try_from(begin.byte()).unwrap_or_default();
     let bytes = table.as_bytes().iter().skip(from);
     let ends = bytes.take_while(|byte| matches!(byte, b'\r' | b'\n')).filter(|byte| **byte == b'\n');
@@ -196,7 +196,7 @@ fn time_of(cell: &str, is_utc: bool) -> Result<MeasurementTime, String> {
 }
 
 /// Reads the value in a cell; `None` for an empty one.
-fn value(cell: &str, comma: CommaMeaning) -> Result<Option<Value>, String> {
+pub(super) fn value(cell: &str, comma: CommaMeaning) -> Result<Option<Value>, String> {
     let text = unmarked(cell, |text| is_plain_text(text, comma));
     if text.len() < cell.len() {
         return Ok(Some(Value::Text(text.into())).filter(|_| !text.is_empty()));
@@ -250,7 +250,7 @@ pub(super) fn marked(text: &str, is_plain: impl Fn(&str) -> bool) -> String {
 }
 
 /// Removes the escape prefix that [`marked`] added.
-fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
+pub(super) fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
     match cell.strip_prefix(MARK) {
         Some(text) if !(is_plain(text.trim_start_matches(MARK)) && is_plain(text)) => text,
         _ => cell,

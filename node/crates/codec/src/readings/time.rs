@@ -41,6 +41,10 @@ impl Zone {
         Some(Zone { ahead: NEW_YEAR_2000 - midnight.0 })
     }
 
+    pub(super) fn ahead_by(millis: i64) -> Zone {
+        Zone { ahead: millis }
+    }
+
     pub(super) fn time(self, local: i64) -> Timestamp {
         Timestamp(local - self.ahead)
     }

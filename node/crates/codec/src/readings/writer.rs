@@ -1,7 +1,7 @@
 //! Writes readings and their summaries, page by page.
 
 use super::{
-    Number, Reading, Summary, Value,
+    Column, Number, Reading, Summary, Totals, Value,
     number::CommaMeaning,
     reading::BINARY,
     table::{IN_UTC, is_plain_name, is_plain_text, marked},
@@ -42,7 +42,7 @@ impl Format {
 #[derive(Debug)]
 pub struct Writer {
     format: Format,
-    columns: &'static [&'static str],
+    columns: Vec<&'static str>,
     is_empty: bool,
 }
 
@@ -67,7 +67,17 @@ const SUMMARY: [&str; 7] = ["name", "unit", "min", "max", "mean", "last", "count
 impl Writer {
     /// Creates a writer for readings or for summaries.
     pub fn new(format: Format, has_summaries: bool) -> Writer {
-        Writer { format, columns: if has_summaries { &SUMMARY } else { &READING }, is_empty: true }
+        Writer {
+            format,
+            columns: if has_summaries { SUMMARY.into() } else { READING.into() },
+            is_empty: true,
+        }
+    }
+
+    /// Creates a writer for [`Totals`], with these columns after those of a summary.
+    pub fn for_totals(format: Format, columns: &[Column]) -> Writer {
+        let names = columns.iter().flat_map(|column| column.names()).copied();
+        Writer { format, columns: SUMMARY.into_iter().chain(names).collect(), is_empty: true }
     }
 
     /// Returns the format.
@@ -109,18 +119,24 @@ impl Writer {
         if self.format == Format::SenMl {
             return self.readings(&summaries.iter().flat_map(as_readings).collect::<Vec<_>>());
         }
-        self.rows(summaries, |summary| {
-            let Summary { time, name, unit, min, max, mean, last, count } = summary;
-            let cells = [
-                Cell::name(name),
-                Cell::unit(unit),
-                Cell::number(min),
-                Cell::number(max),
-                Cell::number(mean),
-                Cell::Value(last),
-                Cell::Count(*count),
-            ];
-            (*time, cells)
+        self.rows(summaries, |summary| (summary.time, summary_cells(summary)))
+    }
+
+    /// Returns the next chunk of the document, containing these totals.
+    pub fn totals(&mut self, totals: &[Totals]) -> Vec<u8> {
+        let added = self.columns.get(SUMMARY.len()..).unwrap_or_default().to_vec();
+        if self.format == Format::SenMl {
+            let readings = totals.iter().flat_map(|totals| {
+                let parts = added
+                    .iter()
+                    .filter_map(|column| part(&totals.summary, column, totals_cell(totals, column)));
+                as_readings(&totals.summary).into_iter().chain(parts)
+            });
+            return self.readings(&readings.collect::<Vec<_>>());
+        }
+        self.rows(totals, |totals| {
+            let added = added.iter().map(|column| totals_cell(totals, column));
+            (totals.summary.time, summary_cells(&totals.summary).into_iter().chain(added).collect::<Vec<_>>())
         })
     }
 
@@ -133,17 +149,17 @@ impl Writer {
         }
     }
 
-    fn rows<'r, R, const N: usize>(
+    fn rows<'r, R, C: AsRef<[Cell<'r>]> + IntoIterator<Item = Cell<'r>>>(
         &mut self,
         rows: &'r [R],
-        cells: impl Fn(&'r R) -> (Timestamp, [Cell<'r>; N]),
+        cells: impl Fn(&'r R) -> (Timestamp, C),
     ) -> Vec<u8> {
         let mut out = Vec::with_capacity(rows.len() * 64);
         match self.format {
             Format::Csv => {
                 table_rows(&mut out, WriterBuilder::new().terminator(Terminator::Any(b'\n')), rows, |row| {
                     let (time, cells) = cells(row);
-                    (time.to_string(), cells.map(|cell| cell.in_table(CommaMeaning::Unclear)))
+                    (time.to_string(), cells.into_iter().map(|cell| cell.in_table(CommaMeaning::Unclear)))
                 })
             }
             Format::Excel { has_decimal_comma } => {
@@ -156,7 +172,7 @@ impl Writer {
                     |row| {
                         let (time, cells) = cells(row);
                         let time = time.to_string().replace('T', " ").replace('Z', "");
-                        (with_comma(&time, comma), cells.map(|cell| cell.in_table(comma)))
+                        (with_comma(&time, comma), cells.into_iter().map(move |cell| cell.in_table(comma)))
                     },
                 );
             }
@@ -167,8 +183,8 @@ impl Writer {
                     }
                     let (time, cells) = cells(row);
                     match self.format {
-                        Format::SenMl => record(&mut out, time, &cells),
-                        _ => object(&mut out, time, self.columns, &cells),
+                        Format::SenMl => record(&mut out, time, cells.as_ref()),
+                        _ => object(&mut out, time, &self.columns, cells.as_ref()),
                     }
                     if self.format == Format::JsonLines {
                         out.push(b'\n');
@@ -181,11 +197,11 @@ impl Writer {
     }
 }
 
-fn table_rows<'r, R, const N: usize>(
+fn table_rows<'r, R, C: Iterator<Item = String>>(
     out: &mut Vec<u8>,
     builder: &mut WriterBuilder,
     rows: &'r [R],
-    cells: impl Fn(&'r R) -> (String, [String; N]),
+    cells: impl Fn(&'r R) -> (String, C),
 ) {
     let mut table = builder.from_writer(out);
     for row in rows {
@@ -314,20 +330,45 @@ fn with_comma(digits: &str, comma: CommaMeaning) -> String {
     if comma == CommaMeaning::Decimal { digits.replace('.', ",") } else { digits.to_owned() }
 }
 
+fn summary_cells(summary: &Summary) -> [Cell<'_>; SUMMARY.len()] {
+    let Summary { name, unit, min, max, mean, last, count, .. } = summary;
+    [
+        Cell::name(name),
+        Cell::unit(unit),
+        Cell::number(min),
+        Cell::number(max),
+        Cell::number(mean),
+        Cell::Value(last),
+        Cell::Count(*count),
+    ]
+}
+
+fn totals_cell<'t>(totals: &'t Totals, column: &str) -> Cell<'t> {
+    match column {
+        "first" => Cell::Value(&totals.first),
+        "sum" => Cell::number(&totals.sum),
+        "increase" => Cell::number(&totals.increase),
+        _ => totals.increase.as_ref().map_or(Cell::Missing, |_| Cell::Count(totals.resets)),
+    }
+}
+
 /// Converts a summary to readings, for a format that can only represent readings.
 fn as_readings(summary: &Summary) -> Vec<Reading> {
-    let Summary { time, name, unit, min, max, mean, last, count } = summary;
-    let reading = |part: &str, value, unit: &Option<Arc<str>>| Reading {
-        time: *time,
-        name: Some(name.as_ref().map_or(part.to_owned(), |name| format!("{name}.{part}")).into()),
-        value,
-        unit: unit.clone(),
+    SUMMARY
+        .into_iter()
+        .zip(summary_cells(summary))
+        .filter_map(|(column, cell)| part(summary, column, cell))
+        .collect()
+}
+
+/// Returns one value of a summary as a reading such as `power.mean`.
+fn part(summary: &Summary, column: &str, cell: Cell<'_>) -> Option<Reading> {
+    let (value, unit) = match cell {
+        Cell::Value(value) => (value.clone(), summary.unit.clone()),
+        Cell::Number(number) => (Value::Number(number.clone()), summary.unit.clone()),
+        Cell::Count(count) => (Value::Number(count.into()), None),
+        Cell::Missing | Cell::Name(_) | Cell::Binary(_) => return None,
     };
-    let numbers = [("min", min), ("max", max), ("mean", mean)];
-    let numbers =
-        numbers.into_iter().filter_map(|(part, number)| Some((part, Value::Number(number.clone()?))));
-    let mut readings: Vec<Reading> = numbers.map(|(part, value)| reading(part, value, unit)).collect();
-    readings.push(reading("last", last.clone(), unit));
-    readings.push(reading("count", Value::Number(Number::from(*count)), &None));
-    readings
+    let name = summary.name.as_ref().map_or(column.to_owned(), |name| format!("{name}.{column}"));
+    Some(Reading { time: summary.time, name: Some(name.into()), value, unit })
 }

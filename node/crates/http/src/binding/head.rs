@@ -7,6 +7,7 @@ use crate::{
     intake,
     request::{
         claims::Claims,
+        readings::container_of,
         target::{self, Address, Destination, Target},
         via,
     },
@@ -51,7 +52,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let Target { authority, destination, .. } = target;
         context.is_secure |= self.is_public_by_tls(authority.as_deref());
         context.authority = authority;
-        intake::framing(&head.headers).map_err(refused)?;
+        let is_upload = || {
+            head.method == http::Method::POST
+                && matches!(&destination, Destination::Local(path) if container_of(path).is_some())
+        };
+        intake::framing(&head.headers, is_upload).map_err(refused)?;
         let requesting_entity = self.requesting_entity(peer, claims).await.map_err(refused)?;
         // From here on, a 401 means that the entity lacks a permission.
         context.challenge = None;

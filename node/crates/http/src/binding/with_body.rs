@@ -1,19 +1,25 @@
 //! Third step of reading a request: builds the primitive with its body, or the request to forward.
 
 use super::{
-    Binding, refused,
+    Binding,
+    influx::InfluxWrite,
+    refused,
     without_body::{RemoteRequest, RequestWithoutBody, group_request},
 };
 use crate::{
-    Handler,
+    Handler, gzip,
     handler::{LiveSelection, Selection},
     identity::Identity,
     intake::{self, BufferedBody, DecodeRules},
-    request::{claims::Claims, conditions, criteria, readings, target},
+    request::{
+        claims::Claims,
+        conditions, criteria, readings, target,
+        upload::{Parameters, Upload},
+    },
 };
 use banyan_codec::{
     Format,
-    readings::{self as codec_readings, NewBatch},
+    readings::{self as codec_readings, Column, NewBatch, import::Import},
 };
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
@@ -39,11 +45,17 @@ pub(super) enum ParsedRequest {
 /// Part of a request that concerns readings.
 pub(super) enum ReadingsPart {
     /// A query for readings, with the response format.
-    Selected { selection: Selection, format: codec_readings::Format },
+    Selected { selection: Selection, format: codec_readings::Format, columns: Vec<Column> },
     /// A live stream of new instances.
     Live(LiveSelection),
     /// A batch that the client sends; `None` if the batch is rejected.
     New(Option<NewBatch>),
+    /// A file that the client sends, with its original bytes if they are one valid batch.
+    File(Box<Import>, Option<(NewBatch, Bytes)>),
+    /// An upload that is only validated.
+    DryRun(Upload),
+    /// A DELETE of readings.
+    Deletion,
 }
 
 impl<H: Handler, I: Identity> Binding<H, I> {
@@ -60,8 +72,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             RequestWithoutBody::Local { primitive, is_acceptable } => {
                 let (mut request, readings) = match &body {
                     Some(body) if takes_readings(&primitive, &head.headers, &body.bytes) => {
-                        let (request, batch) = with_batch(head, primitive, &body.bytes);
-                        (request, Some(ReadingsPart::New(batch)))
+                        let (request, part) =
+                            with_upload(head, primitive, &body.bytes, self.config.limits.bytes_max);
+                        // The container of an InfluxDB write need not exist, so the tree would hide this error behind a 404.
+                        if let (Body::Malformed(refusal), Some(InfluxWrite)) =
+                            (&request.body, head.extensions.get())
+                        {
+                            return Err(refused(refusal.clone()));
+                        }
+                        (request, Some(part))
                     }
                     _ => (self.local(head, primitive, is_acceptable, body.as_ref())?, None),
                 };
@@ -71,8 +90,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 readings::retain_own(&self.config.scl, &mut request);
                 Ok(ParsedRequest::Ours { request, body, readings })
             }
-            RequestWithoutBody::Readings { primitive, selection, format } => {
-                let readings = Some(ReadingsPart::Selected { selection, format });
+            RequestWithoutBody::Deletion(request) => {
+                Ok(ParsedRequest::Ours { request, body, readings: Some(ReadingsPart::Deletion) })
+            }
+            RequestWithoutBody::Readings { primitive, selection, format, columns } => {
+                let readings = Some(ReadingsPart::Selected { selection, format, columns });
                 Ok(ParsedRequest::Ours { request: primitive, body, readings })
             }
             RequestWithoutBody::Live { primitive, selection } => {
@@ -126,30 +148,51 @@ fn takes_readings(primitive: &RequestPrimitive, headers: &HeaderMap, bytes: &Byt
             || readings::is_container(&primitive.target) && intake::is_value(headers, bytes))
 }
 
-/// Returns the request that stores the body as a batch of readings. An invalid batch becomes a malformed body, because
-/// the tree rejects it only after authorization.
-fn with_batch(
+/// Returns the request that stores the body as readings. An invalid body becomes a malformed one, because the tree
+/// rejects it only after authorization.
+fn with_upload(
     head: &Parts,
-    primitive: RequestPrimitive,
+    mut request: RequestPrimitive,
     bytes: &Bytes,
-) -> (RequestPrimitive, Option<NewBatch>) {
-    let container = readings::container_of(&primitive.target).unwrap_or_else(|| primitive.target.clone());
-    let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let query = target::without_target_id(head.uri.query().unwrap_or_default());
-    let entity = primitive.requesting_entity.clone();
-    let stored = intake::check_readings(&head.headers, bytes)
-        .and_then(|()| readings::arrival(&query))
-        .and_then(|arrival| readings::store(&container, entity, media_type, bytes, arrival));
-    let (body, readings, batch) = match stored {
-        Ok((stored, batch)) => (stored.body, stored.readings, Some(batch)),
-        Err(refusal) => (
-            Body::Malformed(refusal),
-            Some(ReadingsRequest::Store { span: None, once: true, is_retained: false }),
-            None,
-        ),
+    bytes_max: usize,
+) -> (RequestPrimitive, ReadingsPart) {
+    let is_container = readings::container_of(&request.target).is_none();
+    if is_container {
+        request.target = request.target.child(READINGS);
+    }
+    request.readings = Some(ReadingsRequest::Store { span: None, once: true, is_retained: false });
+    let part = match upload(head, bytes, bytes_max, is_container) {
+        Ok((upload, true)) => ReadingsPart::DryRun(upload),
+        Ok((Upload::File(import, original), false)) => ReadingsPart::File(import, original),
+        Ok((Upload::Batch(batch, bytes), false)) => {
+            readings::set_batch(&mut request, &batch, &bytes);
+            ReadingsPart::New(Some(batch))
+        }
+        Err(refusal) => {
+            request.body = Body::Malformed(refusal);
+            ReadingsPart::New(None)
+        }
     };
-    let target = container.child(READINGS);
-    (RequestPrimitive { target, body, readings, ..primitive }, batch)
+    (request, part)
+}
+
+/// Validates a body with readings, and returns it with true for a dry run. A container itself also takes opaque content.
+fn upload(
+    head: &Parts,
+    bytes: &Bytes,
+    bytes_max: usize,
+    is_container: bool,
+) -> Result<(Upload, bool), Refusal> {
+    let bytes = gzip::decode(&head.headers, bytes, bytes_max)?;
+    let query = target::without_target_id(head.uri.query().unwrap_or_default());
+    let mut parameters = Parameters::read(&query, readings::now())?;
+    parameters.options.allows_opaque = is_container;
+    if head.extensions.get::<InfluxWrite>().is_some() {
+        return Ok((Upload::read_line_protocol(&bytes, &parameters)?, false));
+    }
+    intake::check_readings(&head.headers, &bytes)?;
+    let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    Ok((Upload::read(media_type, &bytes, &parameters)?, parameters.is_dry_run))
 }
 
 /// Decides whether a request for another SCL is forwarded immediately, or stored here because its response may come

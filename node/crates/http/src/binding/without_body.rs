@@ -10,17 +10,21 @@ use crate::{
     names, readings,
     request::{
         claims::Claims,
-        conditions, criteria,
-        readings::{container_of, now, watched_container},
+        conditions, criteria, deletion,
+        readings::{container_of, instance, now, watched_container},
         target::{self, Destination},
     },
     response::ResponseContext,
 };
-use banyan_codec::Format;
+use banyan_codec::{
+    Format,
+    readings::{Column, Deletion},
+};
 use banyan_model::{
-    Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, channel,
-    group,
+    Body, Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
+    channel, group,
     primitive::{Conditions, NotifyMedia},
+    readings::ReadingsRequest,
 };
 use http::{HeaderMap, request::Parts};
 
@@ -34,9 +38,16 @@ pub(super) enum RequestWithoutBody {
         is_acceptable: bool,
     },
     /// A RETRIEVE of local readings, with the response format.
-    Readings { primitive: RequestPrimitive, selection: Selection, format: readings::Format },
+    Readings {
+        primitive: RequestPrimitive,
+        selection: Selection,
+        format: readings::Format,
+        columns: Vec<Column>,
+    },
     /// A RETRIEVE that opens a live stream of local instances or readings.
     Live { primitive: RequestPrimitive, selection: LiveSelection },
+    /// A DELETE of local readings.
+    Deletion(RequestPrimitive),
     /// A request for another SCL.
     Remote(RemoteRequest),
 }
@@ -108,6 +119,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         if method == Method::Retrieve && container_of(&primitive.target).is_some() {
             return select_readings(head, primitive, context);
         }
+        if method == Method::Delete && container_of(&primitive.target).is_some() {
+            context.prefer_json();
+            return Ok(delete_readings(head, primitive));
+        }
         if method == Method::Retrieve {
             let read = criteria::read(head.uri.query().unwrap_or_default());
             primitive.filter = read.map(|(mut criteria, if_match)| {
@@ -135,14 +150,28 @@ fn select_readings(
     // Conditions are ignored because the response also depends on the current time.
     primitive.conditions = Conditions::default();
     let query = target::without_target_id(head.uri.query().unwrap_or_default());
-    let selected = Selection::read(&query, now()).and_then(|(selection, name)| {
-        Ok((selection, readings::format(name.as_deref(), &context.accept, &head.headers)?))
+    let selected = Selection::read(&query, now()).and_then(|(selection, presentation)| {
+        let format = readings::format(presentation.format.as_deref(), &context.accept, &head.headers)?;
+        Ok((selection, format, presentation.columns))
     });
-    let (selection, format) = selected.unwrap_or_else(|refusal| {
+    let (selection, format, columns) = selected.unwrap_or_else(|refusal| {
         primitive.filter = Err(refusal);
-        (Selection::default(), readings::Format::Json)
+        (Selection::default(), readings::Format::Json, Vec::new())
     });
-    Ok(RequestWithoutBody::Readings { primitive, selection, format })
+    Ok(RequestWithoutBody::Readings { primitive, selection, format, columns })
+}
+
+/// Adds the instance that hides the selected readings to their DELETE. A parse error becomes a malformed body.
+fn delete_readings(head: &Parts, mut primitive: RequestPrimitive) -> RequestWithoutBody {
+    let query = target::without_target_id(head.uri.query().unwrap_or_default());
+    let deletion = deletion::read(&query, now());
+    let span = deletion.as_ref().ok().map(|deletion| deletion.span);
+    primitive.readings = Some(ReadingsRequest::Store { span, once: true, is_retained: false });
+    primitive.body = match deletion {
+        Ok(deletion) => Body::Representation(instance(Deletion::MEDIA_TYPE, &deletion.content().into())),
+        Err(refusal) => Body::Malformed(refusal),
+    };
+    RequestWithoutBody::Deletion(primitive)
 }
 
 /// Parses the query of a live stream. A parse error is stored in the primitive, as for other criteria.

@@ -177,7 +177,7 @@ pub(super) fn invalid(name: &str, kind: &str, value: &str, expected: &str) -> Re
 }
 
 /// Returns the error for a parameter.
-pub(super) fn refuse(name: &str, why: &str) -> Refusal {
+pub(crate) fn refuse(name: &str, why: &str) -> Refusal {
     // An unknown name comes from the client and may be long.
     Refusal::attribute(&name.chars().take(64).collect::<String>(), why)
 }

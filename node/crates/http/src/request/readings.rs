@@ -1,58 +1,20 @@
 //! Content with readings, and the request that stores it in a container as one contentInstance.
 
-use super::{
-    criteria::{invalid, once, pairs, refuse},
-    selection::time,
-};
-use banyan_codec::readings::{Arrival, NewBatch, Zone};
+use banyan_codec::readings::{Arrival, NewBatch};
 use banyan_model::{
     Body, Content, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, Scl,
-    StatusCode, Timestamp, Value,
+    Timestamp, Value,
     readings::{READINGS, ReadingsRequest},
     value::ContentForm,
 };
 use banyan_program::clock;
 use bytes::Bytes;
 
-/// Unsupported encodings of SenML (RFC 8428, 12.3).
-const UNSUPPORTED: [&str; 6] = [
-    "application/senml+cbor",
-    "application/sensml+cbor",
-    "application/senml+xml",
-    "application/sensml+xml",
-    "application/senml-exi",
-    "application/sensml-exi",
-];
-
-/// Returns the request that stores content in a container's readings, and a summary of the batch.
-///
-/// `media_type` is the media type that was sent with the content, if any.
-///
-/// # Errors
-/// The content looks like a batch of readings but is invalid, and the error gives the position of the mistake. Or the
-/// media type is an unsupported encoding of readings.
-pub(crate) fn store(
-    container: &Path,
-    requesting_entity: Entity,
-    media_type: Option<&str>,
-    bytes: &Bytes,
-    arrival: Arrival,
-) -> Result<(RequestPrimitive, NewBatch), Refusal> {
-    let essence = media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
-    if UNSUPPORTED.iter().any(|unsupported| essence.eq_ignore_ascii_case(unsupported)) {
-        let info = format!(
-            "Content-Type: readings in {essence} are not supported; send application/senml+json, or store the content \
-             without readings at contentInstances"
-        );
-        return Err(Refusal::new(StatusCode::UnsupportedMediaType, info));
-    }
-    let batch = NewBatch::read(media_type, bytes, arrival)?;
-    let request = RequestPrimitive {
-        body: Body::Representation(instance(&batch.media_type, bytes)),
-        readings: Some(ReadingsRequest::Store { span: batch.span, once: true, is_retained: false }),
-        ..RequestPrimitive::new(Method::Create, container.child(READINGS), requesting_entity)
-    };
-    Ok((request, batch))
+/// Makes a request store this batch as one contentInstance, unless it is already stored.
+pub(crate) fn set_batch(request: &mut RequestPrimitive, batch: &NewBatch, bytes: &Bytes) {
+    let is_retained = matches!(request.readings, Some(ReadingsRequest::Store { is_retained: true, .. }));
+    request.body = Body::Representation(instance(&batch.media_type, bytes));
+    request.readings = Some(ReadingsRequest::Store { span: batch.span, once: true, is_retained });
 }
 
 /// Returns the request that stores readings of a device, as SenML JSON, in a container.
@@ -61,7 +23,10 @@ pub(crate) fn store(
 /// The body is not valid SenML.
 pub fn store_senml(container: &Path, entity: Entity, senml: &Bytes) -> Result<RequestPrimitive, Refusal> {
     let arrival = Arrival { at: now(), time: None, zone: None };
-    Ok(store(container, entity, Some("application/senml+json"), senml, arrival)?.0)
+    let batch = NewBatch::read(Some("application/senml+json"), senml, arrival)?;
+    let mut request = RequestPrimitive::new(Method::Create, container.child(READINGS), entity);
+    set_batch(&mut request, &batch, senml);
+    Ok(request)
 }
 
 /// Guesses the media type of content whose sender specified none.
@@ -132,27 +97,6 @@ pub(crate) fn retain_own(scl: &Scl, request: &mut RequestPrimitive) {
             *readings = Some(ReadingsRequest::Store { span: None, once: false, is_retained: true });
         }
     }
-}
-
-/// Parses the query of a request that stores readings: the time and time zone for readings that specify none.
-pub(crate) fn arrival(query: &str) -> Result<Arrival, Refusal> {
-    let now = now();
-    let mut arrival = Arrival { at: now, time: None, zone: None };
-    for pair in pairs(query) {
-        let (name, value) = pair?;
-        match &*name {
-            "time" => once(&mut arrival.time, &name, time(&name, &value, now)?)?,
-            "zone" => {
-                // A space can only come from an unescaped `+`.
-                let zone = Zone::parse(&value.replace(' ', "+"));
-                let zone =
-                    zone.ok_or_else(|| invalid(&name, "time zone", &value, "an offset such as +01:00 or Z"))?;
-                once(&mut arrival.zone, &name, zone)?;
-            }
-            _ => return Err(refuse(&name, "unknown parameter; expected time or zone")),
-        }
-    }
-    Ok(arrival)
 }
 
 /// Returns the current wall-clock time.

@@ -2,14 +2,14 @@
 //! not be what the client requested.
 
 use super::criteria::{invalid, once, pairs, refuse};
-use banyan_codec::readings::{Interval, duration, point_in_time};
+use banyan_codec::readings::{Column, Interval, TimeZone, duration, point_in_time_in};
 use banyan_model::{Refusal, Timestamp};
 
 /// Maximum value of `limit`. A response with a limit is assembled in memory before it is sent.
 const LIMIT_MAX: u64 = 10_000;
 
 /// Parameters of a RETRIEVE of readings. `skip` is not listed, because it appears only in next-page links.
-const NAMES: &str = "since, until, newest, name, every, limit or format";
+const NAMES: &str = "since, until, newest, name, every, zone, columns, limit or format";
 
 /// Readings that a client requests. A line is a reading, or a summary with [`Selection::every`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,17 +30,28 @@ pub struct Selection {
     pub limit: Option<u64>,
 }
 
+/// The form of the lines that a client requests.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Presentation {
+    /// The name of the format.
+    pub(crate) format: Option<String>,
+    /// The additional columns of summaries.
+    pub(crate) columns: Vec<Column>,
+}
+
 impl Selection {
-    /// Parses a query. Also returns the name of the requested format.
-    pub(crate) fn read(query: &str, now: Timestamp) -> Result<(Selection, Option<String>), Refusal> {
+    /// Parses a query.
+    pub(crate) fn read(query: &str, now: Timestamp) -> Result<(Selection, Presentation), Refusal> {
+        let zone = zone(query)?;
+        let mut columns = None;
         let mut selection = Selection::default();
         let mut skip = None;
         let mut format = None;
         for pair in pairs(query) {
             let (name, value) = pair?;
             match &*name {
-                "since" => once(&mut selection.since, &name, time(&name, &value, now)?)?,
-                "until" => once(&mut selection.until, &name, time(&name, &value, now)?)?,
+                "since" => once(&mut selection.since, &name, time_in(&name, &value, now, zone)?)?,
+                "until" => once(&mut selection.until, &name, time_in(&name, &value, now, zone)?)?,
                 "newest" => once(&mut selection.newest, &name, number(&name, &value, u64::MAX)?)?,
                 "limit" => once(&mut selection.limit, &name, number(&name, &value, LIMIT_MAX)?)?,
                 "skip" => once(&mut skip, &name, number(&name, &value, u64::MAX)?)?,
@@ -49,7 +60,15 @@ impl Selection {
                     let interval = interval.ok_or_else(|| {
                         invalid(&name, "interval", &value, "a duration such as 15m, 1h, 1d or P1M")
                     });
-                    once(&mut selection.every, &name, interval?)?;
+                    once(&mut selection.every, &name, interval?.in_zone(zone))?;
+                }
+                "zone" => {}
+                "columns" => {
+                    let list = value.split(',').map(Column::parse).collect::<Option<Vec<_>>>();
+                    let list = list
+                        .filter(|list| (1..list.len()).all(|index| !list[..index].contains(&list[index])));
+                    let expected = "some of first, sum and increase, separated by commas";
+                    once(&mut columns, &name, list.ok_or_else(|| invalid(&name, "list", &value, expected))?)?;
                 }
                 "format" => once(&mut format, &name, value)?,
                 "name" => selection.names.push(value),
@@ -57,18 +76,39 @@ impl Selection {
             }
         }
         selection.skip = skip.unwrap_or_default();
-        Ok((selection, format))
+        if columns.is_some() && selection.every.is_none() {
+            return Err(refuse("columns", "applies only to summaries; add every, as in every=1d"));
+        }
+        if columns.is_some() && selection.newest.or(selection.limit).or(skip).is_some() {
+            return Err(refuse(
+                "columns",
+                "cannot be combined with newest or limit; select a period with since and until",
+            ));
+        }
+        Ok((selection, Presentation { format, columns: columns.unwrap_or_default() }))
     }
 }
 
-/// Reads a point in time.
-pub(super) fn time(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, Refusal> {
+/// Returns the time zone of a query, which applies to all its other parameters.
+pub(super) fn zone(query: &str) -> Result<TimeZone, Refusal> {
+    let mut zone = None;
+    for (name, value) in pairs(query).flatten().filter(|(name, _)| name == "zone") {
+        // A space can only come from an unescaped `+`.
+        let parsed = TimeZone::parse(&value.replace(' ', "+"));
+        let expected = "a name such as Europe/Berlin, or an offset such as +01:00";
+        once(&mut zone, &name, parsed.ok_or_else(|| invalid(&name, "time zone", &value, expected))?)?;
+    }
+    Ok(zone.unwrap_or(TimeZone::UTC))
+}
+
+/// Reads a point in time, which is in `zone` unless it has an offset.
+pub(super) fn time_in(name: &str, text: &str, now: Timestamp, zone: TimeZone) -> Result<Timestamp, Refusal> {
     // After a time of day, a space can only come from an unescaped `+` in the zone.
     let text = match text.rsplit_once(' ') {
         Some((time, zone)) if time.contains(':') => format!("{time}+{zone}"),
         _ => text.to_owned(),
     };
-    point_in_time(&text, now).ok_or_else(|| {
+    point_in_time_in(&text, now, zone).ok_or_else(|| {
         invalid(name, "time", &text, "a time such as 2026-12-23T12:00:00Z, 2026-12-23 or 7d for a week ago")
     })
 }
@@ -91,7 +131,7 @@ mod tests {
     fn every_parameter_is_read() {
         let query = "since=7d&until=2026-12-23T13:00:00+01:00&newest=5&name=power&name=a%20b&every=PT1H&limit=2&skip=3\
                      &format=csv";
-        let (selection, format) = Selection::read(query, NOON).unwrap();
+        let (selection, Presentation { format, .. }) = Selection::read(query, NOON).unwrap();
         let expected = Selection {
             since: Some(Timestamp(NOON.0 - 7 * 86_400_000)),
             until: Some(NOON),
@@ -102,7 +142,7 @@ mod tests {
             limit: Some(2),
         };
         assert_eq!((selection, format.as_deref()), (expected, Some("csv")));
-        assert_eq!(Selection::read("", NOON), Ok((Selection::default(), None)));
+        assert_eq!(Selection::read("", NOON), Ok(Default::default()));
         let (selection, _) = Selection::read("since=2026-12-23%2012:00", NOON).unwrap();
         assert_eq!(selection.since, Some(NOON));
     }
@@ -120,6 +160,10 @@ mod tests {
             ("limit=10001", "limit: invalid number \"10001\"; expected an integer from 1 to 10000"),
             ("every=hour", "every: invalid interval \"hour\"; expected a duration such as"),
             ("every=0s", "every: invalid interval \"0s\"; expected a duration such as"),
+            ("zone=Mars", "zone: invalid time zone \"Mars\"; expected a name such as"),
+            ("columns=sum", "columns: applies only to summaries"),
+            ("every=1d&columns=sum,sum", "columns: invalid list"),
+            ("every=1d&columns=sum&newest=1", "columns: cannot be combined with newest"),
             ("name=%ff", "name: invalid percent-encoding"),
         ] {
             let refusal = Selection::read(query, NOON).unwrap_err();

@@ -6,6 +6,9 @@ use banyan_model::{
     readings::{MeasuredSpan, ReadingsRequest},
 };
 
+use flate2::{Compression, write::GzEncoder};
+use std::io::Write;
+
 const POST: &str = "POST /m2m/containers/c/readings";
 const GET: &str = "GET /m2m/containers/c/readings";
 const HEAD: &str = "HTTP/1.1\nHost: h\nFrom: a";
@@ -60,9 +63,8 @@ async fn a_batch_is_stored_unchanged_and_the_response_summarizes_it() {
 async fn time_and_zone_may_be_given_in_the_query() {
     let bench = Bench::open().await;
     let typed = "Content-Type: text/csv";
-    bench.check(&format!("{POST}?time=2025-12-23T01:00:00+01:00 {HEAD}\n{typed}\n\n21.5"), "201").await;
+    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n21.5"), "400\n| found no table with a time column").await;
     let midnight = time("2025-12-23T00:00:00Z");
-    assert_eq!(span(&bench), None, "a single value is not a CSV batch");
     bench
         .check(
             &format!("{POST}?time=2025-12-23T01:00:00+01:00 {HEAD}\nContent-Type: text/plain\n\n21.5"),
@@ -71,12 +73,15 @@ async fn time_and_zone_may_be_given_in_the_query() {
         .await;
     assert_eq!(span(&bench), Some(MeasuredSpan::at(midnight)));
     let table = "time;level\r\n23.12.2025 01:00;1,5\r\n23.12.2025 01:15;2\r\n";
-    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n{table}"), "400\n| line 3: time: has no time zone").await;
-    bench.check(&format!("{POST}?zone=+01:00 {HEAD}\n{typed}\n\n{table}"), "201\n| \"readings\":2").await;
-    assert_eq!(span(&bench).map(|span| span.first), Some(midnight));
+    bench.check(&format!("{POST} {HEAD}\n{typed}\n\n{table}"), "400\n| line 2: time: has no time zone").await;
+    for zone in ["+01:00", "Europe/Berlin"] {
+        let receipt = "201\n| \"readings\":2\n| \"converted\":false\n| \"series\":{\"level\":2}";
+        bench.check(&format!("{POST}?zone={zone} {HEAD}\n{typed}\n\n{table}"), receipt).await;
+        assert_eq!(span(&bench).map(|span| span.first), Some(midnight));
+    }
     for (query, info) in [
-        ("tiem=2025-12-23", "tiem: unknown parameter; expected time or zone"),
-        ("zone=Europe/Berlin", "zone: invalid time zone \\\"Europe/Berlin\\\"; expected an offset such as"),
+        ("tiem=2025-12-23", "tiem: unknown parameter; expected time, zone, time-column"),
+        ("zone=Europe/Bonn", "zone: invalid time zone \\\"Europe/Bonn\\\"; expected a name such as"),
         ("time=2099-01-01", "time: more than a day ahead"),
     ] {
         bench
@@ -113,13 +118,34 @@ async fn invalid_input_is_rejected_with_its_position() {
         ("application/json", r#"{"v":"#, 400, "readings: invalid JSON"),
         ("application/json", r#"{"contentInstance":{"content":{}}}"#, 400, "readings: a document"),
         ("text/plain", "", 400, "readings: missing"),
-        ("application/senml+cbor", "x", 415, "send application/senml+json"),
+        ("application/senml+cbor", "x", 400, "invalid SenML CBOR"),
+        ("application/xml", "<feed/>", 400, "send it to contentInstances"),
         ("application/senml+xml; charset=utf-8", "<sensml/>", 415, "send application/senml+json"),
     ] {
         let request = format!("{POST} {HEAD}\nContent-Type: {media_type}\nContent-Length: {}", content.len());
         let request = format!("{}{content}", String::from_utf8(wire(&request)).unwrap());
         let response = RawResponse::read(bench.raw(request.as_bytes()).await);
         assert!(response.status == status && response.body.contains(info), "{content:.80}: {response:?}");
+    }
+}
+
+#[tokio::test]
+async fn gzip_is_accepted_for_readings_within_the_body_limit() {
+    let bench = Bench::open().await;
+    let compressed = |content: &[u8]| {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(content).unwrap();
+        encoder.finish().unwrap()
+    };
+    for (line, body, status, text) in [
+        (POST, compressed(b"[1,2]"), 201, "\"readings\":2"),
+        (POST, compressed(&vec![b' '; 20 << 20]), 413, "when decompressed"),
+        (POST, b"[1,2]".to_vec(), 400, "invalid gzip"),
+        ("POST /m2m/containers/c/contentInstances", compressed(b"[1,2]"), 415, "Content-Encoding"),
+    ] {
+        let head = wire(&format!("{line} {HEAD}\nContent-Encoding: gzip\nContent-Length: {}", body.len()));
+        let response = RawResponse::read(bench.raw(&[head, body].concat()).await);
+        assert!(response.status == status && response.body.contains(text), "{line}: {response:?}");
     }
 }
 

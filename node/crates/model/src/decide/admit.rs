@@ -536,7 +536,8 @@ enum Methods {
     /// An attribute. Its modes are checked with the body. CREATE and DELETE are for entries of a list.
     OfAttributeOf(&'static TypeDef, Executable),
     RetrieveOnly,
-    CreateAndRetrieve,
+    /// The readings of a container.
+    OfReadings,
     /// Any method; the members decide.
     Every,
     /// POST, of which only NOTIFY succeeds; body validation rejects any other POST.
@@ -563,7 +564,7 @@ impl Methods {
                 Method::Notify => false,
             },
             Methods::RetrieveOnly => method == Method::Retrieve,
-            Methods::CreateAndRetrieve => matches!(method, Method::Create | Method::Retrieve),
+            Methods::OfReadings => matches!(method, Method::Create | Method::Retrieve | Method::Delete),
             Methods::Every => true,
             Methods::NotifyOnly => matches!(method, Method::Create | Method::Execute | Method::Notify),
         }
@@ -618,7 +619,7 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
                 }
                 Some((name, [])) if name == READINGS && tree.instances(&stored)?.is_some() => {
                     let target = Target::Readings { container: stored };
-                    Some(TargetMethods { target, methods: Methods::CreateAndRetrieve })
+                    Some(TargetMethods { target, methods: Methods::OfReadings })
                 }
                 Some((name, below)) => match attribute(stored.clone(), resource_type, name, below) {
                     None if apoc::is_open(&resource.representation) => Some(TargetMethods {

@@ -257,6 +257,11 @@ impl Write<'_> {
                 self.create(path, *resource_type, request)
             }
             (Method::Create, Target::Readings { container }) => self.store_readings(container, request),
+            // The leader converts a DELETE that describes its readings to a CREATE.
+            (Method::Delete, Target::Readings { .. }) => Err(Refusal::attribute(
+                "readings",
+                "can be deleted only over HTTP, through an edge of release 0.4.0 or later",
+            )),
             (Method::Update, Target::Resource { path, .. }) if request.onem2m.is_some() => {
                 self.patch(path, request.body)
             }

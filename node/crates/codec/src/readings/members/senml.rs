@@ -32,7 +32,7 @@ pub(crate) struct BaseFields {
 
 /// Returns true if an object is a single reading rather than one reading per member. `{"v": 230, "i": 5}` is two
 /// readings.
-pub(super) fn is_record(members: &[Member<'_>]) -> bool {
+pub(in crate::readings) fn is_record(members: &[Member<'_>]) -> bool {
     let has = |label: &str| members.iter().any(|(name, _)| name == label);
     let has_value =
         ["v", "vs", "vb", "vd", "value", "bn", "bt", "bu", "bv", "bs", "bver"].into_iter().any(has);

@@ -99,7 +99,7 @@ fn extra_paths(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)
     if types.contains(&ResourceType::Container) {
         let operations = readings::operations().map(|(verb, mut operation)| {
             let success = operation.as_object_mut().expect("an operation").remove("success");
-            let status = if verb == "get" { "200" } else { "201" };
+            let status = if verb == "post" { "201" } else { "200" };
             operation["responses"] = with_error_responses(status, success.expect("one"));
             (verb.to_owned(), operation)
         });

@@ -3,7 +3,7 @@
 use super::schemas::reference;
 use serde_json::{Value as Json, json};
 
-const PARAMETERS: [(&str, &str, &str); 7] = [
+const PARAMETERS: [(&str, &str, &str); 9] = [
     (
         "since",
         "string",
@@ -15,10 +15,40 @@ const PARAMETERS: [(&str, &str, &str); 7] = [
     ("every", "string", "Aggregates readings over intervals of this length, such as 15m, 1h, 1d or P1M."),
     ("limit", "integer", "Page size. The Link header points to the next page."),
     ("format", "string", "Output format: json, csv, jsonl, senml or excel."),
+    (
+        "zone",
+        "string",
+        "Time zone for the intervals of every, and for since and until, such as Europe/Berlin.",
+    ),
+    ("columns", "string", "Adds first, sum or increase to the aggregates, separated by commas."),
 ];
 
-/// Returns the GET and POST operations, without their error responses.
-pub(super) fn operations() -> [(&'static str, Json); 2] {
+const IMPORT_PARAMETERS: [(&str, &str, &str); 10] = [
+    ("time", "string", "Time of the readings that have none."),
+    ("zone", "string", "Time zone of times that have none, such as Europe/Berlin or +01:00."),
+    ("time-column", "string", "Name of the column with the time, or its position counted from 1."),
+    ("time-format", "string", "strftime pattern of the time, or excel for serial dates."),
+    ("name-column", "string", "Column whose values separate the series."),
+    ("decimal", "string", "Decimal sign: point or comma."),
+    ("encoding", "string", "Text encoding, such as windows-1251."),
+    (
+        "repeated-hour",
+        "string",
+        "Which pass through a repeated hour the file has, if it has only one: first or second.",
+    ),
+    ("precision", "string", "Unit of line protocol timestamps: ns, us, ms or s."),
+    ("dry-run", "boolean", "Reports how the body is read, without storing it."),
+];
+
+const DELETE_PARAMETERS: [(&str, &str, &str); 4] = [
+    ("since", "string", "Deletes readings measured at or after this time."),
+    ("until", "string", "Deletes readings measured before this time. The default is now."),
+    ("name", "string", "Deletes only readings with this name."),
+    ("zone", "string", "Time zone for since and until."),
+];
+
+/// Returns the GET, POST and DELETE operations, without their error responses.
+pub(super) fn operations() -> [(&'static str, Json); 3] {
     let parameter = |(name, of, meaning): (&str, &str, &str)| json!({"name": name, "in": "query", "description": meaning, "schema": {"type": of}});
     let list = json!({"type": "array", "items": reference("Reading")});
     let get = json!({
@@ -31,7 +61,8 @@ pub(super) fn operations() -> [(&'static str, Json); 2] {
     });
     let post = json!({
         "summary": "CREATE a contentInstance with readings",
-        "description": "Also accepts single values, SenML, CSV and the native message formats of many devices.",
+        "description": "Also accepts single values, SenML, CSV files, InfluxDB line protocol and the native message formats of many devices.",
+        "parameters": IMPORT_PARAMETERS.map(parameter),
         "requestBody": {"required": true, "content": {
             "application/json": {"schema": list},
             "*/*": {"schema": {"description": "Readings in any other supported format."}},
@@ -40,7 +71,13 @@ pub(super) fn operations() -> [(&'static str, Json); 2] {
             "application/json": {"schema": reference("StoredReadings")},
         }},
     });
-    [("get", get), ("post", post)]
+    let delete = json!({
+        "summary": "DELETE a range of readings",
+        "description": "Needs at least one of since, until and name.",
+        "parameters": DELETE_PARAMETERS.map(parameter),
+        "success": {"description": "The readings were deleted."},
+    });
+    [("get", get), ("post", post), ("delete", delete)]
 }
 
 pub(super) fn schemas() -> [(&'static str, Json); 2] {
@@ -57,12 +94,18 @@ pub(super) fn schemas() -> [(&'static str, Json); 2] {
     });
     let stored = json!({
         "type": "object",
-        "required": ["address", "readings"],
+        "required": ["readings"],
         "properties": {
-            "address": {"type": "string", "description": "The address of the contentInstance that holds the batch."},
+            "address": {"type": "string", "description": "The address of the contentInstance that holds the batch, or the first new batch of a file. A dry run has none."},
             "readings": {"type": "integer", "description": "The number of readings found in the body."},
             "first": time(),
             "last": time(),
+            "replaced": {"type": "integer", "description": "The number of stored readings to which a file has given other values."},
+            "converted": {"type": "boolean", "description": "True if a file is stored as CSV with UTC times instead of its original bytes."},
+            "layout": {"type": "object", "additionalProperties": {"type": "string"}, "description": "How a file was read."},
+            "series": {"type": "object", "additionalProperties": {"type": "integer"}, "description": "The number of readings for each of the first 100 names."},
+            "notes": {"type": "array", "items": {"type": "string"}, "description": "What was skipped or needs a check."},
+            "dryRun": {"type": "boolean"},
         },
     });
     [("Reading", reading), ("StoredReadings", stored)]

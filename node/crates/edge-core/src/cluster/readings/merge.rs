@@ -5,7 +5,7 @@
 //! are dropped, and the current pass over the instances stops before them. The next pass fetches the instances again
 //! and starts there.
 
-use banyan_codec::readings::{Reading, stored_for_writer};
+use banyan_codec::readings::{Deletion, Reading, stored_for_writer};
 use banyan_http::handler::Selection;
 use banyan_model::{
     Timestamp,
@@ -20,6 +20,8 @@ pub(super) struct Merge {
     until: Option<Timestamp>,
     names: Vec<String>,
     held: BTreeMap<SortKey, Group>,
+    /// The deletions that may hide buffered or following readings, with their sequences.
+    deletions: Vec<(u64, Deletion)>,
     /// Number of buffered readings.
     count: usize,
     /// Maximum number of readings buffered between two instances, unless they all have the same name and time.
@@ -47,6 +49,7 @@ impl Merge {
             until: selection.until,
             names: selection.names.clone(),
             held: BTreeMap::new(),
+            deletions: Vec::new(),
             count: 0,
             held_max,
             start: None,
@@ -71,6 +74,9 @@ impl Merge {
             return;
         }
         let MeasuredInstance { sequence, creation_time, span, content, .. } = instance;
+        if let Some(deletion) = Deletion::stored(content.content_type.as_deref(), &content.bytes, *span) {
+            return self.deletions.push((*sequence, deletion));
+        }
         for reading in
             stored_for_writer(content.content_type.as_deref(), &content.bytes, *creation_time, *span)
         {
@@ -116,10 +122,28 @@ impl Merge {
             Some(end) => self.held.split_off(&(self.rank(end), None)),
             None => BTreeMap::new(),
         };
-        let groups = mem::replace(&mut self.held, rest).into_values();
-        let readings: Vec<Reading> = groups.flat_map(|group| group.readings).collect();
-        self.count -= readings.len();
+        let mut readings = Vec::new();
+        for group in mem::replace(&mut self.held, rest).into_values() {
+            self.count -= group.readings.len();
+            if !self.is_deleted(&group) {
+                readings.extend(group.readings);
+            }
+        }
+        let order = self.order;
+        self.deletions.retain(|(_, deletion)| match (end, order) {
+            (None, _) => false,
+            (Some(end), ReadingsOrder::OldestFirst) => deletion.span.last >= end,
+            (Some(end), ReadingsOrder::NewestFirst) => deletion.span.first <= end,
+        });
         readings
+    }
+
+    fn is_deleted(&self, group: &Group) -> bool {
+        let Some(Reading { time, name, .. }) = group.readings.first() else { return false };
+        let hides = |(sequence, deletion): &(u64, Deletion)| {
+            *sequence > group.sequence && deletion.hides(*time, name.as_deref())
+        };
+        self.deletions.iter().any(hides)
     }
 
     fn is_in_pass(&self, place: &SortKey) -> bool {

@@ -7,10 +7,14 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
-use banyan_codec::readings::{Arrival, NewBatch, Reading, stored};
+use banyan_codec::readings::{Arrival, Deletion, NewBatch, Reading, stored};
 use banyan_model::{
-    Command, Content, Operation, Representation, ResponsePrimitive, StatusCode, Timestamp, Value, forwarded,
-    readings::MeasuredSpan, record::Instance, repetition, represent, tree::Tree,
+    Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
+    StatusCode, Timestamp, Value, forwarded,
+    readings::{MeasuredSpan, READINGS, ReadingsRequest},
+    record::Instance,
+    repetition, represent,
+    tree::Tree,
 };
 use banyan_proto::release::LaterFeature;
 use std::{collections::BTreeMap, sync::Arc};
@@ -53,10 +57,16 @@ pub(super) fn repeated(
     Ok(Some(represent::stored_instance(&shard.scl, container, &original, StatusCode::Ok, false)))
 }
 
-/// Returns true if one of the later instances has different readings from `original` for the same time and name.
+/// Returns true if one of the later instances has different readings from `original` for the same time and name,
+/// or if a deletion is involved.
 fn is_replaced(original: &Instance, later: &[Instance]) -> bool {
     if later.is_empty() {
         return false;
+    }
+    let is_deletion =
+        |instance: &Instance| instance.content.content_type.as_deref() == Some(Deletion::MEDIA_TYPE);
+    if is_deletion(original) || later.iter().any(is_deletion) {
+        return true;
     }
     let own = by_time_and_name(original);
     let mut others = later.iter().flat_map(by_time_and_name);
@@ -70,6 +80,24 @@ fn by_time_and_name(instance: &Instance) -> BTreeMap<(Timestamp, Option<Arc<str>
         groups.entry((reading.time, reading.name.clone())).or_default().push(reading);
     }
     groups
+}
+
+/// Converts an authorized DELETE of readings to the CREATE of the instance that hides them.
+pub(super) fn as_create(shard: &Inner, request: &mut RequestPrimitive) -> Result<(), Refusal> {
+    let is_store = matches!(request.readings, Some(ReadingsRequest::Store { .. }));
+    if request.method != Method::Delete || !is_store || request.target.name() != Some(READINGS) {
+        return Ok(());
+    }
+    let feature = LaterFeature::DeletedReadings;
+    if !feature.is_in(&shard.group.features()) {
+        let info = format!(
+            "deleting readings needs the feature {0}; upgrade all nodes and edges, then wait or run `banyan ctl feature enable {0}`",
+            feature.name()
+        );
+        return Err(Refusal::new(StatusCode::ServiceUnavailable, info));
+    }
+    request.method = Method::Create;
+    Ok(())
 }
 
 /// Gives the instances in a notification the times that their readings have at the source.

@@ -313,6 +313,9 @@ fn decide(
             }
         }
     }
+    if let Err(refusal) = readings::as_create(shard, &mut request) {
+        return Ok(Decision::Answer(refusal.into()));
+    }
     // The router has already rejected requests that depend on the feature; the remaining ones are ordinary
     // contentInstance creates.
     if request.readings.is_some() && !shard.group.uses(Feature::Readings) {

@@ -1,0 +1,43 @@
+//! Whatever is imported reads back unchanged from the parts that are stored.
+
+use banyan_codec::readings::{
+    Arrival, NewBatch,
+    import::{Import, OptionSyntax, Options, senml_json},
+    stored,
+};
+use banyan_model::Timestamp;
+
+const NOW: Timestamp = Timestamp(1_798_027_200_000);
+/// Each bit of the first byte of the input selects one option.
+const OPTIONS: [(&str, &str); 6] = [
+    ("zone", "Europe/Berlin"),
+    ("time-column", "1"),
+    ("time-format", "%m/%d/%Y %H:%M"),
+    ("name-column", "2"),
+    ("decimal", "comma"),
+    ("repeated-hour", "second"),
+];
+
+/// Imports the input as a file, as line protocol and as SenML CBOR.
+pub fn read(bytes: &[u8]) {
+    let Some((choice, content)) = bytes.split_first() else { return };
+    let mut options = Options::new(OptionSyntax::Query);
+    for (_, (name, value)) in OPTIONS.iter().enumerate().filter(|(bit, _)| choice >> bit & 1 == 1) {
+        options.set(name, value).expect("a valid option");
+    }
+    let media_type = [None, Some("text/csv"), Some("application/json"), None][usize::from(choice >> 6)];
+    let file = Import::read(media_type, content, &options, NOW).ok().flatten();
+    for import in file.into_iter().chain(Import::read_line_protocol(content, &options, NOW)) {
+        let mut readings = Vec::new();
+        for part in import.parts() {
+            let batch = NewBatch::read(Some("text/csv"), &part.bytes, Arrival { at: NOW, time: None, zone: None });
+            assert_eq!(batch.as_ref(), Ok(&part.batch), "{}", String::from_utf8_lossy(&part.bytes));
+            readings.extend(stored(Some("text/csv"), &part.bytes, NOW, part.batch.span));
+        }
+        assert_eq!(readings, import.readings().collect::<Vec<_>>());
+        import.unchanged(media_type, content, NOW);
+    }
+    if let Ok(json) = senml_json(content) {
+        let _ = NewBatch::read(Some("application/senml+json"), json.as_bytes(), Arrival { at: NOW, time: None, zone: None });
+    }
+}

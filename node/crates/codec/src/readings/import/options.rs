@@ -1,0 +1,156 @@
+//! The options of an import, which are both command-line flags and query parameters.
+
+use crate::readings::TimeZone;
+use banyan_model::Timestamp;
+use encoding_rs::Encoding;
+
+/// How an error message spells an option.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum OptionSyntax {
+    /// `--zone UTC`
+    CommandLine,
+    /// `?zone=UTC`
+    Query,
+}
+
+/// Resolves what a file leaves ambiguous.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Time zone for times that have none.
+    pub zone: Option<TimeZone>,
+    /// Time for lines of line protocol that have none. The default is the time of arrival.
+    pub time: Option<Timestamp>,
+    /// The import is rejected as soon as it has more readings than this.
+    pub readings_max: usize,
+    /// True if content without a recognizable table is left to the caller instead of being rejected.
+    pub allows_opaque: bool,
+    pub(super) time_columns: Vec<String>,
+    pub(super) time_format: Option<String>,
+    pub(super) name_columns: Vec<String>,
+    pub(super) decimal: Option<u8>,
+    pub(super) encoding: Option<&'static Encoding>,
+    /// True if a lone pass through a repeated hour is the second one.
+    pub(super) is_second_pass: Option<bool>,
+    /// Nanoseconds per unit of a line protocol timestamp.
+    pub(super) precision: Option<i128>,
+    syntax: OptionSyntax,
+}
+
+const PRECISIONS: [(&str, i128); 9] = [
+    ("n", 1),
+    ("ns", 1),
+    ("u", 1_000),
+    ("us", 1_000),
+    ("µ", 1_000),
+    ("ms", 1_000_000),
+    ("s", 1_000_000_000),
+    ("m", 60_000_000_000),
+    ("h", 3_600_000_000_000),
+];
+
+impl Options {
+    /// The names that [`Options::set`] accepts.
+    pub const NAMES: [&str; 8] = [
+        "zone",
+        "time-column",
+        "time-format",
+        "name-column",
+        "decimal",
+        "encoding",
+        "repeated-hour",
+        "precision",
+    ];
+
+    /// Returns the options for a file that is not ambiguous.
+    pub fn new(syntax: OptionSyntax) -> Options {
+        Options {
+            zone: None,
+            time: None,
+            readings_max: usize::MAX,
+            allows_opaque: false,
+            time_columns: Vec::new(),
+            time_format: None,
+            name_columns: Vec::new(),
+            decimal: None,
+            encoding: None,
+            is_second_pass: None,
+            precision: None,
+            syntax,
+        }
+    }
+
+    /// Sets an option. `time-column` and `name-column` can be set several times.
+    ///
+    /// # Errors
+    /// The name or the value is invalid, or the option is already set. The error does not repeat the name.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let invalid = |what: &str, expected: &str| {
+            format!("invalid {what} {}; expected {expected}", super::quoted(value))
+        };
+        let column = || Some(value.trim().to_owned()).filter(|name| !name.is_empty());
+        let invalid_column = || invalid("column", "a name, or a position counted from 1");
+        match name {
+            "zone" => {
+                // In a query, a space can only come from an unescaped `+`.
+                let zone = TimeZone::parse(&value.replace(' ', "+"));
+                let expected = "a name such as Europe/Berlin, or an offset such as +01:00";
+                once(&mut self.zone, zone.ok_or_else(|| invalid("time zone", expected))?)
+            }
+            "time-column" => column().map(|name| self.time_columns.push(name)).ok_or_else(invalid_column),
+            "name-column" => column().map(|name| self.name_columns.push(name)).ok_or_else(invalid_column),
+            "time-format" if value.contains('%') || value == "excel" => {
+                once(&mut self.time_format, value.to_owned())
+            }
+            "time-format" => Err(invalid("pattern", "a strftime pattern such as %d/%m/%Y %H:%M, or excel")),
+            "decimal" => match value {
+                "point" | "." => once(&mut self.decimal, b'.'),
+                "comma" | "," => once(&mut self.decimal, b','),
+                _ => Err(invalid("decimal sign", "point or comma")),
+            },
+            "encoding" => {
+                let encoding = Encoding::for_label_no_replacement(value.as_bytes());
+                once(
+                    &mut self.encoding,
+                    encoding.ok_or_else(|| invalid("encoding", "a name such as windows-1251"))?,
+                )
+            }
+            "repeated-hour" => match value {
+                "first" | "second" => once(&mut self.is_second_pass, value == "second"),
+                _ => Err(invalid("value", "first or second")),
+            },
+            "precision" => {
+                let precision = PRECISIONS.iter().find(|(unit, _)| *unit == value);
+                once(&mut self.precision, precision.ok_or_else(|| invalid("precision", "ns, us, ms or s"))?.1)
+            }
+            _ => Err("unknown option".to_owned()),
+        }
+    }
+
+    /// Returns true if an option is set that applies only to a file with columns.
+    pub fn describes_table(&self) -> bool {
+        !self.time_columns.is_empty()
+            || !self.name_columns.is_empty()
+            || self.time_format.is_some()
+            || self.decimal.is_some()
+    }
+
+    /// Returns an option with an example value, as the user would write it.
+    pub(super) fn spelled(&self, name: &str, value: &str) -> String {
+        let value = &value[..value.floor_char_boundary(64)];
+        match self.syntax {
+            OptionSyntax::CommandLine
+                if value.contains(|c: char| !c.is_alphanumeric() && !"/_+-:".contains(c)) =>
+            {
+                format!("--{name} '{value}'")
+            }
+            OptionSyntax::CommandLine => format!("--{name} {value}"),
+            OptionSyntax::Query => format!("?{name}={}", value.replace('%', "%25").replace(' ', "%20")),
+        }
+    }
+}
+
+fn once<T>(option: &mut Option<T>, value: T) -> Result<(), String> {
+    option.replace(value).map_or(Ok(()), |_| Err("given twice".to_owned()))
+}

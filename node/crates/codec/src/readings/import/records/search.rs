@@ -1,0 +1,290 @@
+//! Finds the lists of records in a JSON document.
+
+use super::{MESSAGE_TIMES, scalar_text};
+use crate::readings::{
+    builder::NAME_MAX,
+    import::{
+        Options,
+        stamp::{DAY, Date, Stamp},
+        time_columns, words,
+    },
+    json::{self, Json, Member},
+    members, time,
+};
+use banyan_model::Timestamp;
+use serde_json::value::RawValue;
+use std::borrow::Cow;
+
+const DEPTH_MAX: usize = 8;
+/// Names of members that say nothing about the series below them.
+const GENERIC: [&str; 14] = [
+    "data",
+    "values",
+    "result",
+    "results",
+    "items",
+    "records",
+    "readings",
+    "metrics",
+    "points",
+    "datapoints",
+    "series",
+    "feeds",
+    "body",
+    "measurements",
+];
+/// Members that name the item of a list, in the order of preference.
+const LABELS: [&str; 6] = ["name", "type", "target", "id", "key", "label"];
+/// Records whose times are this close to the time of their message describe that message, like the receivers of a
+/// LoRaWAN uplink.
+const LIVE_WITHIN: u64 = 60_000;
+
+/// Records that have their time in the same member.
+pub(super) struct List<'j> {
+    /// The start of the names of the list's series.
+    pub(super) prefix: String,
+    /// The unit that the document gives next to the list.
+    pub(super) unit: String,
+    /// The name of the time member.
+    pub(super) time: String,
+    pub(super) records: Vec<Vec<Member<'j>>>,
+    /// True if the list is the whole document.
+    pub(super) is_top: bool,
+    /// True if the only record is a message, and not an item of a list.
+    pub(super) is_message: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Found<'j> {
+    pub(super) lists: Vec<List<'j>>,
+    /// The names of the values outside the lists.
+    pub(super) skipped: Vec<String>,
+    /// True if one of those values is a number.
+    has_numbers: bool,
+}
+
+/// Returns the records of a SenML pack.
+pub(super) fn senml(document: &RawValue) -> Option<Vec<&RawValue>> {
+    let records = items(document)?;
+    let first = object(records.first()?)?;
+    let has_label = first.iter().any(|(name, _)| matches!(&**name, "t" | "bt" | "bn"));
+    (has_label && members::is_record(&first)).then_some(records)
+}
+
+/// Returns the lists of a document. There are none in a live message whose time needs no import.
+pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestamp) -> Found<'j> {
+    let mut found = Found::default();
+    let Some(members) = object(document) else {
+        found.visit(document, &[], "", options, 0);
+        return found;
+    };
+    let is_message_time = |name: &String| {
+        time::is_name(name)
+            || MESSAGE_TIMES.contains(&name.to_lowercase().as_str())
+            || !options.time_columns.is_empty()
+    };
+    let own_time = time_member(&members, options).filter(is_message_time);
+    let unit = unit(&members);
+    // The members without a list, and their values.
+    let mut rest = Vec::new();
+    let mut outside = Found::default();
+    for member in members.iter().cloned() {
+        let mut own = Found::default();
+        own.visit(member.1, &[&member.0], &unit, options, 1);
+        let target = if own.lists.is_empty() { &mut outside } else { &mut found };
+        rest.extend(own.lists.is_empty().then_some(member));
+        target.lists.extend(own.lists);
+        target.skipped.extend(own.skipped);
+        target.has_numbers |= own.has_numbers;
+    }
+    if own_time.is_none() {
+        match columns(&members, String::new(), options).filter(|_| found.lists.is_empty()) {
+            Some(list) => return Found { lists: vec![list], ..Found::default() },
+            None => found.skipped.extend(outside.skipped),
+        }
+    }
+    let message_time = own_time.as_ref().and_then(|name| instant(&rest, name, options)).unwrap_or(now.0);
+    let is_live = |list: &List<'_>| {
+        let is_close = |record: &&Vec<Member<'_>>| {
+            instant(record, &list.time, options)
+                .is_some_and(|time| time.abs_diff(message_time) <= LIVE_WITHIN)
+        };
+        list.records.iter().filter(is_close).count() * 2 >= list.records.len()
+    };
+    // The measurements of a message may be next to a list, deep inside it.
+    let is_message = found.has_numbers && own_time.is_some();
+    if is_message || (found.has_numbers || outside.has_numbers) && found.lists.iter().all(is_live) {
+        found = Found::default();
+        rest = members;
+    }
+    if let Some(time) = own_time {
+        let is_metric = rest.iter().any(|(name, _)| name == "tags");
+        let is_standard =
+            time::is_name(&time) && options.zone.is_none() && !options.describes_table() && !is_metric;
+        if !found.lists.is_empty() || !is_standard {
+            let is_message = found.lists.is_empty();
+            let (prefix, unit) = Default::default();
+            found.lists.push(List { prefix, unit, time, records: vec![rest], is_top: true, is_message });
+        }
+    }
+    found
+}
+
+impl<'j> Found<'j> {
+    fn visit(
+        &mut self,
+        value: &'j RawValue,
+        path: &[&str],
+        outer_unit: &str,
+        options: &Options,
+        depth: usize,
+    ) {
+        let named: Vec<&str> = path.iter().copied().filter(|name| !GENERIC.contains(name)).collect();
+        let is_searched = depth < DEPTH_MAX && named.iter().map(|name| name.len()).sum::<usize>() <= NAME_MAX;
+        let prefix = if is_searched { named.join(".") } else { String::new() };
+        if let Some(members) = object(value).filter(|_| is_searched) {
+            let own_unit = Some(unit(&members)).filter(|unit| !unit.is_empty());
+            match columns(&members, prefix, options) {
+                Some(list) => self.lists.push(list),
+                None => members.iter().for_each(|(name, value)| {
+                    let unit = own_unit.as_deref().unwrap_or(outer_unit);
+                    self.visit(value, &[path, &[name]].concat(), unit, options, depth + 1);
+                }),
+            }
+        } else if let Some(items) = items(value).filter(|_| is_searched) {
+            if let Some((time, records)) = records(&items, options) {
+                self.lists.push(List {
+                    prefix,
+                    unit: outer_unit.to_owned(),
+                    time,
+                    records,
+                    is_top: depth == 0,
+                    is_message: false,
+                });
+                return;
+            }
+            for (index, item) in items.iter().enumerate() {
+                let members = object(item).unwrap_or_default();
+                let label = LABELS
+                    .iter()
+                    .find_map(|label| scalar_text(members.iter().find(|(name, _)| name == label)?.1));
+                let label = label.unwrap_or_else(|| {
+                    if items.len() == 1 { GENERIC[0].into() } else { index.to_string().into() }
+                });
+                self.visit(item, &[path, &[&label]].concat(), outer_unit, options, depth + 1);
+            }
+        } else if value.get() != "null" {
+            self.has_numbers |= !value.get().starts_with('"');
+            if self.skipped.len() < 16 {
+                self.skipped.push(path.join("."));
+            }
+        }
+    }
+}
+
+/// Returns the records of a list of objects or of `[time, value]` pairs, with the name of their time member.
+fn records<'j>(list: &[&'j RawValue], options: &Options) -> Option<(String, Vec<Vec<Member<'j>>>)> {
+    if let Some(first) = object(list.first()?) {
+        let time = time_member(&first, options)?;
+        // An item that has its own list of records only describes that list.
+        let has_records = |(_, value): &Member<'_>| {
+            items(value)
+                .and_then(|items| object(items.first()?))
+                .is_some_and(|inner| time_member(&inner, options).is_some())
+        };
+        let is_outer = first.iter().any(has_records) && !time::is_name(&time);
+        return list
+            .iter()
+            .map(|item| object(item).filter(|_| !is_outer))
+            .collect::<Option<_>>()
+            .map(|records| (time, records));
+    }
+    let first = items(list[0]).filter(|cells| cells.len() > 1)?;
+    let position = first.iter().position(|cell| is_time(cell, true, options))?;
+    let name = |index: usize, length: usize| match index {
+        _ if index == position => Cow::Borrowed("time"),
+        _ if length == 2 => Cow::Borrowed("value"),
+        _ => Cow::Owned(format!("column {}", index + 1)),
+    };
+    let record = |item: &&'j RawValue| {
+        let cells = items(item)?;
+        Some(cells.iter().enumerate().map(|(index, cell)| (name(index, cells.len()), *cell)).collect())
+    };
+    Some(("time".to_owned(), list.iter().map(record).collect::<Option<_>>()?))
+}
+
+/// Returns the list for an object whose members are columns of equal length, one of which has the times.
+fn columns<'j>(members: &[Member<'j>], prefix: String, options: &Options) -> Option<List<'j>> {
+    let is_name =
+        |name: &str| words::is_numeric_time(name) || options.time_columns.iter().any(|wanted| wanted == name);
+    let (time, times) = members.iter().filter(|(name, _)| is_name(name)).find_map(|(name, value)| {
+        Some((
+            name,
+            items(value).filter(|times| times.first().is_some_and(|first| is_time(first, true, options)))?,
+        ))
+    })?;
+    let columns = members
+        .iter()
+        .map(|(name, value)| Some((name, items(value).filter(|cells| cells.len() == times.len())?)));
+    let columns: Vec<_> = columns.collect::<Option<_>>()?;
+    let record = |index: usize| columns.iter().map(|(name, cells)| ((*name).clone(), cells[index])).collect();
+    let records = (0..times.len()).map(record).collect();
+    Some(List {
+        prefix,
+        unit: String::new(),
+        time: time.to_string(),
+        records,
+        is_top: false,
+        is_message: false,
+    })
+}
+
+/// Returns the name of the member that has the time of a record.
+fn time_member(members: &[Member<'_>], options: &Options) -> Option<String> {
+    let scalars = || members.iter().filter(|(_, value)| !json::has_members(value));
+    if let Some(wanted) = options.time_columns.first() {
+        return scalars().find(|(name, _)| name == wanted).map(|_| wanted.clone());
+    }
+    let times = || scalars().filter(|(name, value)| is_time(value, words::is_numeric_time(name), options));
+    let found = scalars()
+        .find(|(name, _)| time::is_name(name))
+        .or_else(|| times().find(|(name, _)| words::is_start(name)))
+        .or_else(|| times().find(|(name, _)| !words::is_end(name)))
+        .or_else(|| times().next());
+    found.map(|(name, _)| name.to_string())
+}
+
+fn is_time(value: &RawValue, allows_numbers: bool, options: &Options) -> bool {
+    scalar_text(value).is_some_and(|text| time_columns::parse(&text, allows_numbers, options).is_some())
+}
+
+/// Returns the time of a record in milliseconds, if it has a zone.
+fn instant(record: &[Member<'_>], time: &str, options: &Options) -> Option<i64> {
+    let text = scalar_text(record.iter().find(|(name, _)| name == time)?.1)?;
+    let Stamp { date: Date::Known(day), clock, offset } = time_columns::parse(&text, true, options)? else {
+        return None;
+    };
+    Some(day * DAY + clock? - offset?)
+}
+
+fn unit(members: &[Member<'_>]) -> String {
+    members
+        .iter()
+        .find(|(name, _)| words::is_unit(name))
+        .and_then(|(_, value)| scalar_text(value))
+        .filter(|unit| unit.len() <= NAME_MAX)
+        .unwrap_or_default()
+        .into_owned()
+}
+
+fn object(value: &RawValue) -> Option<Vec<Member<'_>>> {
+    match json::open(Some(value).filter(|value| json::is_object(value))?) {
+        Ok(Json::Object(members)) => Some(members),
+        _ => None,
+    }
+}
+
+/// Returns the items of an array of any length.
+fn items(value: &RawValue) -> Option<Vec<&RawValue>> {
+    serde_json::from_str(Some(value.get()).filter(|text| text.starts_with('['))?).ok()
+}

@@ -1,0 +1,197 @@
+//! Adds the first value, the sum and a counter's increase to the summaries of readings.
+
+use super::{Interval, Number, Reading, Summarizer, Summary, Value};
+use banyan_model::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// A column that a query can add to its summaries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Column {
+    /// The oldest value.
+    First,
+    /// The sum of the numeric values.
+    Sum,
+    /// The growth of a counter, with the number of its resets.
+    Increase,
+}
+
+/// A summary with the values of all additional columns.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Totals {
+    /// The ordinary columns.
+    pub summary: Summary,
+    /// The oldest value.
+    pub first: Value,
+    /// `None` if no value is numeric, as is `increase`.
+    pub sum: Option<Number>,
+    /// The growth since the last value before the interval, or since the first value if there is no earlier one.
+    pub increase: Option<Number>,
+    /// Number of values that are lower than the value before them. They add nothing to the increase.
+    pub resets: u64,
+}
+
+/// Aggregates readings that are sorted by time, oldest first.
+pub struct Totalizer {
+    summarizer: Summarizer,
+    /// The totals of the current interval.
+    groups: BTreeMap<Quantity, Group>,
+    /// The newest number of each quantity, with its time.
+    previous: BTreeMap<Quantity, (Timestamp, Decimal)>,
+}
+
+/// Name and unit.
+type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
+
+struct Group {
+    first: Value,
+    sum: Option<Decimal>,
+    increase: Option<Decimal>,
+    resets: u64,
+}
+
+/// A number that is exact as long as it has at most 38 digits. The difference of two large meter readings would
+/// otherwise show floating-point noise.
+#[derive(Clone, Copy)]
+enum Decimal {
+    Exact { digits: i128, decimals: u32 },
+    Rounded(f64),
+}
+
+impl Column {
+    /// Parses the name of a column.
+    pub fn parse(name: &str) -> Option<Column> {
+        [Column::First, Column::Sum, Column::Increase].into_iter().find(|column| column.names()[0] == name)
+    }
+
+    /// Returns the names of the fields that the column adds.
+    pub(super) fn names(self) -> &'static [&'static str] {
+        match self {
+            Column::First => &["first"],
+            Column::Sum => &["sum"],
+            Column::Increase => &["increase", "resets"],
+        }
+    }
+}
+
+impl Totalizer {
+    /// Creates an empty totalizer.
+    pub fn new(interval: Interval) -> Totalizer {
+        Totalizer {
+            summarizer: Summarizer::new(interval),
+            groups: BTreeMap::new(),
+            previous: BTreeMap::new(),
+        }
+    }
+
+    /// Notes a reading from before the first interval, in any order. The newest one is the base of the first increase.
+    pub fn precede(&mut self, reading: Reading) {
+        let Value::Number(number) = &reading.value else { return };
+        let own = (reading.time, Decimal::of(number));
+        let known = self.previous.entry((reading.name, reading.unit)).or_insert(own);
+        if known.0 <= own.0 {
+            *known = own;
+        }
+    }
+
+    /// Adds a reading. If the reading starts a new interval, returns the totals of the previous one, sorted by name.
+    pub fn add(&mut self, reading: Reading) -> Vec<Totals> {
+        let Reading { time, name, value, unit } = reading.clone();
+        let summaries = self.summarizer.add(reading);
+        let complete = self.complete(summaries);
+        let quantity = (name, unit);
+        let new_group = || Group { first: value.clone(), sum: None, increase: None, resets: 0 };
+        let group = self.groups.entry(quantity.clone()).or_insert_with(new_group);
+        if let Value::Number(number) = &value {
+            let number = Decimal::of(number);
+            let previous =
+                self.previous.insert(quantity, (time, number)).map_or(number, |(_, previous)| previous);
+            let growth = number.plus(previous.negated());
+            let is_reset = growth.to_f64() < 0.0;
+            group.resets += u64::from(is_reset);
+            group.increase = Some(group.increase.unwrap_or(Decimal::ZERO).plus(if is_reset {
+                Decimal::ZERO
+            } else {
+                growth
+            }));
+            group.sum = Some(group.sum.unwrap_or(Decimal::ZERO).plus(number));
+        }
+        complete
+    }
+
+    /// Closes the current interval and returns its totals, sorted by name.
+    pub fn end(&mut self) -> Vec<Totals> {
+        let summaries = self.summarizer.end();
+        self.complete(summaries)
+    }
+
+    fn complete(&mut self, summaries: Vec<Summary>) -> Vec<Totals> {
+        let totals = |summary: Summary| {
+            let Group { first, sum, increase, resets } =
+                self.groups.remove(&(summary.name.clone(), summary.unit.clone()))?;
+            Some(Totals {
+                summary,
+                first,
+                sum: sum.and_then(Decimal::to_number),
+                increase: increase.and_then(Decimal::to_number),
+                resets,
+            })
+        };
+        summaries.into_iter().filter_map(totals).collect()
+    }
+}
+
+impl Decimal {
+    const ZERO: Decimal = Decimal::Exact { digits: 0, decimals: 0 };
+
+    fn of(number: &Number) -> Decimal {
+        let (whole, fraction) = number.as_str().split_once('.').unwrap_or((number.as_str(), ""));
+        match [whole, fraction].concat().parse() {
+            Ok(digits) if fraction.len() <= 30 => Decimal::Exact { digits, decimals: fraction.len() as u32 },
+            _ => Decimal::Rounded(number.to_f64()),
+        }
+    }
+
+    fn negated(self) -> Decimal {
+        match self {
+            Decimal::Exact { digits, decimals } if digits > i128::MIN => {
+                Decimal::Exact { digits: -digits, decimals }
+            }
+            other => Decimal::Rounded(-other.to_f64()),
+        }
+    }
+
+    fn plus(self, other: Decimal) -> Decimal {
+        let exact = || {
+            let (
+                Decimal::Exact { digits: one, decimals: first },
+                Decimal::Exact { digits: two, decimals: second },
+            ) = (self, other)
+            else {
+                return None;
+            };
+            let decimals = first.max(second);
+            let scaled = |digits: i128, own: u32| digits.checked_mul(10_i128.pow(decimals - own));
+            Some(Decimal::Exact { digits: scaled(one, first)?.checked_add(scaled(two, second)?)?, decimals })
+        };
+        exact().unwrap_or_else(|| Decimal::Rounded(self.to_f64() + other.to_f64()))
+    }
+
+    fn to_f64(self) -> f64 {
+        match self {
+            Decimal::Exact { digits, decimals } => digits as f64 / 10_f64.powi(decimals as i32),
+            Decimal::Rounded(number) => number,
+        }
+    }
+
+    /// Returns `None` if the number has overflowed.
+    fn to_number(self) -> Option<Number> {
+        let Decimal::Exact { digits, decimals } = self else { return Number::from_f64(self.to_f64()) };
+        let decimals = decimals as usize;
+        let text = format!("{:01$}", digits.unsigned_abs(), decimals + 1);
+        let (whole, fraction) = text.split_at(text.len() - decimals);
+        let [sign, point] = [if digits < 0 { "-" } else { "" }, if decimals > 0 { "." } else { "" }];
+        Number::from_json(&[sign, whole, point, fraction].concat())
+    }
+}

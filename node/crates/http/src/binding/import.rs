@@ -1,0 +1,202 @@
+//! Stores an imported file as one or more batches, and writes the receipts that say how uploads were read.
+
+use super::{Binding, influx::InfluxWrite};
+use crate::{
+    Handler,
+    handler::{Lines, Selection},
+    identity::Identity,
+    request::{readings::set_batch, upload::Upload},
+};
+use banyan_codec::readings::{NewBatch, import::Import};
+use banyan_model::{
+    Body, Method, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Timestamp,
+    readings::MeasuredSpan,
+};
+use banyan_net::{Peer, Share};
+use bytes::Bytes;
+use http::request::Parts;
+use serde_json::{Value, json};
+
+/// Memory that a parsed reading takes from the budget for request bodies, in bytes.
+const READING_BYTES: usize = 80;
+/// Number of stored readings, beyond twice those of the file, that are read to count the replaced ones.
+const COMPARED_SPARE: usize = 10_000;
+/// Maximum number of series that a receipt lists.
+const SERIES_MAX: usize = 100;
+/// The tree returns a malformed body's error only after authorization, so this error shows that a request is allowed.
+const AUTHORIZED: &str = "readings: dry run";
+
+impl<H: Handler, I: Identity> Binding<H, I> {
+    /// Stores a file. `request` is the CREATE at the container's readings, without its body.
+    pub(super) async fn import(
+        &self,
+        mut request: RequestPrimitive,
+        import: &Import,
+        original: Option<(NewBatch, Bytes)>,
+        head: &Parts,
+        peer: &Peer,
+    ) -> ResponsePrimitive {
+        let mut share = Share::default();
+        if let Err(refusal) = self.budget.grow(&mut share, import.count() * READING_BYTES) {
+            self.refused.bodies.inc();
+            return ResponsePrimitive { retry_after_ms: Some(1_000), ..refusal.into() };
+        }
+        let is_influx = head.extensions.get::<InfluxWrite>().is_some();
+        let mut receipt = file_receipt(import, original.is_none());
+        if !is_influx && let Some(replaced) = self.count_replaced(&request, import).await {
+            receipt["replaced"] = replaced.into();
+        }
+        let parts = import.parts().take(if original.is_some() { 0 } else { usize::MAX });
+        let mut stored = 0;
+        let mut outcome: Option<ResponsePrimitive> = None;
+        for (batch, bytes) in original.into_iter().chain(parts.map(|part| (part.batch, part.bytes.into()))) {
+            if batch.count < import.count() && request.correlation.is_some() {
+                return Refusal::attribute(
+                    "readings",
+                    "too many for an asynchronous request; split the file",
+                )
+                .into();
+            }
+            set_batch(&mut request, &batch, &bytes);
+            let mut response = self.handler.exchange(request.clone(), peer).await.response;
+            if is_influx && response.status == StatusCode::NotFound {
+                response = match self.create_container(&request, peer).await {
+                    Ok(()) => self.handler.exchange(request.clone(), peer).await.response,
+                    Err(failure) => *failure,
+                };
+            }
+            if !matches!(response.status, StatusCode::Created | StatusCode::Ok) || response.retarget.is_some()
+            {
+                if stored > 0 {
+                    response.info = format!(
+                        "{}; the oldest {stored} readings are stored, and the request can be repeated",
+                        response.info
+                    );
+                }
+                return response;
+            }
+            stored += batch.count;
+            // The response is 201 if any batch is new.
+            outcome = outcome.filter(|earlier| earlier.status == StatusCode::Created).or(Some(response));
+        }
+        if let Some(response) = outcome {
+            return with_receipt(response, receipt);
+        }
+        // InfluxDB clients test their settings with an empty write, before the container exists.
+        let response = self.if_authorized(request.clone(), receipt.clone(), peer).await;
+        if response.status != StatusCode::NotFound {
+            return response;
+        }
+        match self.create_container(&request, peer).await {
+            Ok(()) => self.if_authorized(request, receipt, peer).await,
+            Err(failure) => *failure,
+        }
+    }
+
+    /// Responds with the receipt that storing an upload would give.
+    pub(super) async fn dry_run(
+        &self,
+        request: RequestPrimitive,
+        upload: &Upload,
+        peer: &Peer,
+    ) -> ResponsePrimitive {
+        let mut receipt = match upload {
+            Upload::Batch(batch, _) => counts(batch.count, batch.span),
+            Upload::File(import, original) => file_receipt(import, original.is_none()),
+        };
+        if let Upload::File(import, _) = upload
+            && let Some(replaced) = self.count_replaced(&request, import).await
+        {
+            receipt["replaced"] = replaced.into();
+        }
+        receipt["dryRun"] = true.into();
+        self.if_authorized(request, receipt, peer).await
+    }
+
+    /// Responds with a receipt if the requester may store readings, without storing any.
+    async fn if_authorized(
+        &self,
+        request: RequestPrimitive,
+        receipt: Value,
+        peer: &Peer,
+    ) -> ResponsePrimitive {
+        let body = Body::Malformed(Refusal::new(StatusCode::BadRequest, AUTHORIZED));
+        let response = self
+            .handler
+            .exchange(RequestPrimitive { body, correlation: None, ..request }, peer)
+            .await
+            .response;
+        if response.info == AUTHORIZED {
+            with_receipt(ResponsePrimitive::status(StatusCode::Ok), receipt)
+        } else {
+            response
+        }
+    }
+
+    /// Counts the stored readings to which the file gives other values. Returns `None` if the requester may not read
+    /// them, or if too many lie in the file's time span.
+    async fn count_replaced(&self, store: &RequestPrimitive, import: &Import) -> Option<usize> {
+        let span = import.span()?;
+        let selection = Selection {
+            since: Some(span.first),
+            until: Some(Timestamp(span.last.0 + 1)),
+            limit: Some((2 * import.count() + COMPARED_SPARE) as u64),
+            ..Selection::default()
+        };
+        let request = RequestPrimitive {
+            reference_point: store.reference_point,
+            ..RequestPrimitive::new(Method::Retrieve, store.target.clone(), store.requesting_entity.clone())
+        };
+        let lines =
+            self.handler.readings(request, selection).await.ok().filter(|lines| lines.next.is_none())?;
+        let count = |part: &Lines| match part {
+            Lines::Readings(readings) => readings.iter().filter(|reading| import.replaces(reading)).count(),
+            Lines::Summaries(_) => 0,
+        };
+        Some(lines.first.iter().map(count).sum())
+    }
+}
+
+/// Replaces the response to a stored batch with its receipt. Other responses are unchanged.
+pub(super) fn batch_receipt(response: ResponsePrimitive, batch: &NewBatch) -> ResponsePrimitive {
+    let Body::Representation(instance) = &response.body else { return response };
+    if instance.resource_type != ResourceType::ContentInstance {
+        return response;
+    }
+    let span = batch.span.or_else(|| instance.datetime("creationTime").map(MeasuredSpan::at));
+    with_receipt(response, counts(batch.count, span))
+}
+
+fn with_receipt(response: ResponsePrimitive, mut receipt: Value) -> ResponsePrimitive {
+    if let Some(address) = &response.resource_uri {
+        receipt["address"] = address.as_str().into();
+    }
+    ResponsePrimitive {
+        body: Body::Raw { content_type: "application/json".to_owned(), bytes: format!("{receipt}\n").into() },
+        etag: None,
+        last_modified: None,
+        ..response
+    }
+}
+
+/// Returns the part of a receipt that every upload has.
+fn counts(count: usize, span: Option<MeasuredSpan>) -> Value {
+    let mut receipt = json!({ "readings": count });
+    if let Some(span) = span.filter(|_| count > 0) {
+        receipt["first"] = span.first.to_string().into();
+        receipt["last"] = span.last.to_string().into();
+    }
+    receipt
+}
+
+fn file_receipt(import: &Import, is_converted: bool) -> Value {
+    let report = import.report();
+    let mut receipt = counts(import.count(), import.span());
+    receipt["converted"] = is_converted.into();
+    receipt["layout"] = report.layout.iter().map(|(property, value)| (*property, value.as_str())).collect();
+    receipt["series"] = import.series().take(SERIES_MAX).collect();
+    if !report.notes.is_empty() {
+        receipt["notes"] = report.notes.clone().into();
+    }
+    receipt
+}

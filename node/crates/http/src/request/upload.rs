@@ -1,0 +1,107 @@
+//! The body of a POST to a container's readings: a batch that is stored as it is, or a file that is imported.
+
+use super::{
+    criteria::{once, pairs, refuse},
+    selection::time_in,
+};
+use banyan_codec::readings::{
+    Arrival, NewBatch, TimeZone,
+    import::{Import, OptionSyntax, Options, senml_json},
+};
+use banyan_model::{Refusal, StatusCode, Timestamp};
+use bytes::Bytes;
+
+/// Maximum number of readings in an imported file. `banyan put` sends a larger file in several requests.
+const READINGS_MAX: usize = 100_000;
+
+const SENML_CBOR: [&str; 2] = ["application/senml+cbor", "application/sensml+cbor"];
+/// Unsupported encodings of SenML (RFC 8428, 12.3).
+const UNSUPPORTED: [&str; 4] =
+    ["application/senml+xml", "application/sensml+xml", "application/senml-exi", "application/sensml-exi"];
+
+/// The parameters of a POST to readings.
+pub(crate) struct Parameters {
+    pub(crate) options: Options,
+    /// True to report what the body contains without storing it.
+    pub(crate) is_dry_run: bool,
+    now: Timestamp,
+}
+
+/// A validated body.
+pub(crate) enum Upload {
+    /// One contentInstance.
+    Batch(NewBatch, Bytes),
+    /// A file, with its original bytes if they can be stored as one batch.
+    File(Box<Import>, Option<(NewBatch, Bytes)>),
+}
+
+impl Parameters {
+    /// Parses a query. `time-column`, `time_column` and `timeColumn` are the same parameter.
+    pub(crate) fn read(query: &str, now: Timestamp) -> Result<Parameters, Refusal> {
+        let mut options = Options::new(OptionSyntax::Query);
+        options.readings_max = READINGS_MAX;
+        let mut time = None;
+        let mut is_dry_run = None;
+        for pair in pairs(query) {
+            let (name, value) = pair?;
+            let is_named = |known: &str| {
+                let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
+                name == known || letters(&name) == letters(known)
+            };
+            if name == "time" {
+                once(&mut time, &name, value)?;
+            } else if let Some(option) = Options::NAMES.into_iter().find(|option| is_named(option)) {
+                options.set(option, &value).map_err(|reason| refuse(&name, &reason))?;
+            } else if is_named("dry-run") {
+                let value = match value.as_str() {
+                    "" | "true" | "1" => true,
+                    "false" | "0" => false,
+                    _ => return Err(refuse(&name, "expected true or false")),
+                };
+                once(&mut is_dry_run, &name, value)?;
+            } else {
+                let names = Options::NAMES.join(", ");
+                return Err(refuse(&name, &format!("unknown parameter; expected time, {names} or dry-run")));
+            }
+        }
+        let zone = options.zone.unwrap_or(TimeZone::UTC);
+        options.time = time.map(|time| time_in("time", &time, now, zone)).transpose()?;
+        Ok(Parameters { options, is_dry_run: is_dry_run.unwrap_or(false), now })
+    }
+}
+
+impl Upload {
+    /// Validates a body. `media_type` is the media type that was sent with it, if any.
+    pub(crate) fn read(
+        media_type: Option<&str>,
+        bytes: &Bytes,
+        parameters: &Parameters,
+    ) -> Result<Upload, Refusal> {
+        let Parameters { options, now, .. } = parameters;
+        let essence = media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
+        let is_one_of = |types: &[&str]| types.iter().any(|known| essence.eq_ignore_ascii_case(known));
+        if is_one_of(&UNSUPPORTED) {
+            let info = format!(
+                "Content-Type: readings in {essence} are not supported; send application/senml+json or \
+                 application/senml+cbor, or store the content without readings at contentInstances"
+            );
+            return Err(Refusal::new(StatusCode::UnsupportedMediaType, info));
+        }
+        if is_one_of(&SENML_CBOR) {
+            return Upload::read(Some("application/senml+json"), &senml_json(bytes)?.into(), parameters);
+        }
+        if let Some(import) = Import::read(media_type, bytes, options, *now)? {
+            let original = import.unchanged(media_type, bytes, *now).map(|(batch, _)| (batch, bytes.clone()));
+            return Ok(Upload::File(Box::new(import), original));
+        }
+        let arrival =
+            Arrival { at: *now, time: options.time, zone: options.zone.map(|zone| zone.offset_at(*now)) };
+        Ok(Upload::Batch(NewBatch::read(media_type, bytes, arrival)?, bytes.clone()))
+    }
+
+    /// Validates the body of an InfluxDB write request.
+    pub(crate) fn read_line_protocol(bytes: &Bytes, parameters: &Parameters) -> Result<Upload, Refusal> {
+        let import = Import::read_line_protocol(bytes, &parameters.options, parameters.now)?;
+        Ok(Upload::File(Box::new(import), None))
+    }
+}
