@@ -50,7 +50,7 @@ fn an_edge_enforces_its_limits() {
 
 async fn a_client_that_exceeds_the_receive_maximum_is_disconnected(cluster: &Cluster) {
     let mut client = Connect::new("eager").user("other").open(cluster.mqtt(UNLIMITED)).await;
-    let receive_max = u16::try_from(IN_FLIGHT_MAX).unwrap();
+    let receive_max = u16::try_from(IN_FLIGHT_MAX).expect("a packet identifier");
     for id in 1..=receive_max {
         client.send_publish(QOS_2, id, "unreleased", b"1").await;
     }
