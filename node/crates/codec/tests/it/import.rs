@@ -415,7 +415,7 @@ fn an_export_of_any_size_can_be_imported_again() {
         time: Timestamp(1_741_946_400_000 + index as i64 / 3 * 1_500),
         name: [None, Some("=a".into()), Some("b,c".into())][index % 3].clone(),
         value: values[index % 4].clone(),
-        unit: (index % 5 == 0).then(|| "°C".into()),
+        unit: (index.is_multiple_of(5)).then(|| "°C".into()),
     };
     let readings: Vec<Reading> = (0..10_500).map(reading).collect();
     for format in [

@@ -9,9 +9,10 @@ use banyan_model::Timestamp;
 fn totals(every: &str, zone: &str, preceding: usize, rows: &[&str]) -> Vec<String> {
     let csv = format!("time,a\n{}\n", rows.join("\n"));
     let arrival = Arrival { at: Timestamp::LAST, time: None, zone: None };
-    let span = NewBatch::read(None, csv.as_bytes(), arrival).unwrap().span;
+    let span = NewBatch::read(None, csv.as_bytes(), arrival).expect("a batch").span;
     let mut readings = stored(None, csv.as_bytes(), arrival.at, span);
-    let interval = Interval::new(duration(every).unwrap()).unwrap().in_zone(TimeZone::parse(zone).unwrap());
+    let interval = duration(every).and_then(Interval::new).expect("an interval");
+    let interval = interval.in_zone(TimeZone::parse(zone).expect("a zone"));
     let mut totalizer = Totalizer::new(interval);
     readings.drain(..preceding).rev().for_each(|reading| totalizer.precede(reading));
     let mut totals: Vec<_> = readings.into_iter().flat_map(|reading| totalizer.add(reading)).collect();
@@ -22,7 +23,7 @@ fn totals(every: &str, zone: &str, preceding: usize, rows: &[&str]) -> Vec<Strin
         let cells: Vec<&str> = line.split(',').collect();
         format!("{} {}", cells[0], cells[7..].join(" "))
     };
-    String::from_utf8(written).unwrap().lines().map(shown).collect()
+    String::from_utf8(written).expect("text").lines().map(shown).collect()
 }
 
 #[test]
