@@ -9,7 +9,7 @@ use banyan::{
     telemetry,
 };
 use banyan_ctl::{CtlError, profile::Profile};
-use banyan_data::DataError;
+use banyan_data::{DataError, ExportError};
 use banyan_program::{core_dumps, exit_reason, log_filter, log_lines, open_files, output};
 use clap::{
     CommandFactory, FromArgMatches, Parser, Subcommand,
@@ -59,6 +59,12 @@ enum Command {
     Ctl(banyan_ctl::Arguments),
     #[command(flatten)]
     Data(banyan_data::Command),
+    /// Export readings as they arrive: to Parquet files, or into a command
+    ///
+    /// Example: banyan export '#' --every 1h --to s3://lake/readings
+    ///
+    /// Example: banyan export '#' --every 10s --position pg.position --run 'psql -f postgresql.sql'
+    Export(Box<banyan_data::Export>),
     /// Save options for `banyan ctl` and the data commands as a named profile.
     Profile(banyan_ctl::profile::Arguments),
     /// Generate the certificates and the key-encryption key for a new cluster.
@@ -91,7 +97,7 @@ impl Command {
         match self {
             Command::Dev(arguments) => arguments.log_filter(),
             // These commands print their results, which log lines would clutter.
-            Command::Ctl(_) | Command::Data(_) => "warn",
+            Command::Ctl(_) | Command::Data(_) | Command::Export(_) => "warn",
             _ => "info",
         }
     }
@@ -174,7 +180,8 @@ fn main() -> ExitCode {
 /// Returns the exit code for a failure.
 fn exit_code(failure: &(dyn Error + 'static)) -> u8 {
     let of_ctl = failure.downcast_ref().map(CtlError::exit_code);
-    of_ctl.or_else(|| failure.downcast_ref().map(DataError::exit_code)).unwrap_or(1)
+    let of_export = failure.downcast_ref().map(ExportError::exit_code);
+    of_ctl.or(of_export).or_else(|| failure.downcast_ref().map(DataError::exit_code)).unwrap_or(1)
 }
 
 fn run(command: Command) -> Result<(), Box<dyn Error>> {
@@ -187,6 +194,7 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
         | Command::Init(_)
         | Command::Ctl(_)
         | Command::Data(_)
+        | Command::Export(_)
         | Command::Profile(_)
         | Command::Certs(_)
         | Command::Secrets(_)
@@ -210,6 +218,7 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
             Command::Init(arguments) => banyan_ctl::init::run(&arguments)?,
             Command::Ctl(arguments) => banyan_ctl::run(arguments).await?,
             Command::Data(command) => banyan_data::run(command).await?,
+            Command::Export(export) => export.run().await?,
             Command::Profile(arguments) => banyan_ctl::profile::run(arguments)?,
             Command::Certs(arguments) => banyan_ctl::certs::run(&arguments)?,
             Command::Secrets(arguments) => banyan_ctl::secrets::run(arguments).await?,

@@ -31,7 +31,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/http", "net codec model program"),
     ("node/crates/console", "http net client model program proto"),
     ("node/crates/ctl", "http net backup client model program proto"),
-    ("node/crates/data", "http net codec model program"),
+    ("node/crates/data", "http net backup codec model program"),
     // Uses none of the edge crates.
     (
         "node/crates/member",
@@ -67,6 +67,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("quick-xml", &["node/crates/codec", "node/crates/management"]),
     ("openssl", &["node/crates/coap", "node/crates/net"]),
     ("object_store", &["node/crates/backup"]),
+    ("parquet", &["node/crates/data"]),
     ("indicatif", &["node/crates/ctl", "node/crates/data"]),
     ("ratatui-core", &["node/crates/ctl"]),
     ("ratatui-termion", &["node/crates/ctl"]),

@@ -123,12 +123,18 @@ pub enum LaterFeature {
     MqttBroker,
     /// Instances that hide earlier readings, which an older edge would still return.
     DeletedReadings,
+    /// Compressed and packed instances in the state store.
+    CompactStorage,
 }
 
 impl LaterFeature {
     /// All features after release 0.3.0.
-    pub const ALL: &[LaterFeature] =
-        &[LaterFeature::ForwardedTimes, LaterFeature::MqttBroker, LaterFeature::DeletedReadings];
+    pub const ALL: &[LaterFeature] = &[
+        LaterFeature::ForwardedTimes,
+        LaterFeature::MqttBroker,
+        LaterFeature::DeletedReadings,
+        LaterFeature::CompactStorage,
+    ];
 
     /// Returns the name under which the feature is stored, sent and shown.
     pub fn name(self) -> &'static str {
@@ -136,15 +142,17 @@ impl LaterFeature {
             LaterFeature::ForwardedTimes => "forwarded-times",
             LaterFeature::MqttBroker => "mqtt-broker",
             LaterFeature::DeletedReadings => "deleted-readings",
+            LaterFeature::CompactStorage => "compact-storage",
         }
     }
 
     /// Returns the first release that supports the feature.
     pub fn release(self) -> &'static str {
         match self {
-            LaterFeature::ForwardedTimes | LaterFeature::MqttBroker | LaterFeature::DeletedReadings => {
-                "0.4.0"
-            }
+            LaterFeature::ForwardedTimes
+            | LaterFeature::MqttBroker
+            | LaterFeature::DeletedReadings
+            | LaterFeature::CompactStorage => "0.4.0",
         }
     }
 

@@ -32,7 +32,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         tonic_prost_build::configure().out_dir(&generated).bytes(".").boxed("banyan.v1.Answer.what.keys").boxed("banyan.v1.Answer.what.device");
     builder = builder.boxed("banyan.v1.BrokerOperation.kind.connect").boxed("banyan.v1.BrokerResult.connected");
     builder = builder.boxed("banyan.v1.BrokerOperation.kind.publish").boxed("banyan.v1.MqttSave.progress");
-    builder = builder.boxed("banyan.v1.MqttDisconnect.progress");
+    builder = builder.boxed("banyan.v1.MqttDisconnect.progress").boxed("banyan.v1.Internal.kind.fleet");
+    builder = builder.boxed("banyan.v1.Answer.what.fleet");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);
     }

@@ -3467,7 +3467,7 @@ pub mod submission {
 pub struct Internal {
     #[prost(
         oneof = "internal::Kind",
-        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800"
+        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900"
     )]
     pub kind: ::core::option::Option<internal::Kind>,
 }
@@ -3537,6 +3537,9 @@ pub mod internal {
         /// An encoded BrokerBatch. Edges may send it. Response: `response`, with encoded BrokerResults as its raw body.
         #[prost(bytes, tag = "800")]
         Broker(::prost::bytes::Bytes),
+        /// Edges may send it. Response: `fleet`.
+        #[prost(message, tag = "900")]
+        Fleet(::prost::alloc::boxed::Box<super::FleetQuery>),
     }
 }
 /// One query for several shards that a node leads, without waking them: `list_members`, `discover`, `route`, `linked` or
@@ -3667,7 +3670,7 @@ pub struct Answer {
     pub correlation: u64,
     #[prost(
         oneof = "answer::What",
-        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600"
+        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600, 900"
     )]
     pub what: ::core::option::Option<answer::What>,
 }
@@ -3710,6 +3713,8 @@ pub mod answer {
         Links(super::Links),
         #[prost(message, tag = "600")]
         ShardAnswers(super::ShardAnswers),
+        #[prost(message, tag = "900")]
+        Fleet(::prost::alloc::boxed::Box<super::FleetPage>),
     }
 }
 /// A device's unfinished commands, its wake-up address, the data model objects that applications have requested, and the
@@ -4020,6 +4025,77 @@ pub struct MeasuredInstance {
     pub span: ::core::option::Option<MeasuredSpan>,
     #[prost(message, optional, tag = "5")]
     pub content: ::core::option::Option<Content>,
+}
+/// Reads the instances of many containers, in the order of their slots and paths. It goes to the owner of `from.slot`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FleetQuery {
+    /// Containers that this entity may not read are left out.
+    #[prost(string, tag = "1")]
+    pub entity: ::prost::alloc::string::String,
+    /// As in `query::fleet::Scope`.
+    #[prost(message, repeated, tag = "2")]
+    pub roots: ::prost::alloc::vec::Vec<Path>,
+    #[prost(string, optional, tag = "3")]
+    pub pattern: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub search_strings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "5")]
+    pub from: ::core::option::Option<FleetPlace>,
+    #[prost(fixed64, tag = "6")]
+    pub last_slot: u64,
+    /// Selects the first page of each container. The edge reads further pages with ordinary requests.
+    #[prost(message, optional, tag = "7")]
+    pub measured: ::core::option::Option<ReadingsQuery>,
+    /// If set, `measured.since_ms` is raised to this many milliseconds before the container's newest reading.
+    #[prost(uint64, optional, tag = "8")]
+    pub within_ms: ::core::option::Option<u64>,
+    /// If set, selects a second page of each container that has a first one.
+    #[prost(message, optional, tag = "9")]
+    pub preceding: ::core::option::Option<ReadingsQuery>,
+    /// Selects instances by their arrival, instead of `measured`.
+    #[prost(message, optional, tag = "10")]
+    pub arrived: ::core::option::Option<ArrivalWindow>,
+}
+/// The position after `container`, or before the first container of `slot`. With a `sequence`, the container continues
+/// at that instance.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FleetPlace {
+    #[prost(fixed64, tag = "1")]
+    pub slot: u64,
+    #[prost(message, optional, tag = "2")]
+    pub container: ::core::option::Option<Path>,
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArrivalWindow {
+    #[prost(sint64, tag = "1")]
+    pub since_ms: i64,
+    #[prost(sint64, tag = "2")]
+    pub until_ms: i64,
+}
+/// `next` is absent after the highest possible slot.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FleetPage {
+    #[prost(message, repeated, tag = "1")]
+    pub containers: ::prost::alloc::vec::Vec<FleetContainer>,
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<FleetPlace>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FleetContainer {
+    #[prost(message, optional, tag = "1")]
+    pub path: ::core::option::Option<Path>,
+    #[prost(message, optional, tag = "2")]
+    pub page: ::core::option::Option<ReadingsPage>,
+    #[prost(message, optional, tag = "3")]
+    pub preceding: ::core::option::Option<ReadingsPage>,
+    /// The `since_ms` that `page` was read with.
+    #[prost(sint64, optional, tag = "4")]
+    pub since_ms: ::core::option::Option<i64>,
+    /// Instances of the arrival window may have been evicted before `page`.
+    #[prost(bool, tag = "5")]
+    pub has_gap: bool,
 }
 /// Requests a page of a collection's lists; the first page if `from` is absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

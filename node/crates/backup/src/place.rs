@@ -7,7 +7,7 @@
 //! Invariants: memory use does not grow with the file size; files in a directory are readable only by their owner.
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::{
     ClientConfigKey, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, WriteMultipart,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
@@ -177,6 +177,27 @@ impl Place {
                 Sink::Upload(WriteMultipart::new_with_chunk_size(upload, usize::try_from(part)?))
             }
         })
+    }
+
+    /// Writes a file atomically and durably, and creates the directory if it is missing.
+    ///
+    /// # Errors
+    /// The error of the file system or the object store.
+    pub async fn put(&self, file: &str, bytes: Vec<u8>) -> Result<(), Box<dyn Error + Send + Sync>> {
+        self.prepare()?;
+        self.publish(file, bytes).await
+    }
+
+    /// Reads a small file; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The error of the file system or the object store.
+    pub async fn get(&self, file: &str) -> Result<Option<Vec<u8>>, Box<dyn Error + Send + Sync>> {
+        if self.size(file).await?.is_none() {
+            return Ok(None);
+        }
+        let parts: Vec<Bytes> = self.read(file).await?.try_collect().await?;
+        Ok(Some(parts.concat()))
     }
 
     /// Writes a small file atomically, after everything that was written before.

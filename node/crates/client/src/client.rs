@@ -5,6 +5,7 @@ mod all_shards;
 mod broker;
 mod channels;
 mod devices;
+mod fleet;
 mod nodes;
 mod resources;
 mod state;

@@ -11,6 +11,8 @@
 
 mod batch;
 mod builder;
+mod combine;
+mod decimal;
 mod deletion;
 mod document;
 pub mod import;
@@ -31,6 +33,7 @@ mod zone;
 
 pub use batch::{NewBatch, stored, stored_for_writer};
 pub use builder::{Arrival, READINGS_MAX};
+pub use combine::{Combination, Combined, Combiner};
 pub use deletion::Deletion;
 pub use document::JsonKind;
 pub use number::Number;
@@ -39,5 +42,5 @@ pub use reading::{Reading, Value};
 pub use summary::{Interval, Summarizer, Summary};
 pub use time::Zone;
 pub use totals::{Column, Totalizer, Totals};
-pub use writer::{Format, Writer, csv_name, csv_text};
+pub use writer::{FleetLayout, FleetRows, FleetWriter, Format, Writer, csv_name, csv_text};
 pub use zone::TimeZone;

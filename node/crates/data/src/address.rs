@@ -78,6 +78,17 @@ impl Address {
         }
     }
 
+    /// Returns true if the resource offers the readings of the containers below it, or of its members.
+    pub(crate) fn has_containers(&self, base: &str) -> bool {
+        match &self.kind {
+            Kind::Topic(_) => true,
+            Kind::Path { path, query } => {
+                let is_parent = matches!(path.segments(), [.., collection, _] if ["applications", "scls", "groups"].contains(&collection.as_str()));
+                query.is_empty() && (is_parent || path.to_string() == base)
+            }
+        }
+    }
+
     /// Returns the application and its containers, outermost first; `None` for a path.
     pub(crate) fn names(&self) -> Option<&[String]> {
         match &self.kind {

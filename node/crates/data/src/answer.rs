@@ -1,9 +1,10 @@
 //! A long response, read in chunks.
 
-use crate::{DataError, edge::Edge, print::Row};
+use crate::{DataError, edge::Edge};
 use banyan_http::AnswerBody;
 use bytes::{Bytes, BytesMut};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{
     io::{self, IsTerminal},
@@ -60,7 +61,7 @@ impl Answer<'_> {
     }
 
     /// Returns the next rows of a JSON Lines response; `None` at the end.
-    pub(crate) async fn rows(&mut self) -> Result<Option<Vec<Row>>, DataError> {
+    pub(crate) async fn rows<R: DeserializeOwned>(&mut self) -> Result<Option<Vec<R>>, DataError> {
         let mut is_whole = false;
         // Before an edge aborts a response, it sends the cause as a last line. That line is not a row, so keep reading
         // until the stream fails.
@@ -77,7 +78,7 @@ impl Answer<'_> {
         };
         let lines = self.rest.split_to(complete);
         let lines = lines[..].split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
-        let rows = lines.map(serde_json::from_slice).collect::<Result<Vec<Row>, _>>();
+        let rows = lines.map(serde_json::from_slice).collect::<Result<Vec<R>, _>>();
         let rows = rows.map_err(|error| self.edge.unexpected(error))?;
         Ok((!rows.is_empty()).then_some(rows))
     }

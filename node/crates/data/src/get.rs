@@ -1,4 +1,4 @@
-//! `banyan get`: readings of a container, or any other resource.
+//! `banyan get`: readings of one or many containers, or any other resource.
 
 use crate::{
     DataError,
@@ -6,6 +6,7 @@ use crate::{
     answer::Answer,
     edge::{Edge, JSON, NOTHING, Options},
     print::{self, Output, Table},
+    selector::Selector,
 };
 use banyan_program::output::note;
 use clap::Args;
@@ -18,10 +19,10 @@ const NEWEST: u64 = 10;
 /// Options of `banyan get`.
 #[derive(Args, Debug)]
 pub struct Get {
-    /// Container, such as meter/power, or the path of any resource, starting with /
-    #[arg(value_name = "PATH", value_parser = Address::parse)]
-    address: Address,
-    /// Number of newest readings [default: 10; all with --since, --columns or -o csv, and with --every unless the output is a table]
+    /// Container, such as meter/power; a pattern, such as +/energy; or the path of any resource, starting with /
+    #[arg(value_name = "PATH", value_parser = Selector::parse)]
+    selector: Selector,
+    /// Number of newest readings [default: 10, or 1 of each name in many containers; all with --since, --columns or -o csv, and with --every unless the output is a table]
     #[arg(long, short, value_name = "N")]
     newest: Option<u64>,
     /// Only readings measured at or after this time: 2026-12-01, 7d
@@ -42,6 +43,12 @@ pub struct Get {
     /// Only readings with this name. Can be repeated
     #[arg(long, value_name = "NAME")]
     name: Vec<String>,
+    /// Only containers that have this searchString, or whose application has it. Can be repeated
+    #[arg(long, value_name = "TEXT")]
+    search_string: Vec<String>,
+    /// Combine the aggregates of all containers: sum, mean, min or max
+    #[arg(long, value_name = "FUNCTION", requires = "every", conflicts_with = "newest")]
+    combine: Option<String>,
     #[command(flatten)]
     pub(crate) options: Options,
 }
@@ -49,15 +56,35 @@ pub struct Get {
 impl Get {
     pub(crate) async fn run(self) -> Result<(), DataError> {
         let edge = self.options.open()?;
-        if self.address.is_container() { self.readings(&edge).await } else { self.resource(&edge).await }
+        let has_criteria =
+            [&self.since, &self.until, &self.every, &self.zone].into_iter().any(Option::is_some)
+                || !self.name.is_empty()
+                || !self.search_string.is_empty()
+                || self.newest.is_some()
+                || self.options.output == Output::Csv;
+        match &self.selector {
+            Selector::Resource(address) if address.is_container() => {
+                self.readings(&edge, Some(address)).await
+            }
+            Selector::Resource(address) if !has_criteria => self.resource(&edge, address).await,
+            Selector::Resource(address) if !address.has_containers(&edge.base) => {
+                Err(DataError::Usage(format!(
+                    "only containers, applications, gateways and groups have readings, and {address} is none of these"
+                )))
+            }
+            Selector::Resource(_) | Selector::Pattern(_) => self.readings(&edge, None).await,
+        }
     }
 
-    async fn readings(&self, edge: &Edge) -> Result<(), DataError> {
+    /// Prints the readings of one container, or else of many.
+    async fn readings(&self, edge: &Edge, container: Option<&Address>) -> Result<(), DataError> {
         let output = self.options.output;
-        let is_export = output == Output::Csv || self.every.is_some() && output != Output::Table;
+        let is_single = container.is_some() && self.combine.is_none() && self.search_string.is_empty();
+        let is_export =
+            output == Output::Csv || self.every.is_some() && (output != Output::Table || !is_single);
         let is_shortened =
             self.newest.is_none() && self.since.is_none() && self.columns.is_none() && !is_export;
-        let newest = self.newest.or(is_shortened.then_some(NEWEST));
+        let newest = self.newest.or(is_shortened.then_some(if is_single { NEWEST } else { 1 }));
         let criteria = [
             ("newest", newest.map(|newest| newest.to_string())),
             ("since", self.since.clone()),
@@ -65,12 +92,15 @@ impl Get {
             ("every", self.every.clone()),
             ("columns", self.columns.clone()),
             ("zone", self.zone.clone()),
+            ("combine", self.combine.clone()),
         ];
         let names = self.name.iter().map(|name| ("name", Some(name.clone())));
-        let path = edge.readings(&self.address, criteria.into_iter().chain(names));
-        let response = match edge.open(Method::GET, &path, self.options.output.media_type(), NOTHING).await {
-            Ok(response) => response,
-            Err(error) => return Err(edge.explained(&self.address, error).await),
+        let search_strings = self.search_string.iter().map(|text| ("searchString", Some(text.clone())));
+        let path = self.selector.readings(edge, criteria.into_iter().chain(names).chain(search_strings));
+        let response = match (edge.open(Method::GET, &path, output.media_type(), NOTHING).await, container) {
+            (Ok(response), _) => response,
+            (Err(error), Some(container)) => return Err(edge.explained(container, error).await),
+            (Err(error), None) => return Err(error),
         };
         let mut response = Answer::new(edge, response.into_body());
         match self.options.output {
@@ -86,7 +116,7 @@ impl Get {
                     count += rows.len() as u64;
                     print::write(table.page(&rows).as_bytes())?;
                 }
-                if is_shortened && count == NEWEST {
+                if is_shortened && is_single && count == NEWEST {
                     note(format_args!(
                         "showing only the newest {NEWEST} rows; for more, use --newest, --since or -o csv"
                     ));
@@ -103,14 +133,8 @@ impl Get {
     }
 
     /// Prints a resource as JSON, or its content unchanged.
-    async fn resource(&self, edge: &Edge) -> Result<(), DataError> {
-        let criteria = [&self.since, &self.until, &self.every, &self.zone].into_iter().any(Option::is_some)
-            || !self.name.is_empty();
-        if criteria || self.newest.is_some() || self.options.output == Output::Csv {
-            let why = format!("only containers have readings, and {} is not a container", self.address);
-            return Err(DataError::Usage(why));
-        }
-        let path = self.address.path(&edge.base);
+    async fn resource(&self, edge: &Edge, address: &Address) -> Result<(), DataError> {
+        let path = address.path(&edge.base);
         let response = edge.open(Method::GET, &path, "application/json, */*;q=0.5", NOTHING).await?;
         let media_type = response.headers().get(header::CONTENT_TYPE);
         let is_json = media_type.is_some_and(|media_type| media_type == JSON);

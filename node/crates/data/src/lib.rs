@@ -1,4 +1,4 @@
-//! The data commands: `banyan ls`, `get`, `put`, `tail` and `rm` call an edge over HTTP, like any application.
+//! The data commands: `banyan ls`, `get`, `put`, `tail`, `rm` and `export` call an edge over HTTP, like any application.
 //!
 //! In reading order: `address` parses resource addresses; `edge` sends requests; `answer` reads long responses and
 //! `events` reads live streams; `print` writes the output. Each command has its own file.
@@ -9,7 +9,9 @@ mod edge;
 mod error;
 mod events;
 mod print;
+mod selector;
 
+mod export;
 mod get;
 mod import;
 mod ls;
@@ -18,6 +20,7 @@ mod rm;
 mod tail;
 
 pub use error::DataError;
+pub use export::{Export, ExportError};
 
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
@@ -32,6 +35,8 @@ pub enum Command {
     /// Print readings, or any other resource
     ///
     /// Example: banyan get meter/power --since 7d --every 1h -o csv
+    ///
+    /// Example: banyan get '+/energy' --every 1d --columns increase --combine sum
     Get(get::Get),
     /// Store a value, or import a file from standard input
     ///

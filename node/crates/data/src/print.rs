@@ -84,9 +84,24 @@ fn for_terminal(mut previous: u8, bytes: &[u8]) -> Vec<u8> {
 pub(crate) type Row = BTreeMap<String, Box<RawValue>>;
 
 /// The fields of a row, in column order.
-const COLUMNS: [&str; 15] = [
-    "path", "time", "name", "value", "min", "max", "mean", "first", "last", "sum", "increase", "unit",
-    "count", "resets", "size",
+const COLUMNS: [&str; 17] = [
+    "path",
+    "container",
+    "time",
+    "name",
+    "value",
+    "min",
+    "max",
+    "mean",
+    "first",
+    "last",
+    "sum",
+    "increase",
+    "unit",
+    "count",
+    "resets",
+    "containers",
+    "size",
 ];
 
 /// Formats a field: strings without their quotes, and other values unchanged.

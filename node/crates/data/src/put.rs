@@ -10,7 +10,7 @@ use crate::{
     import::{self, ImportOptions},
     print::{self, Output},
 };
-use banyan_codec::readings::{Format, TimeZone, Writer, import::Import, point_in_time_in};
+use banyan_codec::readings::{Format, TimeZone, Writer, duration, import::Import, point_in_time_in};
 use banyan_http::request::readings::now;
 use banyan_program::output::note;
 use bytes::Bytes;
@@ -52,6 +52,9 @@ pub struct Put {
     /// Unit of the value
     #[arg(long, value_name = "UNIT", requires = "value")]
     unit: Option<String>,
+    /// Set the container's retention period, measured from arrival: 90d, P2Y
+    #[arg(long, value_name = "SPAN", value_parser = retention, conflicts_with = "dry_run")]
+    keep: Option<Box<str>>,
     #[command(flatten)]
     pub(crate) options: Options,
     #[command(flatten)]
@@ -88,6 +91,9 @@ impl Put {
         options.time = self.time.as_ref().map(parse).transpose()?;
         let import = Import::read(content.0, &content.1, &options, now())
             .map_err(|refusal| self.rejected(refusal.info))?;
+        if let Some(keep) = &self.keep {
+            self.set_retention(&edge, keep).await?;
+        }
         match import {
             Some(import) if self.import.dry_run => self.preview(&import),
             Some(import) => self.store_file(&edge, &import, content, !options.describes_table()).await,
@@ -110,6 +116,19 @@ impl Put {
                 }
                 self.print(&stored.body)
             }
+        }
+    }
+
+    /// Sets the maxInstanceAge of the container, and creates the container if it is missing.
+    async fn set_retention(&self, edge: &Edge, keep: &str) -> Result<(), DataError> {
+        let path = format!("{}/maxInstanceAge", self.address.path(&edge.base));
+        let set = async || {
+            edge.ask(Method::PUT, &path, (Some(JSON), json!({ "maxInstanceAge": keep }).to_string().into()))
+                .await
+        };
+        match set().await {
+            Err(DataError::Missing(_)) if make(edge, &self.address).await? => set().await.map(drop),
+            result => result.map(drop),
         }
     }
 
@@ -247,6 +266,15 @@ impl Put {
         let is_number = serde_json::from_str::<Number>(value).is_ok();
         let value = if is_number { value.clone() } else { json!(value).to_string() };
         Ok((Some(JSON), format!("{{\"value\":{value},\"unit\":{unit}}}").into()))
+    }
+}
+
+/// Parses a retention period, and returns it as an xsd:duration.
+fn retention(text: &str) -> Result<Box<str>, &'static str> {
+    match duration(text).filter(|span| !span.negative && (span.months > 0 || span.millis >= 1_000)) {
+        Some(_) if text.starts_with('P') => Ok(text.into()),
+        Some(span) => Ok(format!("PT{}S", span.millis / 1_000).into()),
+        None => Err("must be a duration such as 12h, 90d or P2Y"),
     }
 }
 

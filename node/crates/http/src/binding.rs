@@ -1,6 +1,7 @@
 //! Maps an HTTP request to a request primitive, and the response primitive to an HTTP response.
 
 mod expiry;
+mod fleet;
 mod head;
 mod import;
 mod influx;
@@ -269,6 +270,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }
             }
+            ReadingsPart::Fleet => self.fleet(request, head, peer, context).await,
             ReadingsPart::Live(selection) => {
                 let claims = Claims::from(&head.headers);
                 let requester = Requester {

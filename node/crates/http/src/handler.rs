@@ -1,18 +1,19 @@
 //! Interface to the component that handles primitives: the edge's forwarder, or a fake in a test.
 
 pub use crate::request::{
+    fleet::{FleetSelection, RowSelection},
     live::{EventId, LiveSelection, NoEventId},
     selection::Selection,
 };
 
 use crate::Hop;
-use banyan_codec::readings::{Reading, Summary};
+use banyan_codec::readings::{FleetRows, Reading, Summary};
 use banyan_model::{
     Path, Refusal, Representation, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
     value::{NamedReference, Struct},
 };
 use banyan_net::Peer;
-use futures_util::Stream;
+use futures_util::{Stream, stream::BoxStream};
 use std::{
     pin::Pin,
     task::{Context, Poll},
@@ -76,6 +77,17 @@ pub trait Handler: Send + Sync + 'static {
         async { Err(Refusal::not_found().into()) }
     }
 
+    /// Queries the readings of many containers. `request` is the RETRIEVE of the readings of the resource above them.
+    /// If the selection is invalid, the result is its error, unless the request is forwarded to an application.
+    fn fleet(
+        &self,
+        request: RequestPrimitive,
+        selection: Result<FleetSelection, Refusal>,
+    ) -> impl Future<Output = Result<FleetStream, ResponsePrimitive>> + Send {
+        let _ = selection;
+        async { Err(self.handle(request).await) }
+    }
+
     /// Opens a live stream of a container's new instances. `request` is the RETRIEVE of its readings or
     /// contentInstances; it determines the form of the stream, and the response if no stream is opened.
     fn watch(
@@ -87,6 +99,9 @@ pub trait Handler: Send + Sync + 'static {
         async { Err(Refusal::not_found().into()) }
     }
 }
+
+/// The rows of many containers, which are fetched as the connection consumes them.
+pub type FleetStream = BoxStream<'static, Result<Vec<FleetRows>, ListingError>>;
 
 /// Readings, or summaries of readings, in time order.
 #[derive(Clone, PartialEq, Eq, Debug)]

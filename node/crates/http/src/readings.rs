@@ -5,11 +5,11 @@ pub(super) use banyan_codec::readings::Format;
 use crate::{
     Response, ResponseBody,
     accept::Accept,
-    handler::{LineStream, Lines, ListingError, NextLines, SelectedLines},
+    handler::{Lines, ListingError, NextLines, SelectedLines},
     response::{ResponseContext, absolute, set},
 };
-use banyan_codec::readings::{Totalizer, Writer};
-use banyan_model::{Path, Refusal, StatusCode};
+use banyan_codec::readings::{FleetRows, FleetWriter, Totalizer, Writer};
+use banyan_model::{Path, Refusal, StatusCode, readings::READINGS};
 use banyan_net::percent;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -80,6 +80,30 @@ impl Document {
     pub(super) fn new(writer: Writer, totalizer: Option<Totalizer>) -> Document {
         Document { writer, totalizer }
     }
+}
+
+/// Writes a document whose rows arrive in parts.
+pub(super) trait ChunkWriter {
+    type Part;
+
+    fn write(&mut self, part: Self::Part) -> Vec<u8>;
+    fn end(self) -> Vec<u8>;
+}
+
+impl ChunkWriter for FleetWriter {
+    type Part = Vec<FleetRows>;
+
+    fn write(&mut self, part: Vec<FleetRows>) -> Vec<u8> {
+        FleetWriter::write(self, &part)
+    }
+
+    fn end(self) -> Vec<u8> {
+        FleetWriter::end(self)
+    }
+}
+
+impl ChunkWriter for Document {
+    type Part = Lines;
 
     fn write(&mut self, lines: Lines) -> Vec<u8> {
         match (lines, &mut self.totalizer) {
@@ -118,54 +142,68 @@ pub(super) fn response(
             beginning.extend(document.end());
             Bytes::from(beginning).into()
         }
-        Some(lines) => ResponseBody::stream(beginning.into(), rest_of(lines, document)),
+        Some(lines) => ResponseBody::stream(beginning.into(), chunks(lines, document, format)),
     };
+    let mut response = with_headers(body, format, format.media_type(), container);
+    if let Some(next) = next {
+        let address =
+            format!("{}?{}", head.uri.path(), next_query(head.uri.query().unwrap_or_default(), next));
+        set(response.headers_mut(), header::LINK, format!("<{}>; rel=\"next\"", absolute(&address, context)));
+    }
+    response
+}
+
+/// Returns the response with the readings of a resource.
+pub(super) fn with_headers(
+    body: ResponseBody,
+    format: Format,
+    media_type: &'static str,
+    resource: &Path,
+) -> Response {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     headers.insert(header::VARY, HeaderValue::from_static("accept"));
     // Names and texts are untrusted, so a browser must not sniff them as a document.
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if let Format::Excel { .. } = format {
         headers.insert(header::VARY, HeaderValue::from_static("accept, accept-language"));
-        let name = container.name().map(percent::encode).unwrap_or_default();
+        let name = percent::encode(resource.name().unwrap_or(READINGS));
         set(headers, header::CONTENT_DISPOSITION, format!("attachment; filename*=UTF-8''{name}.csv"));
-    }
-    if let Some(next) = next {
-        let address =
-            format!("{}?{}", head.uri.path(), next_query(head.uri.query().unwrap_or_default(), next));
-        set(headers, header::LINK, format!("<{}>; rel=\"next\"", absolute(&address, context)));
     }
     response
 }
 
 /// The part of a document that is not written yet.
-enum Rest {
-    Lines(LineStream, Box<Document>),
+enum Rest<S, W> {
+    Parts(S, Box<W>),
     Failed(ListingError),
 }
 
-/// Writes the rest of a document as its lines arrive. After an error the last line is `{"error":"..."}` in every
+/// Writes the rest of a document as its parts arrive. After an error the last line is `{"error":"..."}` in every
 /// format, and the response is aborted, so that no client mistakes it for complete.
-fn rest_of(lines: LineStream, document: Document) -> impl Stream<Item = Result<Bytes, ListingError>> {
-    stream::unfold(Some(Rest::Lines(lines, Box::new(document))), |rest| async {
-        let (mut lines, mut document) = match rest? {
-            Rest::Lines(lines, document) => (lines, document),
+pub(super) fn chunks<W: ChunkWriter, S: Stream<Item = Result<W::Part, ListingError>> + Unpin>(
+    parts: S,
+    writer: W,
+    format: Format,
+) -> impl Stream<Item = Result<Bytes, ListingError>> {
+    stream::unfold(Some(Rest::Parts(parts, Box::new(writer))), move |rest| async move {
+        let (mut parts, mut writer) = match rest? {
+            Rest::Parts(parts, writer) => (parts, writer),
             Rest::Failed(error) => {
                 sleep(CAUSE_SENT_WITHIN).await;
                 return Some((Err(error), None));
             }
         };
-        Some(match lines.next().await {
-            Some(Ok(part)) => (Ok(document.write(part).into()), Some(Rest::Lines(lines, document))),
+        Some(match parts.next().await {
+            Some(Ok(part)) => (Ok(writer.write(part).into()), Some(Rest::Parts(parts, writer))),
             Some(Err(error)) => {
-                let line_end =
-                    if matches!(document.writer.format(), Format::Json | Format::SenMl) { "\n" } else { "" };
+                let line_end = if matches!(format, Format::Json | Format::SenMl) { "\n" } else { "" };
                 let line = format!("{line_end}{}\n", json!({ "error": error.0 }));
                 (Ok(line.into()), Some(Rest::Failed(error)))
             }
-            None => (Ok(document.end().into()), None),
+            None => (Ok(writer.end().into()), None),
         })
     })
 }

@@ -5,6 +5,7 @@ pub mod claims;
 pub(crate) mod conditions;
 pub(crate) mod criteria;
 pub(crate) mod deletion;
+pub(crate) mod fleet;
 pub(crate) mod live;
 pub mod readings;
 pub(crate) mod selection;

@@ -20,6 +20,7 @@ mod discover;
 mod fan_out;
 mod fan_out_registry;
 mod features;
+mod fleet;
 mod gather;
 mod internal;
 mod managed_devices;

@@ -42,6 +42,7 @@ use writer::CommandContext;
 
 pub use crate::view::Change;
 pub use expire::next_due;
+pub(crate) use instances::Limits;
 pub use journal::Journal;
 pub use reply::recorded;
 pub use transaction::{NewMessage, Transaction};

@@ -5,6 +5,7 @@ pub use crate::renamed::query::*;
 mod arrivals;
 mod device;
 mod discover;
+pub mod fleet;
 mod listing;
 pub mod members;
 mod readings;
@@ -27,14 +28,16 @@ use crate::{
 };
 use std::borrow::Cow;
 
-pub use arrivals::{ArrivalsPage, Beginning, ContainersPage, arrivals, containers_with, time_of_last};
+pub use arrivals::{
+    ArrivalsPage, Beginning, ContainersPage, WindowPage, arrivals, containers_with, time_of_last, window,
+};
 pub use device::{
     DEVICE_INFO, DeviceAction, DeviceState, NewObject, OpenCommand, ParameterChange, REPORTS, WantedObject,
     device, device_action, mgmt_objs_of, parameter_changes,
 };
 pub use discover::{Candidate, Cursor, Match, Page, Search, discover, discover_visible};
 pub use listing::{LISTED_BYTES_MAX, LISTED_INSTANCES_MAX, VISITED_INSTANCES_MAX};
-pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX};
+pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX, readings_page};
 pub use references::resolve_references;
 pub use root_members::{list_members, list_members_of_type};
 

@@ -71,6 +71,8 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError>;
     /// Writes everything or nothing; only durable after `sync`.
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError>;
+    /// Allows further writes to compress instances. Reading them never depends on this.
+    fn enable_compression(&self) {}
     /// Returns when everything written before is on disk.
     fn sync(&self) -> Result<(), EngineError>;
     /// Returns the error, if one of the engine's background threads has failed.

@@ -232,6 +232,11 @@ impl Store {
         self.log(NODE).put_meta_blocking(key, value)
     }
 
+    /// Compresses the instances that are written from now on. Releases before 0.4.0 cannot read them.
+    pub fn enable_compression(&self) {
+        self.shared.state_engine.enable_compression();
+    }
+
     /// Returns the groups that have data in the log, in order.
     pub fn groups(&self) -> Vec<GroupId> {
         let logs = self.shared.logs.lock();

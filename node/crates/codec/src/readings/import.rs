@@ -1,7 +1,7 @@
 //! Imports files of readings as meters, portals and databases export them (docs/decisions/0091).
 //!
 //! The importer decides things that depend on the whole file, such as the order of day and month, and on options, such as
-//! the time zone. It runs once, on arrival. If [`stored`](super::stored) would not return the same readings for the
+//! the time zone. It runs once, on arrival. If [`stored`] would not return the same readings for the
 //! original bytes, they are stored as CSV with UTC times instead. A later change to the importer or to the time zone
 //! database therefore never changes stored readings.
 //!

@@ -1,10 +1,11 @@
 //! Numbers that preserve their digits: 21.50 stays 21.50.
 
+use compact_str::CompactString;
 use std::fmt;
 
 /// A finite number with its original digits, in JSON syntax.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Number(Box<str>);
+pub struct Number(CompactString);
 
 /// The result of parsing text as a number.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +31,9 @@ impl Number {
     /// Parses a JSON number. Returns `None` if it overflows `f64`.
     pub(super) fn from_json(text: &str) -> Option<Number> {
         let number = Number(text.into());
-        number.to_f64().is_finite().then_some(number)
+        let is_short =
+            text.len() <= 300 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-'));
+        (is_short || number.to_f64().is_finite()).then_some(number)
     }
 
     /// Returns milliseconds as seconds.
@@ -90,6 +93,9 @@ impl NumberText {
     /// Parses a number leniently, including `+5`, `.5`, `5.` and `21,5`. Text with leading zeros is treated as a serial
     /// number, not a number.
     pub(super) fn read(text: &str, comma: CommaMeaning) -> NumberText {
+        if is_plain(text) {
+            return NumberText::Number(Number(text.into()));
+        }
         let (sign, digits) = match text.as_bytes() {
             [b'-', ..] => ("-", &text[1..]),
             [b'+', ..] => ("", &text[1..]),
@@ -126,6 +132,17 @@ impl NumberText {
             None => NumberText::TooLarge,
         }
     }
+}
+
+/// Returns true for a short JSON number without an exponent, which most values are.
+fn is_plain(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    let (whole, rest) = digits.split_at(digits.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    let has_valid_end = match rest {
+        [b'.', fraction @ ..] => !fraction.is_empty() && fraction.iter().all(u8::is_ascii_digit),
+        rest => rest.is_empty(),
+    };
+    has_valid_end && digits.len() <= 300 && matches!(whole, [_] | [b'1'..=b'9', ..])
 }
 
 fn is_digits(text: &str) -> bool {

@@ -2,12 +2,12 @@
 //!
 //! A summary holds only aggregates, so a year of values takes as much memory as an hour.
 
-use super::{Number, Reading, TimeZone, Value};
+use super::{Number, Reading, TimeZone, Value, decimal::Decimal};
 use banyan_model::{
     Timestamp,
     time::{XsdDuration, civil},
 };
-use std::{collections::BTreeMap, mem, sync::Arc};
+use std::{cmp::Ordering, sync::Arc};
 
 /// Length of the aggregation intervals, which are aligned to full hours, midnight and Mondays in a time zone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,8 @@ pub struct Summarizer {
     interval: Interval,
     /// Start of the current interval.
     span: Timestamp,
-    groups: BTreeMap<Quantity, Group>,
+    /// Sorted by name and unit.
+    groups: Vec<(Quantity, Group)>,
 }
 
 /// Name and unit.
@@ -106,7 +107,7 @@ impl Interval {
 impl Summarizer {
     /// Creates an empty summarizer.
     pub fn new(interval: Interval) -> Summarizer {
-        Summarizer { interval, span: Timestamp::FIRST, groups: BTreeMap::new() }
+        Summarizer { interval, span: Timestamp::FIRST, groups: Vec::new() }
     }
 
     /// Adds a reading. If the reading starts a new interval, returns the summaries of the previous interval, sorted by
@@ -116,9 +117,10 @@ impl Summarizer {
         let span = self.interval.begin(time);
         let complete = if span == self.span { Vec::new() } else { self.end() };
         self.span = span;
-        match self.groups.get_mut(&(name.clone(), unit.clone())) {
-            Some(group) => group.add(time, value),
-            None => {
+        let quantity = (name, unit);
+        match self.groups.binary_search_by(|(known, _)| known.cmp(&quantity)) {
+            Ok(index) => self.groups[index].1.add(time, value),
+            Err(index) => {
                 let mut group = Group {
                     min: None,
                     max: None,
@@ -128,7 +130,7 @@ impl Summarizer {
                     count: 0,
                 };
                 group.add(time, value);
-                self.groups.insert((name, unit), group);
+                self.groups.insert(index, (quantity, group));
             }
         }
         complete
@@ -137,8 +139,7 @@ impl Summarizer {
     /// Closes the current interval and returns its summaries, sorted by name.
     pub fn end(&mut self) -> Vec<Summary> {
         let span = self.span;
-        let groups = mem::take(&mut self.groups).into_iter();
-        groups.map(|((name, unit), group)| group.summary(span, name, unit)).collect()
+        self.groups.drain(..).map(|((name, unit), group)| group.summary(span, name, unit)).collect()
     }
 }
 
@@ -147,10 +148,19 @@ impl Group {
         self.count += 1;
         if let Value::Number(number) = &value {
             let size = number.to_f64();
-            if self.min.as_ref().is_none_or(|(min, _)| size < *min) {
+            // Numbers with more than 15 digits may differ although they round to the same `f64`.
+            let is_beyond = |extreme: &Option<(f64, Number)>, side: Ordering| {
+                extreme.as_ref().is_none_or(|(rounded, digits)| match size.partial_cmp(rounded) {
+                    Some(Ordering::Equal) if number.as_str().len() > 15 => {
+                        Decimal::of(number).compare(Decimal::of(digits)) == side
+                    }
+                    order => order == Some(side),
+                })
+            };
+            if is_beyond(&self.min, Ordering::Less) {
                 self.min = Some((size, number.clone()));
             }
-            if self.max.as_ref().is_none_or(|(max, _)| size > *max) {
+            if is_beyond(&self.max, Ordering::Greater) {
                 self.max = Some((size, number.clone()));
             }
             // Use a running mean, because a sum could overflow.

@@ -116,23 +116,52 @@ pub(super) fn read(text: &str, builder: &mut Builder) -> Result<(), StopReason> 
     let columns = header.columns(builder)?;
     let (before, table) = text.split_at(header.begins_at);
     let lines_before = before.matches('\n').count() as u64;
+    let mut add = |line: u64, row: &[&str]| {
+        let line = ErrorLocation::Line(lines_before + line);
+        // Spreadsheets also export rows that were cleared.
+        if row.iter().all(|cell| cell.trim().is_empty()) {
+            return Ok(());
+        }
+        if row.len() < columns.len() {
+            return Err(line.reject(format!("{} fields, but the header has {}", row.len(), columns.len())));
+        }
+        add_row(row, &header, &columns, &line, builder)
+    };
+    if is_unquoted(table, header.separator) {
+        let mut row = Vec::new();
+        for (line, text) in (1..).zip(table.lines()).skip(1) {
+            split(text, header.separator, &mut row);
+            add(line, &row)?;
+        }
+        return Ok(());
+    }
     let mut rows =
         ReaderBuilder::new().delimiter(header.separator).flexible(true).from_reader(table.as_bytes());
     let mut row = StringRecord::new();
     while rows.read_record(&mut row).map_err(|broken| ErrorLocation::Top.reject(broken))? {
-        let line =
-            ErrorLocation::Line(lines_before + row.position().map_or(0, |begin| line_of(begin, table)));
-        // Spreadsheets also export rows that were cleared.
-        if row.iter().all(|cell| cell.trim().is_empty()) {
-            continue;
-        }
-        if row.len() < columns.len() {
-            let reason = format!("{} fields, but the header has {}", row.len(), columns.len());
-            return Err(line.reject(reason).into());
-        }
-        add_row(&row, &header, &columns, &line, builder)?;
+        add(row.position().map_or(0, |begin| line_of(begin, table)), &row.iter().collect::<Vec<_>>())?;
     }
     Ok(())
+}
+
+/// Returns true if the text can be split at line feeds and separators. Creating a CSV reader costs as much as parsing a
+/// day of readings.
+fn is_unquoted(text: &str, separator: u8) -> bool {
+    matches!(separator, b',' | b';' | b'\t')
+        && !text.contains('"')
+        && !text.starts_with('\u{feff}')
+        && text.split('\r').skip(1).all(|rest| rest.starts_with('\n'))
+}
+
+/// Replaces `cells` with the cells of an unquoted line.
+fn split<'a>(line: &'a str, separator: u8, cells: &mut Vec<&'a str>) {
+    cells.clear();
+    let mut start = 0;
+    for (end, _) in line.bytes().enumerate().filter(|(_, byte)| *byte == separator) {
+        cells.push(&line[start..end]);
+        start = end + 1;
+    }
+    cells.push(&line[start..]);
 }
 
 /// Returns the line number of a row. The position from the CSV reader is before any preceding empty lines.
@@ -144,7 +173,7 @@ pub(super) fn line_of(begin: &Position, table: &str) -> u64 {
 }
 
 fn add_row(
-    row: &StringRecord,
+    row: &[&str],
     header: &Header,
     columns: &[Column],
     line: &ErrorLocation<'_>,
@@ -153,7 +182,7 @@ fn add_row(
     let mut time = ON_ARRIVAL;
     let mut name = None;
     let mut unit = None;
-    let mut values = Vec::new();
+
     for (at, cell) in row.iter().enumerate() {
         let place = ErrorLocation::Member(line, header.cells.get(at).map_or("", String::as_str));
         match columns.get(at) {
@@ -162,15 +191,19 @@ fn add_row(
             }
             Some(Column::Name) => name = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
             Some(Column::Unit) => unit = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
-            Some(Column::Value) => values.push((None, cell)),
-            Some(Column::Quantity(name)) => values.push((Some(Arc::clone(name)), cell)),
+            Some(Column::Value | Column::Quantity(_)) => {}
             Some(Column::Empty) | None if cell.trim().is_empty() => {}
             Some(Column::Empty) | None => {
                 return Err(line.reject(format_args!("field {} has no name in the header", at + 1)));
             }
         }
     }
-    for (quantity, cell) in values {
+    for (column, cell) in columns.iter().zip(row) {
+        let quantity = match column {
+            Column::Value => None,
+            Column::Quantity(name) => Some(Arc::clone(name)),
+            _ => continue,
+        };
         let place = ErrorLocation::Member(line, quantity.as_deref().unwrap_or("value"));
         if let Some(value) = value(cell, header.comma()).map_err(|reason| place.reject(reason))? {
             builder.add(
@@ -259,6 +292,9 @@ pub(super) fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
 
 /// Returns the cells of the first line, trimmed.
 fn first_record(line: &str, separator: u8) -> Vec<String> {
+    if is_unquoted(line, separator) {
+        return line.split(char::from(separator)).map(|cell| cell.trim().to_owned()).collect();
+    }
     let mut reader =
         ReaderBuilder::new().delimiter(separator).has_headers(false).from_reader(line.as_bytes());
     let mut record = StringRecord::new();

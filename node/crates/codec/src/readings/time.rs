@@ -60,6 +60,11 @@ pub(super) fn is_name(name: &str) -> bool {
 
 /// Reads a time: `2026-12-23T12:00:00Z`, `23.12.2026 12:00`, seconds or milliseconds since 1970.
 pub(super) fn read(text: &str) -> Result<MeasurementTime, String> {
+    if let [b'0'..=b'9', _, _, _, b'-', .., b'Z'] = text.as_bytes()
+        && let Some(at) = Timestamp::parse(text)
+    {
+        return Ok(if is_unset(at) { ON_ARRIVAL } else { MeasurementTime::At(at) });
+    }
     let text = text.trim();
     if let NumberText::Number(number) = NumberText::read(text, CommaMeaning::Decimal) {
         return Ok(since_1970(number.to_f64()));

@@ -1,6 +1,6 @@
 //! Adds the first value, the sum and a counter's increase to the summaries of readings.
 
-use super::{Interval, Number, Reading, Summarizer, Summary, Value};
+use super::{Interval, Number, Reading, Summarizer, Summary, Value, decimal::Decimal};
 use banyan_model::Timestamp;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -51,14 +51,6 @@ struct Group {
     resets: u64,
 }
 
-/// A number that is exact as long as it has at most 38 digits. The difference of two large meter readings would
-/// otherwise show floating-point noise.
-#[derive(Clone, Copy)]
-enum Decimal {
-    Exact { digits: i128, decimals: u32 },
-    Rounded(f64),
-}
-
 impl Column {
     /// Parses the name of a column.
     pub fn parse(name: &str) -> Option<Column> {
@@ -107,14 +99,10 @@ impl Totalizer {
             let number = Decimal::of(number);
             let previous =
                 self.previous.insert(quantity, (time, number)).map_or(number, |(_, previous)| previous);
-            let growth = number.plus(previous.negated());
-            let is_reset = growth.to_f64() < 0.0;
-            group.resets += u64::from(is_reset);
-            group.increase = Some(group.increase.unwrap_or(Decimal::ZERO).plus(if is_reset {
-                Decimal::ZERO
-            } else {
-                growth
-            }));
+            let growth = number.growth_from(previous);
+            group.resets += u64::from(growth.is_none());
+            group.increase =
+                Some(group.increase.unwrap_or(Decimal::ZERO).plus(growth.unwrap_or(Decimal::ZERO)));
             group.sum = Some(group.sum.unwrap_or(Decimal::ZERO).plus(number));
         }
         complete
@@ -124,6 +112,12 @@ impl Totalizer {
     pub fn end(&mut self) -> Vec<Totals> {
         let summaries = self.summarizer.end();
         self.complete(summaries)
+    }
+
+    /// Like [`Totalizer::end`], and forgets the counters, so that the readings of another container can follow.
+    pub fn end_container(&mut self) -> Vec<Totals> {
+        self.previous.clear();
+        self.end()
     }
 
     fn complete(&mut self, summaries: Vec<Summary>) -> Vec<Totals> {
@@ -139,59 +133,5 @@ impl Totalizer {
             })
         };
         summaries.into_iter().filter_map(totals).collect()
-    }
-}
-
-impl Decimal {
-    const ZERO: Decimal = Decimal::Exact { digits: 0, decimals: 0 };
-
-    fn of(number: &Number) -> Decimal {
-        let (whole, fraction) = number.as_str().split_once('.').unwrap_or((number.as_str(), ""));
-        match [whole, fraction].concat().parse() {
-            Ok(digits) if fraction.len() <= 30 => Decimal::Exact { digits, decimals: fraction.len() as u32 },
-            _ => Decimal::Rounded(number.to_f64()),
-        }
-    }
-
-    fn negated(self) -> Decimal {
-        match self {
-            Decimal::Exact { digits, decimals } if digits > i128::MIN => {
-                Decimal::Exact { digits: -digits, decimals }
-            }
-            other => Decimal::Rounded(-other.to_f64()),
-        }
-    }
-
-    fn plus(self, other: Decimal) -> Decimal {
-        let exact = || {
-            let (
-                Decimal::Exact { digits: one, decimals: first },
-                Decimal::Exact { digits: two, decimals: second },
-            ) = (self, other)
-            else {
-                return None;
-            };
-            let decimals = first.max(second);
-            let scaled = |digits: i128, own: u32| digits.checked_mul(10_i128.pow(decimals - own));
-            Some(Decimal::Exact { digits: scaled(one, first)?.checked_add(scaled(two, second)?)?, decimals })
-        };
-        exact().unwrap_or_else(|| Decimal::Rounded(self.to_f64() + other.to_f64()))
-    }
-
-    fn to_f64(self) -> f64 {
-        match self {
-            Decimal::Exact { digits, decimals } => digits as f64 / 10_f64.powi(decimals as i32),
-            Decimal::Rounded(number) => number,
-        }
-    }
-
-    /// Returns `None` if the number has overflowed.
-    fn to_number(self) -> Option<Number> {
-        let Decimal::Exact { digits, decimals } = self else { return Number::from_f64(self.to_f64()) };
-        let decimals = decimals as usize;
-        let text = format!("{:01$}", digits.unsigned_abs(), decimals + 1);
-        let (whole, fraction) = text.split_at(text.len() - decimals);
-        let [sign, point] = [if digits < 0 { "-" } else { "" }, if decimals > 0 { "." } else { "" }];
-        Number::from_json(&[sign, whole, point, fraction].concat())
     }
 }

@@ -1,5 +1,10 @@
 //! Writes readings and their summaries, page by page.
 
+mod fleet;
+mod prometheus;
+
+pub use fleet::{FleetLayout, FleetRows, FleetWriter};
+
 use super::{
     Column, Number, Reading, Summary, Totals, Value,
     number::CommaMeaning,
@@ -47,6 +52,7 @@ pub struct Writer {
 }
 
 /// Value in a column of a row.
+#[derive(Clone, Copy)]
 enum Cell<'a> {
     Missing,
     /// A name or unit.
@@ -56,6 +62,7 @@ enum Cell<'a> {
     Binary(&'a str),
     Number(&'a Number),
     Count(u64),
+    Time(Timestamp),
 }
 
 /// SenML name for an unnamed reading. Also prefixed to a name whose first character SenML does not allow.
@@ -102,16 +109,7 @@ impl Writer {
 
     /// Returns the next chunk of the document, containing these readings.
     pub fn readings(&mut self, readings: &[Reading]) -> Vec<u8> {
-        self.rows(readings, |reading| {
-            let Reading { time, name, value, unit } = reading;
-            let value = match value {
-                Value::Text(text) if unit.as_ref().is_some_and(|unit| unit.starts_with(BINARY)) => {
-                    Cell::Binary(text)
-                }
-                value => Cell::Value(value),
-            };
-            (*time, [Cell::name(name), value, Cell::unit(unit)])
-        })
+        self.rows(readings, |reading| (reading.time, reading_cells(reading)))
     }
 
     /// Returns the next chunk of the document, containing these summaries.
@@ -303,6 +301,7 @@ impl<'a> Cell<'a> {
             Cell::Number(number) => number.to_string(),
             Cell::Value(Value::Bool(value)) => value.to_string(),
             Cell::Count(count) => count.to_string(),
+            Cell::Time(time) => format!("\"{time}\""),
             Cell::Missing => "null".to_owned(),
         };
         out.extend_from_slice(digits.as_bytes());
@@ -311,6 +310,7 @@ impl<'a> Cell<'a> {
     fn in_table(&self, comma: CommaMeaning) -> String {
         match self {
             Cell::Missing => String::new(),
+            Cell::Time(time) => time.to_string(),
             Cell::Name(name) => marked(name, is_plain_name),
             Cell::Value(Value::Text(text)) => text_cell(text, comma),
             Cell::Binary(text) => text_cell(text, comma),
@@ -328,6 +328,14 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
 
 fn with_comma(digits: &str, comma: CommaMeaning) -> String {
     if comma == CommaMeaning::Decimal { digits.replace('.', ",") } else { digits.to_owned() }
+}
+
+fn reading_cells(Reading { name, value, unit, .. }: &Reading) -> [Cell<'_>; READING.len()] {
+    let value = match value {
+        Value::Text(text) if unit.as_ref().is_some_and(|unit| unit.starts_with(BINARY)) => Cell::Binary(text),
+        value => Cell::Value(value),
+    };
+    [Cell::name(name), value, Cell::unit(unit)]
 }
 
 fn summary_cells(summary: &Summary) -> [Cell<'_>; SUMMARY.len()] {
@@ -367,7 +375,7 @@ fn part(summary: &Summary, column: &str, cell: Cell<'_>) -> Option<Reading> {
         Cell::Value(value) => (value.clone(), summary.unit.clone()),
         Cell::Number(number) => (Value::Number(number.clone()), summary.unit.clone()),
         Cell::Count(count) => (Value::Number(count.into()), None),
-        Cell::Missing | Cell::Name(_) | Cell::Binary(_) => return None,
+        Cell::Missing | Cell::Name(_) | Cell::Binary(_) | Cell::Time(_) => return None,
     };
     let name = summary.name.as_ref().map_or(column.to_owned(), |name| format!("{name}.{column}"));
     Some(Reading { time: summary.time, name: Some(name.into()), value, unit })

@@ -10,7 +10,7 @@ use crate::{guard::Guard, metrics::Metrics};
 use banyan_client::{Client, RequestError};
 use banyan_http::{
     Handler, Hop,
-    handler::{Exchange, LiveSelection, LiveStream, SelectedLines, Selection},
+    handler::{Exchange, FleetSelection, FleetStream, LiveSelection, LiveStream, SelectedLines, Selection},
 };
 use banyan_model::{
     Body, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Uri, channel,
@@ -113,6 +113,15 @@ impl Handler for Forwarder {
     ) -> Result<SelectedLines, ResponsePrimitive> {
         self.unreached.report_request(&request.requesting_entity.0);
         readings::read(self, request, selection).await
+    }
+
+    async fn fleet(
+        &self,
+        request: RequestPrimitive,
+        selection: Result<FleetSelection, Refusal>,
+    ) -> Result<FleetStream, ResponsePrimitive> {
+        self.unreached.report_request(&request.requesting_entity.0);
+        readings::fleet::read(self, request, selection).await
     }
 
     async fn watch(

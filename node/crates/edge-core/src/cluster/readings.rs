@@ -4,6 +4,7 @@
 //! Only a bounded number of readings, from overlapping instances, is buffered. The next page is fetched once the
 //! connection has consumed the lines of the previous one, as with other listings (docs/decisions/0019).
 
+pub(super) mod fleet;
 mod merge;
 mod selected;
 
@@ -14,7 +15,7 @@ use banyan_http::{
     handler::{LineStream, Lines, ListingError, SelectedLines, Selection},
 };
 use banyan_model::{
-    Body, RequestPrimitive, ResponsePrimitive, StatusCode,
+    Body, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
     readings::{ReadingsPage, ReadingsRequest},
 };
 use banyan_net::FairPermit;
@@ -66,12 +67,16 @@ async fn next_lines((mut source, permit): OpenSource) -> Result<Option<(Lines, O
     if source.selected.is_complete() {
         return Ok(None);
     }
-    let page = source.next_page().await.map_err(|ResponsePrimitive { status, info, .. }| {
-        warn!(path = %source.request.target, ?status, info, "failed to fetch the next page of readings; aborting the response");
-        ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
-    })?;
+    let page =
+        source.next_page().await.map_err(|response| listing_error(&source.request.target, response))?;
     let lines = source.selected.add(page);
     Ok(Some((lines, (source, permit))))
+}
+
+/// Logs the failure of a response that has begun, and returns the error that aborts it.
+fn listing_error(path: &Path, ResponsePrimitive { status, info, .. }: ResponsePrimitive) -> ListingError {
+    warn!(%path, ?status, info, "failed to fetch the next page of readings; aborting the response");
+    ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
 }
 
 impl Source {

@@ -46,6 +46,8 @@ pub(super) enum ParsedRequest {
 pub(super) enum ReadingsPart {
     /// A query for readings, with the response format.
     Selected { selection: Selection, format: codec_readings::Format, columns: Vec<Column> },
+    /// A query for the readings of many containers.
+    Fleet,
     /// A live stream of new instances.
     Live(LiveSelection),
     /// A batch that the client sends; `None` if the batch is rejected.
@@ -89,6 +91,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 }
                 readings::retain_own(&self.config.scl, &mut request);
                 Ok(ParsedRequest::Ours { request, body, readings })
+            }
+            RequestWithoutBody::Fleet(request) => {
+                Ok(ParsedRequest::Ours { request, body, readings: Some(ReadingsPart::Fleet) })
             }
             RequestWithoutBody::Deletion(request) => {
                 Ok(ParsedRequest::Ours { request, body, readings: Some(ReadingsPart::Deletion) })

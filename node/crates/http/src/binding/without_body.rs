@@ -10,7 +10,7 @@ use crate::{
     names, readings,
     request::{
         claims::Claims,
-        conditions, criteria, deletion,
+        conditions, criteria, deletion, fleet,
         readings::{container_of, instance, now, watched_container},
         target::{self, Destination},
     },
@@ -46,6 +46,8 @@ pub(super) enum RequestWithoutBody {
     },
     /// A RETRIEVE that opens a live stream of local instances or readings.
     Live { primitive: RequestPrimitive, selection: LiveSelection },
+    /// A RETRIEVE of the readings of many containers.
+    Fleet(RequestPrimitive),
     /// A DELETE of local readings.
     Deletion(RequestPrimitive),
     /// A request for another SCL.
@@ -108,6 +110,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             // In a group fan-out, the members' responses are embedded documents, which also have to be JSON. If the
             // request has a body, the body's format overrides this later.
             primitive.notify_media = NotifyMedia::Json;
+        }
+        if method == Method::Retrieve
+            && fleet::is_requested(&primitive.target, head.uri.query().unwrap_or_default())
+        {
+            return Ok(RequestWithoutBody::Fleet(primitive));
         }
         if method == Method::Retrieve
             && primitive.correlation.is_none()

@@ -119,7 +119,7 @@ pub(crate) fn watched_container(path: &Path) -> Option<Path> {
 }
 
 /// Returns true if the path of an existing resource is that of a container.
-pub(crate) fn is_container(path: &Path) -> bool {
+pub fn is_container(path: &Path) -> bool {
     match path.segments() {
         // Below an application, paths outside `containers` may be resources that the application itself serves.
         [first, _, below, ..] if first == "applications" && below != "containers" => false,

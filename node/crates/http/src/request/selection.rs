@@ -42,6 +42,15 @@ pub(crate) struct Presentation {
 impl Selection {
     /// Parses a query.
     pub(crate) fn read(query: &str, now: Timestamp) -> Result<(Selection, Presentation), Refusal> {
+        Selection::read_except(query, now, &[])
+    }
+
+    /// Parses a query, except for the parameters that the caller reads.
+    pub(super) fn read_except(
+        query: &str,
+        now: Timestamp,
+        others: &[&str],
+    ) -> Result<(Selection, Presentation), Refusal> {
         let zone = zone(query)?;
         let mut columns = None;
         let mut selection = Selection::default();
@@ -72,7 +81,11 @@ impl Selection {
                 }
                 "format" => once(&mut format, &name, value)?,
                 "name" => selection.names.push(value),
-                _ => return Err(refuse(&name, &format!("unknown parameter; expected {NAMES}"))),
+                name if others.contains(&name) => {}
+                _ => {
+                    let others: String = others.iter().flat_map(|other| [other, ", "]).collect();
+                    return Err(refuse(&name, &format!("unknown parameter; expected {others}{NAMES}")));
+                }
             }
         }
         selection.skip = skip.unwrap_or_default();

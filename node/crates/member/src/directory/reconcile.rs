@@ -13,7 +13,10 @@
 
 use super::{Directory, DirectoryError, GROUP, View, names};
 use banyan_model::placement::{NodeId, Shard, ShardId};
-use banyan_proto::{release::has, v1};
+use banyan_proto::{
+    release::{LaterFeature, has},
+    v1,
+};
 use banyan_raft::{ChangeError, Group, GroupStatus};
 use banyan_storage::GroupId;
 use futures_util::{StreamExt, stream};
@@ -53,6 +56,9 @@ impl Directory {
         loop {
             let view = views.borrow_and_update().clone();
             let used = view.as_ref().map_or(&[][..], |view| &view.state.features);
+            if LaterFeature::CompactStorage.is_in(used) {
+                self.inner.store.enable_compression();
+            }
             // All shards of the cluster are scanned only when the metadata changes.
             let local: Vec<&Shard> = view.iter().flat_map(|view| view.placed_on(self.node())).collect();
             loop {

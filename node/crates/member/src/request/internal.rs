@@ -34,7 +34,7 @@ pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
         Some(Kind::Keys(question)) => Keys::is_for_edges(question),
         Some(Kind::Command(command)) => matches!(command.operation, Some(v1::command::Operation::Update(_))),
         Some(Kind::Poll(_) | Kind::Taken(_) | Kind::Through(_) | Kind::Route(_)) => true,
-        Some(Kind::Device(_) | Kind::ParametersChanged(_) | Kind::Broker(_)) => true,
+        Some(Kind::Device(_) | Kind::ParametersChanged(_) | Kind::Broker(_) | Kind::Fleet(_)) => true,
         Some(Kind::NodeQuestion(question)) => question.question.as_deref().is_some_and(is_for_edges),
         _ => false,
     }
@@ -133,6 +133,7 @@ impl RequestRouter {
                 self.open_session(question, claimed.shard, deadline, answer)
             }
             Some(internal::Kind::Broker(batch)) => self.broker(batch, claimed.shard, id, deadline, answer),
+            Some(internal::Kind::Fleet(query)) => self.fleet(*query, claimed.shard, deadline, answer),
             Some(internal::Kind::Poll(poll)) => self.poll(poll, claimed.shard, answer),
             Some(internal::Kind::Taken(taken)) => {
                 self.confirm_message(taken, claimed.shard, deadline, answer)

@@ -12,6 +12,7 @@ mod actor;
 mod aggregation;
 mod discover;
 mod explain;
+mod fleet;
 mod readings;
 mod topics;
 

@@ -14,14 +14,14 @@ use std::ops::ControlFlow;
 
 /// The limits set by a container's attributes; zero, negative and absent mean no limit
 /// (docs/standard/procedures.md 5.2).
-pub(super) struct Limits {
+pub(crate) struct Limits {
     count: Option<u64>,
     pub(super) bytes: Option<u64>,
     age: Option<XsdDuration>,
 }
 
 impl Limits {
-    pub(super) fn of(container: &Representation) -> Limits {
+    pub(crate) fn of(container: &Representation) -> Limits {
         let positive = |name| container.long(name).and_then(|n| u64::try_from(n).ok()).filter(|n| *n > 0);
         let age = match container.get("maxInstanceAge") {
             Some(Value::Duration(age)) if !age.negative && (age.months > 0 || age.millis > 0) => Some(*age),
@@ -33,6 +33,15 @@ impl Limits {
     /// Returns the time at which an instance created at `creation_time` exceeds maxInstanceAge.
     fn due(&self, creation_time: Timestamp) -> Option<Timestamp> {
         self.age.and_then(|age| creation_time.checked_add(age))
+    }
+
+    /// Returns true if an instance that arrived at `since` or later may have been evicted by `now`.
+    pub(crate) fn may_have_evicted(&self, state: &InstancesState, since: Timestamp, now: Timestamp) -> bool {
+        /// No request, and so no evicted instance, is larger.
+        const INSTANCE_BYTES_MAX: u64 = 32 << 20;
+        self.count.is_some_and(|max| state.count >= max)
+            || self.bytes.is_some_and(|max| state.bytes + INSTANCE_BYTES_MAX > max)
+            || self.due(since).is_some_and(|due| due <= now)
     }
 
     pub(super) fn exceeded_by(&self, state: &InstancesState) -> bool {

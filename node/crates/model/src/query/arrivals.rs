@@ -1,14 +1,16 @@
-//! Instances in arrival order, for watches (docs/decisions/0071).
+//! Instances in arrival order, for watches (docs/decisions/0071) and for the feed of readings (docs/decisions/0092).
 //!
 //! All times here are arrival times in this container. A forwarded instance arrives later than its creationTime.
 
 use super::readings::measured;
 use crate::{
     Path, ResourceType, Scl, Timestamp, TreeView,
+    apply::Limits,
+    envelope,
     index::Term,
     key::{Key, Range},
     readings::MeasuredInstance,
-    record::{Instance, Record},
+    record::{Instance, InstancesState, Record},
     tree::Tree,
 };
 use std::ops::ControlFlow;
@@ -18,6 +20,7 @@ use std::ops::ControlFlow;
 const CONTAINERS_MAX: usize = 500;
 /// Maximum number of instances in a page.
 const INSTANCES_MAX: usize = 100;
+const WINDOW_INSTANCES_MAX: usize = 1_000;
 /// Content size in bytes at which a page is full.
 const BYTES_MAX: u64 = 256 << 10;
 
@@ -80,6 +83,87 @@ pub fn arrivals<V: TreeView>(
         ControlFlow::Continue(())
     })?;
     corrupt.map_or(Ok(Some(page)), Err)
+}
+
+/// A page of the instances that a container received within a period.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct WindowPage {
+    /// The instances, each with its arrival time as `creation_time`.
+    pub instances: Vec<MeasuredInstance>,
+    /// True if instances of the period may have been evicted before the first one of this page.
+    pub has_gap: bool,
+    /// Sequence number of the next instance, if there may be more.
+    pub next: Option<u64>,
+}
+
+/// Returns the instances that arrived within a period. `from` is 0, or [`WindowPage::next`] of the previous page.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn window<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    period: &std::ops::Range<Timestamp>,
+    from: u64,
+    now: Timestamp,
+) -> Result<WindowPage, V::Error> {
+    let mut page = WindowPage::default();
+    let state = tree.instances(container)?;
+    let Some(state) = state.filter(|state| state.last_modified_time >= period.start) else { return Ok(page) };
+    let first = match from {
+        _ if state.count == 0 => state.next,
+        0 => tree.first_instance_not(container, (state.oldest, state.next), |one| {
+            arrival_time(one) < period.start
+        })?,
+        from => from.max(state.oldest),
+    };
+    let is_oldest = state.count == 0 || first <= state.oldest;
+    page.has_gap = match from {
+        0 => is_oldest && first > 1 && may_have_evicted(tree, container, &state, period, now)?,
+        from => is_oldest && first > from,
+    };
+    let mut bytes = 0;
+    let mut corrupt = None;
+    tree.view.scan(&Range::instances(container, first, state.next), false, &mut |key, record| {
+        let Record::Instance(instance) = record else {
+            corrupt = Some(tree.view.corrupt(key));
+            return ControlFlow::Break(());
+        };
+        if arrival_time(&instance) >= period.end {
+            return ControlFlow::Break(());
+        }
+        if page.instances.len() >= WINDOW_INSTANCES_MAX || bytes >= BYTES_MAX {
+            page.next = Some(instance.sequence);
+            return ControlFlow::Break(());
+        }
+        bytes += instance.content_size;
+        let has_readings = envelope::readings_type(&instance) != Some("");
+        let mut instance = as_arrived(instance);
+        if !has_readings {
+            instance.content.bytes.clear();
+        }
+        page.instances.push(instance);
+        ControlFlow::Continue(())
+    })?;
+    corrupt.map_or(Ok(page), Err)
+}
+
+/// Returns true if the limits of a container may have evicted an instance of the period. The times of evicted instances
+/// are not stored.
+fn may_have_evicted<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    state: &InstancesState,
+    period: &std::ops::Range<Timestamp>,
+    now: Timestamp,
+) -> Result<bool, V::Error> {
+    let evicts = tree.inspect(container, |resource| {
+        let created = resource.representation.datetime("creationTime");
+        created.is_none_or(|created| created < period.end)
+            && Limits::of(&resource.representation).may_have_evicted(state, period.start, now)
+    })?;
+    Ok(evicts.unwrap_or_default())
 }
 
 fn arrival_time(instance: &Instance) -> Timestamp {

@@ -38,6 +38,19 @@ pub(super) fn retrieve<V: TreeView>(
     }))
 }
 
+/// Returns a page of a container's instances, which is empty if the container does not exist.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn readings_page<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    query: &ReadingsQuery,
+) -> Result<ReadingsPage, V::Error> {
+    tree.instances(container)?
+        .map_or(Ok(ReadingsPage::default()), |state| page(tree, container, &state, query))
+}
+
 fn page<V: TreeView>(
     tree: &Tree<'_, V>,
     container: &Path,
@@ -173,6 +186,15 @@ impl<V: TreeView> Search<'_, V> {
     fn arrivals(&self) -> Result<(u64, u64), V::Error> {
         let ReadingsQuery { since, until, order, after, .. } = *self.query;
         let (oldest, next) = (self.state.oldest, self.state.next);
+        // On-time instances are in measurement order, so the page after one of them needs no search.
+        if let (Some(after), ReadingsOrder::OldestFirst) = (after, order)
+            && let Some(last) = self.tree.instance(self.container, after.sequence)?
+            && last.behind.is_none()
+            && last.measured().first == after.time
+            && since.is_none_or(|since| last.measured().last >= since)
+        {
+            return Ok((after.sequence + 1, next));
+        }
         let after = after.map(|after| after.time);
         Ok(match order {
             ReadingsOrder::OldestFirst => match since.max(after) {

@@ -549,6 +549,14 @@ impl Range {
         range
     }
 
+    /// Restricts a range of a term's index entries to the slots from `first` to `last`.
+    pub(crate) fn within_slots(self, term: Term<'_>, first: Slot, last: Slot) -> Range {
+        let of = |slot: Slot| {
+            Range::prefix(Space::Shard, [&index_bytes(term), &slot.0.to_be_bytes()[..]].concat())
+        };
+        Range { space: self.space, from: self.from.max(of(first).from), to: self.to.min(of(last).to) }
+    }
+
     /// The undelivered entries of a queue.
     pub fn outbox(queue: &Path) -> Range {
         Range::prefix(Space::Shard, queue_bytes(OUTBOX, queue))

@@ -34,6 +34,9 @@ impl Timestamp {
     /// Parses an xsd:dateTime, `YYYY-MM-DDThh:mm:ss(.s+)?(Z|+hh:mm|-hh:mm)?`. A time without a zone is interpreted as
     /// UTC. The result is truncated to milliseconds and clamped to the range from `FIRST` to `LAST`.
     pub fn parse(text: &str) -> Option<Timestamp> {
+        if let Some(time) = in_utc(text.as_bytes()) {
+            return Some(time);
+        }
         let (date, time) = text.trim().split_once('T')?;
         let (clock, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
         let clock = clock_millis(clock)?;
@@ -60,6 +63,30 @@ impl Timestamp {
         let at = days.checked_mul(DAY)?.checked_add(of_day)?.checked_add(millis).map(Timestamp)?;
         (Timestamp::FIRST..=Timestamp::LAST).contains(&at).then_some(at)
     }
+}
+
+/// Parses the usual form of a time, with or without milliseconds. A batch of readings has thousands of them.
+fn in_utc(text: &[u8]) -> Option<Timestamp> {
+    let (start, end) = text.split_first_chunk::<19>()?;
+    let [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', _, _] = start else { return None };
+    let number = |digits: &[u8]| {
+        digits
+            .iter()
+            .try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| 10 * sum + i64::from(digit - b'0')))
+    };
+    let millis = match end {
+        [b'Z'] => 0,
+        [b'.', _, _, _, b'Z'] => number(&end[1..4])?,
+        _ => return None,
+    };
+    let pair = |at: usize| number(&start[at..at + 2]);
+    let (year, month, day) = (number(&start[..4])?, pair(5)?, pair(8)?);
+    let (hour, minute, second) = (pair(11)?, pair(14)?, pair(17)?);
+    let is_date =
+        (1..9999).contains(&year) && (1..=12).contains(&month) && (1..=last_day(year, month)).contains(&day);
+    let clock = hour * HOUR + minute * MINUTE + second * 1_000 + millis;
+    (is_date && hour < 24 && minute < 60 && second < 60)
+        .then(|| Timestamp(days_of(year, month, day) * DAY + clock))
 }
 
 /// Parses an xsd:time as milliseconds after midnight, UTC; 24:00:00 is midnight.

@@ -10,21 +10,26 @@
 //!   [`remove_unfinished_snapshots`].
 //! - All readers wait while a batch is written, so each batch should contain the changes of one group only.
 //!
-//! Keys: `0 | key` holds `0 | value`, or `1 | chunks (u32)`; in the latter case `1 | key | number (u32)` hold the
-//! chunks. Numbers are big-endian.
+//! Keys: `0 | key` holds a tag byte and the value in the form that the tag names. The chunks of a large value are under
+//! `1 | key | number (u32)`. Numbers are big-endian.
 
 #[cfg(test)]
 mod batches;
+mod block;
+#[cfg(test)]
+mod compact_tests;
+mod deflate;
 #[cfg(test)]
 mod mounted;
+mod read;
 mod segments;
+mod write;
 
 use std::collections::HashSet;
 use std::error::Error;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -33,6 +38,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Change, EngineError, StateEngine, Visit, contain};
+use read::Moves;
+use write::BatchBuilder;
 
 /// 17 chunks with their keys are well below the 128 KiB at which sled stores a leaf as a blob.
 const CHUNK_BYTES: usize = 4 << 10;
@@ -40,11 +47,15 @@ const CHUNK_BYTES: usize = 4 << 10;
 const HEAD: u8 = 0;
 const CHUNK: u8 = 1;
 
+/// The value itself.
 const WHOLE: u8 = 0;
+/// The number of the value's chunks (u32).
 const CHUNKED: u8 = 1;
-
-/// Number of attempts to read the chunks of a value that is being replaced concurrently.
-const READ_ATTEMPTS: u32 = 8;
+/// Like the first two, for the compressed form of the value.
+const DEFLATED: u8 = 2;
+const CHUNKED_DEFLATED: u8 = 3;
+/// A [`block`] of values.
+const PACKED: u8 = 4;
 
 /// How long a dropped handle in this process may still hold sled's lock.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -55,6 +66,9 @@ pub(crate) struct SledState {
     blobs_synced: Mutex<HashSet<OsString>>,
     /// True if any value is chunked; otherwise removing a value needs no chunk lookup.
     has_chunks: AtomicBool,
+    /// True once instances may be written in a form that earlier releases cannot read.
+    is_compact: AtomicBool,
+    moves: Moves,
 }
 
 impl SledState {
@@ -75,48 +89,14 @@ impl SledState {
             File::open(folder)?.sync_all()?;
         }
         let has_chunks = db.range([CHUNK]..[CHUNK + 1]).next().transpose()?.is_some();
-        Ok(SledState { db, blobs, blobs_synced: Mutex::default(), has_chunks: AtomicBool::new(has_chunks) })
-    }
-
-    /// Returns the value that the record under `0 | key` represents.
-    fn value(&self, key: &[u8], head: &[u8]) -> Result<Bytes, EngineError> {
-        match head.split_first() {
-            Some((&WHOLE, value)) => Ok(Bytes::copy_from_slice(value)),
-            Some((&CHUNKED, count)) => {
-                let mut value = Vec::new();
-                for number in 0..chunk_count(count)? {
-                    let chunk = self.db.get(chunk_key(key, number))?;
-                    value.extend_from_slice(&chunk.ok_or("a chunk of a value is missing")?);
-                }
-                Ok(value.into())
-            }
-            _ => Err("a value has an unknown tag byte".into()),
-        }
-    }
-
-    /// Returns the value of a row found by a scan; `None` if the row was deleted meanwhile. The writer may replace the
-    /// chunks while they are being read, so a failed read is retried from the row.
-    fn scanned(&self, key: &[u8], head: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let mut read = self.value(key, head);
-        let mut attempts = 0;
-        while read.is_err() && attempts < READ_ATTEMPTS {
-            attempts += 1;
-            let Some(head) = self.db.get(head_key(key))? else {
-                return Ok(None);
-            };
-            read = self.value(key, &head);
-        }
-        read.map(Some)
-    }
-
-    fn remove_chunks(&self, key: &[u8], batch: &mut sled::Batch) -> Result<(), EngineError> {
-        if let Some((&CHUNKED, count)) = self.db.get(head_key(key))?.as_deref().and_then(<[u8]>::split_first)
-        {
-            for number in 0..chunk_count(count)? {
-                batch.remove(chunk_key(key, number));
-            }
-        }
-        Ok(())
+        Ok(SledState {
+            db,
+            blobs,
+            blobs_synced: Mutex::default(),
+            has_chunks: AtomicBool::new(has_chunks),
+            is_compact: AtomicBool::new(false),
+            moves: Moves::default(),
+        })
     }
 
     fn sync_blobs(&self) -> Result<(), EngineError> {
@@ -196,53 +176,21 @@ fn chunk_count(bytes: &[u8]) -> Result<u32, EngineError> {
 
 impl StateEngine for SledState {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        contain(|| self.db.get(head_key(key))?.map(|head| self.value(key, &head)).transpose())
+        contain(|| self.read(key))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError> {
-        contain(|| {
-            let mut range = self.db.range(head_key(from)..head_key(to));
-            while let Some(row) = if reverse { range.next_back() } else { range.next() } {
-                let (key, head) = row?;
-                let key = &key[1..];
-                let flow = match head.split_first() {
-                    Some((&WHOLE, value)) => visit(key, value),
-                    _ => match self.scanned(key, &head)? {
-                        Some(value) => visit(key, &value),
-                        None => ControlFlow::Continue(()),
-                    },
-                };
-                if flow.is_break() {
-                    break;
-                }
-            }
-            Ok(())
-        })
+        contain(|| self.read_range(from, to, reverse, visit))
     }
 
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError> {
-        let mut batch = sled::Batch::default();
-        for Change { key, value, new } in changes {
-            if !new && self.has_chunks.load(Ordering::Acquire) {
-                self.remove_chunks(key, &mut batch)?;
-            }
-            let Some(value) = value else {
-                batch.remove(head_key(key));
-                continue;
-            };
-            if value.len() <= CHUNK_BYTES {
-                batch.insert(head_key(key), [&[WHOLE], value.as_ref()].concat());
-                continue;
-            }
-            self.has_chunks.store(true, Ordering::Release);
-            let mut count = 0_u32;
-            for chunk in value.chunks(CHUNK_BYTES) {
-                batch.insert(chunk_key(key, count), chunk);
-                count += 1;
-            }
-            batch.insert(head_key(key), [&[CHUNKED], count.to_be_bytes().as_slice()].concat());
-        }
-        contain(|| Ok(self.db.apply_batch(batch)?))
+        let BatchBuilder { batch, moves_rows, .. } = contain(|| BatchBuilder::new(self, changes))?;
+        let apply = || contain(|| Ok(self.db.apply_batch(batch)?));
+        if moves_rows { self.moves.during(apply) } else { apply() }
+    }
+
+    fn enable_compression(&self) {
+        self.is_compact.store(true, Ordering::Release);
     }
 
     fn sync(&self) -> Result<(), EngineError> {
@@ -260,6 +208,7 @@ impl StateEngine for SledState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::ops::ControlFlow;
 
     fn put(state: &SledState, key: &[u8], value: Option<&Bytes>) {
         state.write(&mut std::iter::once(Change { key, value, new: false })).unwrap();

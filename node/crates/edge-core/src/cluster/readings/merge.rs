@@ -20,6 +20,10 @@ pub(super) struct Merge {
     until: Option<Timestamp>,
     names: Vec<String>,
     held: BTreeMap<SortKey, Group>,
+    /// The last instance, which is parsed once the start of the next one shows whether it overlaps any other.
+    pending: Option<MeasuredInstance>,
+    /// Readings in their final order, before all buffered ones.
+    ready: Vec<Reading>,
     /// The deletions that may hide buffered or following readings, with their sequences.
     deletions: Vec<(u64, Deletion)>,
     /// Number of buffered readings.
@@ -49,6 +53,8 @@ impl Merge {
             until: selection.until,
             names: selection.names.clone(),
             held: BTreeMap::new(),
+            pending: None,
+            ready: Vec::new(),
             deletions: Vec::new(),
             count: 0,
             held_max,
@@ -68,8 +74,49 @@ impl Merge {
         }
     }
 
-    /// Adds the selected readings of an instance.
-    pub(super) fn add(&mut self, instance: &MeasuredInstance) {
+    /// Adds the next instance in sort order.
+    pub(super) fn add(&mut self, instance: MeasuredInstance) {
+        self.settle(Some(self.ends(&instance).0));
+        self.pending = Some(instance);
+    }
+
+    /// Parses the pending instance, given the time at which the next one starts. Most instances overlap no other, and
+    /// bypass the buffer.
+    pub(super) fn settle(&mut self, next: Option<Timestamp>) {
+        let Some(instance) = self.pending.take() else { return };
+        let (start, end) = self.ends(&instance);
+        if !self.held.is_empty() || !self.deletions.is_empty() {
+            self.release(Some(start));
+        }
+        let MeasuredInstance { creation_time, span, content, .. } = &instance;
+        let is_alone = self.held.is_empty()
+            && self.deletions.is_empty()
+            && self.start.is_none()
+            && self.end.is_none()
+            && next.is_none_or(|next| self.rank(end) < self.rank(next))
+            && content.content_type.as_deref() != Some(Deletion::MEDIA_TYPE);
+        if !is_alone {
+            return self.buffer(&instance);
+        }
+        let mut readings =
+            stored_for_writer(content.content_type.as_deref(), &content.bytes, *creation_time, *span);
+        readings.retain(|reading| self.selects(reading));
+        readings.sort_by(|one, other| {
+            self.rank(one.time).cmp(&self.rank(other.time)).then_with(|| one.name.cmp(&other.name))
+        });
+        self.ready.append(&mut readings);
+    }
+
+    /// Returns the times of an instance's first and last reading in sort order.
+    fn ends(&self, instance: &MeasuredInstance) -> (Timestamp, Timestamp) {
+        match self.order {
+            ReadingsOrder::OldestFirst => (instance.first(), instance.last()),
+            ReadingsOrder::NewestFirst => (instance.last(), instance.first()),
+        }
+    }
+
+    /// Buffers the selected readings of an instance.
+    fn buffer(&mut self, instance: &MeasuredInstance) {
         if self.is_after_pass(instance.first()) && self.is_after_pass(instance.last()) {
             return;
         }
@@ -116,17 +163,23 @@ impl Merge {
         self.start.is_some()
     }
 
-    /// Removes and returns the readings that sort before `end`, or all readings if it is `None`.
+    /// Removes and returns the readings that sort before `end`, or all readings if it is `None`. The pending instance must
+    /// not start before `end`.
     pub(super) fn take(&mut self, end: Option<Timestamp>) -> Vec<Reading> {
+        self.release(end);
+        mem::take(&mut self.ready)
+    }
+
+    /// Moves the buffered readings that sort before `end` to the ready ones.
+    fn release(&mut self, end: Option<Timestamp>) {
         let rest = match end {
             Some(end) => self.held.split_off(&(self.rank(end), None)),
             None => BTreeMap::new(),
         };
-        let mut readings = Vec::new();
         for group in mem::replace(&mut self.held, rest).into_values() {
             self.count -= group.readings.len();
             if !self.is_deleted(&group) {
-                readings.extend(group.readings);
+                self.ready.extend(group.readings);
             }
         }
         let order = self.order;
@@ -135,7 +188,6 @@ impl Merge {
             (Some(end), ReadingsOrder::OldestFirst) => deletion.span.last >= end,
             (Some(end), ReadingsOrder::NewestFirst) => deletion.span.first <= end,
         });
-        readings
     }
 
     fn is_deleted(&self, group: &Group) -> bool {

@@ -18,7 +18,7 @@ struct PageSize {
 }
 
 /// Page size for responses of any length.
-const LONG: PageSize = PageSize { instances: 1_000, octets: 256 << 10 };
+const LONG: PageSize = PageSize { instances: 1_000, octets: 512 << 10 };
 /// Page size for a single reading. An instance's readings are final only once the next instance has arrived too.
 const SHORT: PageSize = PageSize { instances: 2, octets: 8 << 10 };
 /// Estimated size in bytes of a reading with its name and time.
@@ -126,10 +126,14 @@ impl Selected {
 
     /// Returns the lines that the next page completes.
     pub(super) fn add(&mut self, page: ReadingsPage) -> Lines {
-        for instance in &page.instances {
+        for instance in page.instances {
             self.merge.add(instance);
         }
         self.after = page.next.filter(|place| !self.merge.is_after_pass(place.time));
+        if self.after.is_none() {
+            // If the pass ends early, the instances that follow the page may overlap its last one.
+            self.merge.settle(page.next.map(|place| place.time));
+        }
         self.page_size.grow();
         let readings = self.merge.take(self.after.map(|place| place.time));
         let is_last = self.after.is_none() && !self.merge.start_next_pass();
@@ -176,6 +180,9 @@ impl Selected {
 
 impl Window {
     fn select<L>(&mut self, lines: Vec<L>, time_of: impl Fn(&L) -> Timestamp) -> Vec<L> {
+        if (self.skip, self.room, self.wanted) == (0, u64::MAX, u64::MAX) {
+            return lines;
+        }
         let mut selected = Vec::new();
         for line in lines {
             if self.is_complete {

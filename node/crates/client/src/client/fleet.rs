@@ -1,0 +1,25 @@
+//! Queries for the readings of many containers.
+
+use super::{Client, unexpected};
+use crate::{RequestError, target::RequestTarget};
+use banyan_model::path::Slot;
+use banyan_proto::v1::{self, answer::What, internal::Kind};
+use tokio::time::Instant;
+
+impl Client {
+    /// Returns the page at the query's position, from the shard that owns that position.
+    ///
+    /// # Errors
+    /// [`RequestError`]; a node of release 0.3.0 or earlier returns [`RequestError::Refused`].
+    pub async fn fleet_page(
+        &self,
+        query: v1::FleetQuery,
+        deadline: Instant,
+    ) -> Result<v1::FleetPage, RequestError> {
+        let target = RequestTarget::Slot(Slot(query.from.as_ref().map_or(0, |from| from.slot)));
+        match self.internal(target, Kind::Fleet(Box::new(query)), deadline).await? {
+            What::Fleet(page) => Ok(*page),
+            other => Err(unexpected(&other)),
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Combines the summaries of many containers into one row per interval and quantity.
+
+use super::{Interval, Number, Reading, Value, decimal::Decimal};
+use banyan_model::Timestamp;
+use std::{
+    collections::{BTreeMap, HashMap, btree_map::Entry},
+    sync::Arc,
+};
+
+/// How the containers' values of a column are combined.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Combination {
+    Sum,
+    Mean,
+    Min,
+    Max,
+}
+
+/// The columns that a [`Combination`] applies to.
+pub(super) const COLUMNS: [&str; 7] = ["min", "max", "mean", "last", "first", "sum", "increase"];
+
+/// The combined summaries of one interval and quantity.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Combined {
+    pub(super) time: Timestamp,
+    pub(super) quantity: Quantity,
+    /// In the order of [`COLUMNS`]; `None` after an overflow.
+    pub(super) values: [Option<Number>; COLUMNS.len()],
+    pub(super) count: u64,
+    pub(super) resets: u64,
+    pub(super) containers: u64,
+}
+
+/// Takes the readings of one container after another, each sorted by time. Readings that are not numbers are ignored.
+pub struct Combiner {
+    combination: Combination,
+    interval: Interval,
+    series: Vec<Series>,
+    indexes: HashMap<Quantity, usize>,
+    /// The indexes of the series that the current container has, and the one that was used last.
+    open: Vec<usize>,
+    recent: usize,
+    rows: usize,
+}
+
+/// Name and unit.
+type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
+
+struct Series {
+    quantity: Quantity,
+    rows: BTreeMap<Timestamp, Row>,
+    /// The current container's newest value, and its summary of the current interval.
+    previous: Option<Decimal>,
+    current: Option<OwnSummary>,
+}
+
+struct OwnSummary {
+    start: Timestamp,
+    min: Decimal,
+    max: Decimal,
+    first: Decimal,
+    last: Decimal,
+    sum: Decimal,
+    increase: Decimal,
+    count: u64,
+    resets: u64,
+}
+
+struct Row {
+    values: [Decimal; COLUMNS.len()],
+    count: u64,
+    resets: u64,
+    containers: u64,
+}
+
+impl Combination {
+    /// Parses the name of a combination.
+    pub fn parse(name: &str) -> Option<Combination> {
+        Some(match name {
+            "sum" => Combination::Sum,
+            "mean" => Combination::Mean,
+            "min" => Combination::Min,
+            "max" => Combination::Max,
+            _ => return None,
+        })
+    }
+
+    fn add(self, total: Decimal, value: Decimal) -> Decimal {
+        match self {
+            Combination::Sum | Combination::Mean => total.plus(value),
+            Combination::Min if value.compare(total).is_lt() => value,
+            Combination::Max if value.compare(total).is_gt() => value,
+            Combination::Min | Combination::Max => total,
+        }
+    }
+}
+
+impl Combiner {
+    /// Creates an empty combiner.
+    pub fn new(combination: Combination, interval: Interval) -> Combiner {
+        Combiner {
+            combination,
+            interval,
+            series: Vec::new(),
+            indexes: HashMap::new(),
+            open: Vec::new(),
+            recent: 0,
+            rows: 0,
+        }
+    }
+
+    /// Returns the number of rows so far.
+    pub fn row_count(&self) -> usize {
+        self.rows
+    }
+
+    /// Sets the base of the current container's first increase of a quantity.
+    pub fn precede(&mut self, reading: &Reading) {
+        let Value::Number(number) = &reading.value else { return };
+        let index = self.open(reading);
+        self.series[index].previous = Some(Decimal::of(number));
+    }
+
+    /// Adds the next reading of the current container.
+    pub fn add(&mut self, reading: &Reading) {
+        let Value::Number(number) = &reading.value else { return };
+        let (value, start) = (Decimal::of(number), self.interval.begin(reading.time));
+        let index = self.open(reading);
+        let series = &mut self.series[index];
+        if series.current.as_ref().is_some_and(|own| own.start != start) {
+            self.rows += series.close_interval(self.combination);
+        }
+        let growth = value.growth_from(series.previous.replace(value).unwrap_or(value));
+        let own = series.current.get_or_insert(OwnSummary {
+            start,
+            min: value,
+            max: value,
+            first: value,
+            last: value,
+            sum: Decimal::ZERO,
+            increase: Decimal::ZERO,
+            count: 0,
+            resets: 0,
+        });
+        own.min = Combination::Min.add(own.min, value);
+        own.max = Combination::Max.add(own.max, value);
+        own.last = value;
+        own.sum = own.sum.plus(value);
+        own.count += 1;
+        match growth {
+            Some(growth) => own.increase = own.increase.plus(growth),
+            None => own.resets += 1,
+        }
+    }
+
+    /// Ends the current container.
+    pub fn end_container(&mut self) {
+        for index in self.open.drain(..) {
+            self.rows += self.series[index].close_interval(self.combination);
+            self.series[index].previous = None;
+        }
+    }
+
+    /// Returns the rows, sorted by time and name.
+    pub fn finish(mut self) -> Vec<Combined> {
+        self.end_container();
+        let mut combined = Vec::with_capacity(self.rows);
+        for Series { quantity, rows, .. } in self.series {
+            for (time, Row { values, count, resets, containers }) in rows {
+                let divisor = if self.combination == Combination::Mean { containers } else { 1 };
+                let values = values.map(|value| value.divided_by(divisor).to_number());
+                combined.push(Combined {
+                    time,
+                    quantity: quantity.clone(),
+                    values,
+                    count,
+                    resets,
+                    containers,
+                });
+            }
+        }
+        combined.sort_by(|one, other| (one.time, &one.quantity).cmp(&(other.time, &other.quantity)));
+        combined
+    }
+
+    /// Returns the index of a reading's series, and notes that the current container has it.
+    fn open(&mut self, Reading { name, unit, .. }: &Reading) -> usize {
+        if self
+            .series
+            .get(self.recent)
+            .is_none_or(|series| (&series.quantity.0, &series.quantity.1) != (name, unit))
+        {
+            self.recent = *self.indexes.entry((name.clone(), unit.clone())).or_insert_with_key(|quantity| {
+                self.series.push(Series {
+                    quantity: quantity.clone(),
+                    rows: BTreeMap::new(),
+                    previous: None,
+                    current: None,
+                });
+                self.series.len() - 1
+            });
+        }
+        if self.series[self.recent].previous.is_none() {
+            self.open.push(self.recent);
+        }
+        self.recent
+    }
+}
+
+impl Series {
+    /// Adds the current container's summary to its row. Returns the number of new rows.
+    fn close_interval(&mut self, combination: Combination) -> usize {
+        let Some(OwnSummary { start, min, max, first, last, sum, increase, count, resets }) =
+            self.current.take()
+        else {
+            return 0;
+        };
+        let values = [min, max, sum.divided_by(count), last, first, sum, increase];
+        let row = match self.rows.entry(start) {
+            Entry::Vacant(vacant) => {
+                vacant.insert(Row { values, count, resets, containers: 1 });
+                return 1;
+            }
+            Entry::Occupied(row) => row.into_mut(),
+        };
+        for (total, value) in row.values.iter_mut().zip(values) {
+            *total = combination.add(*total, value);
+        }
+        row.count += count;
+        row.resets += resets;
+        row.containers += 1;
+        0
+    }
+}

@@ -1,0 +1,68 @@
+//! Selects the newest readings of each name from a container's readings, which arrive newest first.
+
+use banyan_codec::readings::{Number, Reading, Value};
+use std::{collections::BTreeMap, sync::Arc};
+
+pub(super) struct Newest {
+    /// Number of readings to keep of each name.
+    count: usize,
+    /// The time before a name's newest reading in which its extremes are searched, in milliseconds.
+    extremes_ms: Option<u64>,
+    names: BTreeMap<Option<Arc<str>>, Kept>,
+}
+
+#[derive(Default)]
+struct Kept {
+    readings: Vec<Reading>,
+    extremes: Option<[Number; 2]>,
+    is_complete: bool,
+}
+
+impl Newest {
+    pub(super) fn new(count: u64, extremes_ms: Option<u64>) -> Newest {
+        Newest { count: usize::try_from(count).unwrap_or(usize::MAX), extremes_ms, names: BTreeMap::new() }
+    }
+
+    pub(super) fn add(&mut self, reading: Reading) {
+        let kept = self.names.entry(reading.name.clone()).or_default();
+        if kept.is_complete {
+            return;
+        }
+        let newest = kept.readings.first().unwrap_or(&reading);
+        let is_recent =
+            self.extremes_ms.is_some_and(|length| newest.time.0.abs_diff(reading.time.0) <= length);
+        if let (Value::Number(number), true) = (&reading.value, is_recent && newest.unit == reading.unit) {
+            let [min, max] = kept.extremes.get_or_insert_with(|| [number.clone(), number.clone()]);
+            if number.to_f64() < min.to_f64() {
+                *min = number.clone();
+            } else if number.to_f64() > max.to_f64() {
+                *max = number.clone();
+            }
+        }
+        if kept.readings.len() < self.count {
+            kept.readings.push(reading);
+        }
+        kept.is_complete = kept.readings.len() == self.count && !is_recent;
+    }
+
+    /// Returns true if older readings cannot change the result for these names. No names stand for all names.
+    pub(super) fn has_all(&self, names: &[String]) -> bool {
+        let has = |name: &String| {
+            let name = Some(name.as_str()).filter(|name| !name.is_empty()).map(Arc::from);
+            self.names.get(&name).is_some_and(|kept| kept.is_complete)
+        };
+        !names.is_empty() && names.iter().all(has)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.names.values().map(|kept| kept.readings.len()).sum()
+    }
+
+    /// Returns the readings, sorted by name and then newest first, each with the extremes of its name.
+    pub(super) fn take(&mut self) -> impl Iterator<Item = (Reading, Option<[Number; 2]>)> + use<> {
+        let names = std::mem::take(&mut self.names).into_values();
+        names.flat_map(|Kept { readings, extremes, .. }| {
+            readings.into_iter().map(move |reading| (reading, extremes.clone()))
+        })
+    }
+}

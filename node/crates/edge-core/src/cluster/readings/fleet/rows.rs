@@ -1,0 +1,207 @@
+//! Turns the instances of one container after another into the rows of a response.
+
+use super::{
+    Requester,
+    newest::Newest,
+    pages::Container,
+    series::{Bases, Series},
+};
+use banyan_codec::readings::{Combiner, Deletion, FleetRows, Reading, Totalizer, stored_for_writer};
+use banyan_http::handler::{FleetSelection, RowSelection, Selection};
+use banyan_model::{
+    Refusal, ResponsePrimitive, StatusCode, Timestamp, query::fleet, readings::MeasuredInstance,
+};
+use std::{ops::Range, vec};
+
+/// Maximum number of rows that are held in memory until their container or the whole query is complete.
+const BUFFERED_ROWS_MAX: usize = 200_000;
+
+pub(super) struct Rows {
+    requester: Requester,
+    selection: Selection,
+    aggregate: Aggregate,
+    /// The name and the unread part of the current container.
+    open: Option<(String, Unread)>,
+}
+
+enum Aggregate {
+    None,
+    Newest(Newest),
+    Gauges { newest: Newest, count: usize },
+    Totals(Totalizer),
+    Combined(Combiner),
+    Arrived(Range<Timestamp>),
+}
+
+enum Unread {
+    Measured(Box<(Series, Option<Bases>)>),
+    Arrived { instances: vec::IntoIter<MeasuredInstance>, gap: Option<Range<Timestamp>> },
+}
+
+impl Rows {
+    pub(super) fn new(requester: Requester, selection: FleetSelection) -> Rows {
+        let aggregate = match selection.rows {
+            RowSelection::All => Aggregate::None,
+            RowSelection::Newest { count, .. } => Aggregate::Newest(Newest::new(count, None)),
+            RowSelection::Gauges { extremes_ms, .. } => {
+                Aggregate::Gauges { newest: Newest::new(1, extremes_ms), count: 0 }
+            }
+            RowSelection::Summaries { interval, .. } => Aggregate::Totals(Totalizer::new(interval)),
+            RowSelection::Combined { interval, combination, .. } => {
+                Aggregate::Combined(Combiner::new(combination, interval))
+            }
+            RowSelection::Arrived(window) => Aggregate::Arrived(window),
+        };
+        Rows { requester, selection: selection.readings, aggregate, open: None }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Starts the next container.
+    pub(super) fn open(&mut self, Container { path, page, since, preceding, has_gap }: Container) {
+        let unread = if let Aggregate::Arrived(window) = &self.aggregate {
+            let end = page.instances.first().map_or(window.end, |first| first.creation_time);
+            Unread::Arrived {
+                gap: has_gap.then_some(window.start..end),
+                instances: page.instances.into_iter(),
+            }
+        } else {
+            let series = |since, until, is_reverse: bool, page| {
+                let selection = Selection {
+                    since,
+                    until,
+                    newest: is_reverse.then_some(u64::MAX),
+                    ..self.selection.clone()
+                };
+                Series::new(&self.requester, &path, selection, page)
+            };
+            let is_reverse = matches!(self.aggregate, Aggregate::Newest(_) | Aggregate::Gauges { .. });
+            let bases = preceding.map(|page| Bases::new(series(None, since, true, page)));
+            Unread::Measured(Box::new((series(since, self.selection.until, is_reverse, page), bases)))
+        };
+        self.open = Some((fleet::label(&self.requester.scl, &path), unread));
+    }
+
+    /// Reads the next part of the current container. Returns the number of rows that it has added.
+    pub(super) async fn advance(&mut self, part: &mut Vec<FleetRows>) -> Result<usize, ResponsePrimitive> {
+        let Some((container, mut unread)) = self.open.take() else { return Ok(0) };
+        let (rows, is_done) = match &mut unread {
+            Unread::Arrived { instances, gap } => {
+                let gap = gap.take().map(|period| FleetRows::Gap { container: container.clone(), period });
+                let rows = gap
+                    .or_else(|| Some(arrived(container.clone(), instances.next()?, &self.selection.names)));
+                (rows, instances.len() == 0)
+            }
+            Unread::Measured(measured) => {
+                let (series, bases) = &mut **measured;
+                let readings = series.next().await?;
+                let bases = match bases {
+                    Some(bases) => bases.of(&readings).await?,
+                    None => Vec::new(),
+                };
+                let added = self.aggregate.add(
+                    container.clone(),
+                    bases,
+                    readings,
+                    series.is_complete(),
+                    &self.selection.names,
+                );
+                self.aggregate.check_size()?;
+                added
+            }
+        };
+        self.open = (!is_done).then_some((container, unread));
+        let count = rows.as_ref().map_or(0, FleetRows::count);
+        part.extend(rows.filter(|_| count > 0));
+        Ok(count)
+    }
+
+    /// Returns the rows that depend on all containers.
+    pub(super) fn finish(&mut self) -> Option<FleetRows> {
+        match std::mem::replace(&mut self.aggregate, Aggregate::None) {
+            Aggregate::Combined(combiner) => Some(FleetRows::Combined(combiner.finish())),
+            _ => None,
+        }
+    }
+}
+
+impl Aggregate {
+    /// Adds readings of the current container. Returns the rows that they complete, and true if the container is done.
+    fn add(
+        &mut self,
+        container: String,
+        bases: Vec<Reading>,
+        readings: Vec<Reading>,
+        is_last: bool,
+        names: &[String],
+    ) -> (Option<FleetRows>, bool) {
+        match self {
+            Aggregate::None | Aggregate::Arrived(_) => {
+                (Some(FleetRows::Readings { container, readings }), is_last)
+            }
+            Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => {
+                readings.into_iter().for_each(|reading| newest.add(reading));
+                if !is_last && !newest.has_all(names) {
+                    return (None, false);
+                }
+                let gauges: Vec<_> = newest.take().collect();
+                let Aggregate::Gauges { count, .. } = self else {
+                    let readings = gauges.into_iter().map(|(reading, _)| reading).collect();
+                    return (Some(FleetRows::Readings { container, readings }), true);
+                };
+                *count += gauges.len();
+                (Some(FleetRows::Gauges { container, gauges }), true)
+            }
+            Aggregate::Totals(totalizer) => {
+                bases.into_iter().for_each(|reading| totalizer.precede(reading));
+                let mut totals: Vec<_> =
+                    readings.into_iter().flat_map(|reading| totalizer.add(reading)).collect();
+                if is_last {
+                    totals.extend(totalizer.end_container());
+                }
+                (Some(FleetRows::Totals { container, totals }), is_last)
+            }
+            Aggregate::Combined(combiner) => {
+                bases.iter().for_each(|reading| combiner.precede(reading));
+                readings.iter().for_each(|reading| combiner.add(reading));
+                if is_last {
+                    combiner.end_container();
+                }
+                (None, is_last)
+            }
+        }
+    }
+
+    fn check_size(&self) -> Result<(), Refusal> {
+        let (count, remedy) = match self {
+            Aggregate::Newest(newest) => (newest.len(), "select names, or fewer readings of each"),
+            Aggregate::Gauges { newest, count } => (newest.len() + count, "select names or containers"),
+            Aggregate::Combined(combiner) => {
+                (combiner.row_count(), "select names, a shorter period or longer intervals")
+            }
+            _ => return Ok(()),
+        };
+        if count <= BUFFERED_ROWS_MAX {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            StatusCode::BadRequest,
+            format!("the result has more than {BUFFERED_ROWS_MAX} rows; {remedy}"),
+        ))
+    }
+}
+
+/// Returns the rows of an instance in the feed. No names stand for all names.
+fn arrived(container: String, instance: MeasuredInstance, names: &[String]) -> FleetRows {
+    let MeasuredInstance { id, creation_time, span, content, .. } = instance;
+    let is_selected = |name: &str| names.is_empty() || names.iter().any(|selected| selected == name);
+    let deletion = Deletion::stored(content.content_type.as_deref(), &content.bytes, span);
+    let mut readings =
+        stored_for_writer(content.content_type.as_deref(), &content.bytes, creation_time, span);
+    readings.retain(|reading| is_selected(reading.name.as_deref().unwrap_or_default()));
+    let deletion = deletion
+        .filter(|deletion| deletion.names.is_empty() || deletion.names.iter().any(|name| is_selected(name)));
+    FleetRows::Arrived { container, instance: id, arrived: creation_time, readings, deletion }
+}

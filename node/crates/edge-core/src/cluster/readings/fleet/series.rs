@@ -1,0 +1,101 @@
+//! The sorted readings of one container, starting with the page that a fleet query has returned.
+
+use super::{
+    super::{Source, selected::Selected},
+    Requester,
+};
+use banyan_codec::readings::{Reading, Value};
+use banyan_http::handler::{Lines, Selection};
+use banyan_model::{
+    Method, Path, RequestPrimitive, ResponsePrimitive,
+    readings::{READINGS, ReadingsPage},
+};
+use std::{collections::HashMap, sync::Arc};
+
+/// Number of readings before a period among which the base of each increase is searched.
+const PRECEDING_MAX: usize = 10_000;
+
+pub(super) struct Series {
+    source: Source,
+    first_page: Option<ReadingsPage>,
+}
+
+/// Finds the last value of each counter before a period. It reads only as far back as the period's quantities require.
+pub(super) struct Bases {
+    /// The readings before the period, newest first.
+    preceding: Series,
+    examined: usize,
+    /// For each name and unit, the newest preceding reading; `None` once the period has had a reading.
+    found: HashMap<Quantity, Option<Reading>>,
+}
+
+type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
+
+impl Series {
+    /// The readings are sorted newest first if `selection.newest` is set.
+    pub(super) fn new(
+        requester: &Requester,
+        container: &Path,
+        selection: Selection,
+        page: ReadingsPage,
+    ) -> Series {
+        let request =
+            RequestPrimitive::new(Method::Retrieve, container.child(READINGS), requester.entity.clone());
+        let source = Source {
+            client: requester.client.clone(),
+            request,
+            timeout: requester.timeout,
+            selected: Selected::new(selection),
+        };
+        Series { source, first_page: Some(page) }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.source.selected.is_complete()
+    }
+
+    /// Returns the readings that the next page completes.
+    pub(super) async fn next(&mut self) -> Result<Vec<Reading>, ResponsePrimitive> {
+        let page = match self.first_page.take() {
+            Some(page) => page,
+            None => self.source.next_page().await.map_err(|response| {
+                let info =
+                    format!("cannot read the rest of {}: {}", self.source.request.target, response.info);
+                ResponsePrimitive { info, ..response }
+            })?,
+        };
+        Ok(match self.source.selected.add(page) {
+            Lines::Readings(readings) => readings,
+            Lines::Summaries(_) => unreachable!("the selection has no interval"),
+        })
+    }
+}
+
+impl Bases {
+    pub(super) fn new(preceding: Series) -> Bases {
+        Bases { preceding, examined: 0, found: HashMap::new() }
+    }
+
+    /// Returns the preceding readings of the quantities that occur for the first time.
+    pub(super) async fn of(&mut self, readings: &[Reading]) -> Result<Vec<Reading>, ResponsePrimitive> {
+        let is_number = |reading: &Reading| matches!(reading.value, Value::Number(_));
+        let mut bases = Vec::new();
+        for run in readings.chunk_by(|one, other| (&one.name, &one.unit) == (&other.name, &other.unit)) {
+            let Some(reading) = run.iter().find(|reading| is_number(reading)) else { continue };
+            let quantity = (reading.name.clone(), reading.unit.clone());
+            while !self.found.contains_key(&quantity)
+                && self.examined < PRECEDING_MAX
+                && !self.preceding.is_complete()
+            {
+                let older = self.preceding.next().await?;
+                let allowed = PRECEDING_MAX - self.examined;
+                self.examined += older.len();
+                for reading in older.into_iter().take(allowed).filter(is_number) {
+                    self.found.entry((reading.name.clone(), reading.unit.clone())).or_insert(Some(reading));
+                }
+            }
+            bases.extend(self.found.insert(quantity, None).flatten());
+        }
+        Ok(bases)
+    }
+}

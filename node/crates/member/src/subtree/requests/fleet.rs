@@ -1,0 +1,172 @@
+//! One shard's part of a query for the readings of many containers (docs/decisions/0092).
+
+use crate::subtree::{
+    ShardError, ShardHandle,
+    state::view::{View, ViewError},
+};
+use banyan_model::{
+    Entity, Path, Timestamp,
+    path::Slot,
+    query::{
+        self,
+        fleet::{Place, Scope},
+    },
+    readings::{ReadingsPage, ReadingsQuery},
+    tree::Tree,
+};
+use banyan_proto::{release::LaterFeature, v1};
+use prost::Message;
+use std::time::{Duration, Instant};
+
+/// Size in bytes at which a page is full.
+const PAGE_BYTES: usize = 512 << 10;
+/// Time after which a page is sent although it is not full, so that the node does not count as unresponsive.
+const PAGE_TIME: Duration = Duration::from_millis(200);
+
+/// A page that is being filled.
+struct PageReader<'a> {
+    shard: &'a ShardHandle,
+    query: v1::FleetQuery,
+    entity: Entity,
+    first: Slot,
+    last: Slot,
+    deadline: Instant,
+    containers: Vec<v1::FleetContainer>,
+    bytes: usize,
+}
+
+impl ShardHandle {
+    /// Returns the next page of a query. The caller has confirmed that this replica leads the shard.
+    pub(crate) async fn fleet_page(
+        &self,
+        mut query: v1::FleetQuery,
+        deadline: Instant,
+    ) -> Result<v1::FleetPage, ShardError> {
+        let v1::FleetPlace { slot, container, sequence } = query.from.take().unwrap_or_default();
+        let roots = query.roots.drain(..).map(Path::from).collect();
+        let scope = Scope::new(roots, query.pattern.take(), std::mem::take(&mut query.search_strings));
+        let mut reader = PageReader {
+            shard: self,
+            entity: Entity(std::mem::take(&mut query.entity)),
+            first: Slot(slot),
+            last: self.slots().last.min(Slot(query.last_slot)),
+            query,
+            deadline,
+            containers: Vec::new(),
+            bytes: 0,
+        };
+        reader.close_window().await?;
+        let next = reader.fill(&scope, container.map(Path::from), sequence).await?;
+        Ok(v1::FleetPage { containers: reader.containers, next })
+    }
+}
+
+impl PageReader<'_> {
+    /// Ensures that no further instance can arrive within the query's window, under this leader or any later one.
+    async fn close_window(&self) -> Result<(), ShardError> {
+        let Some(until) = self.query.arrived.map(|window| Timestamp(window.until_ms)) else { return Ok(()) };
+        let is_closed = || self.read(|view| Ok(view.clock()?.newest >= until));
+        if is_closed()? {
+            return Ok(());
+        }
+        if !self.shard.group().uses_later(LaterFeature::MqttBroker) {
+            return Err(ShardError::busy("the upgrade of the cluster is not finished"));
+        }
+        if self.shard.now() >= until {
+            self.shard.propose_empty_batch().await?;
+        }
+        if is_closed()? { Ok(()) } else { Err(ShardError::busy("the window ends in the future")) }
+    }
+
+    /// Reads containers until the page is full, and returns the position of the next page.
+    async fn fill(
+        &mut self,
+        scope: &Scope,
+        container: Option<Path>,
+        sequence: u64,
+    ) -> Result<Option<v1::FleetPlace>, ShardError> {
+        let started = Instant::now();
+        let place = |Place { slot, after, .. }: &Place, sequence| v1::FleetPlace {
+            slot: slot.0,
+            container: after.as_ref().map(Into::into),
+            sequence,
+        };
+        let mut from = container.map_or(Place::start(self.first), Place::after);
+        if let Some(container) = from.after.as_ref().filter(|_| sequence > 0)
+            && let Some(sequence) = self.add(container, sequence).await?
+        {
+            return Ok(Some(place(&from, sequence)));
+        }
+        loop {
+            let (containers, next) =
+                self.read(|view| scope.step(&Tree::new(view, self.shard.scl()), &from, self.last))?;
+            for container in containers {
+                let sequence = self.add(&container, 0).await?;
+                if sequence.is_some() || self.bytes >= PAGE_BYTES || started.elapsed() > PAGE_TIME {
+                    return Ok(Some(place(&Place::after(container), sequence.unwrap_or(0))));
+                }
+                tokio::task::consume_budget().await;
+            }
+            match next {
+                None => {
+                    return Ok(self.last.0.checked_add(1).map(|slot| place(&Place::start(Slot(slot)), 0)));
+                }
+                Some(next) if started.elapsed() > PAGE_TIME => return Ok(Some(place(&next, 0))),
+                Some(next) => from = next,
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Adds a container if the entity may read it. Returns the sequence number at which an arrival window continues.
+    async fn add(&mut self, container: &Path, sequence: u64) -> Result<Option<u64>, ShardError> {
+        if !self.shard.may_receive(&self.entity, container, self.deadline).await? {
+            return Ok(None);
+        }
+        let (mut found, next) = self.read(|view| {
+            let tree = Tree::new(view, self.shard.scl());
+            let Some(window) = self.query.arrived else {
+                return Ok((self.measured(&tree, container)?, None));
+            };
+            let period = Timestamp(window.since_ms)..Timestamp(window.until_ms);
+            let arrived = query::window(&tree, container, &period, sequence, self.shard.now())?;
+            let page = Some(ReadingsPage { instances: arrived.instances, next: None }.into());
+            Ok((v1::FleetContainer { page, has_gap: arrived.has_gap, ..Default::default() }, arrived.next))
+        })?;
+        if found.has_gap || found.page.as_ref().is_some_and(|page| !page.instances.is_empty()) {
+            found.path = Some(container.into());
+            self.bytes += found.encoded_len();
+            self.containers.push(found);
+        }
+        Ok(next)
+    }
+
+    fn measured(&self, tree: &Tree<'_, View<'_>>, container: &Path) -> Result<v1::FleetContainer, ViewError> {
+        let read = |query: &ReadingsQuery| query::readings_page(tree, container, query);
+        let mut selection = ReadingsQuery::from(self.query.measured.unwrap_or_default());
+        if let Some(within) = self.query.within_ms
+            && let Some(newest) =
+                read(&ReadingsQuery { instances_max: 1, ..selection.clone() })?.instances.first()
+        {
+            let newest = selection.until.map_or(newest.last(), |until| until.min(newest.last()));
+            selection.since = selection.since.max(Some(Timestamp(newest.0.saturating_sub_unsigned(within))));
+        }
+        let page = read(&selection)?;
+        let preceding = self.query.preceding.filter(|_| !page.instances.is_empty());
+        Ok(v1::FleetContainer {
+            preceding: preceding.map(|query| read(&query.into())).transpose()?.map(Into::into),
+            page: Some(page.into()),
+            since_ms: selection.since.map(|since| since.0),
+            ..Default::default()
+        })
+    }
+
+    /// Reads the state, unless a split or merge has taken some of the page's slots.
+    fn read<T>(&self, work: impl FnOnce(&View<'_>) -> Result<T, ViewError>) -> Result<T, ShardError> {
+        let result = self.shard.read(|view| {
+            let is_owner = view.answers_for(self.first) && view.answers_for(self.last);
+            is_owner.then(|| work(view)).transpose()
+        })?;
+        result.filter(|_| self.shard.reaches(self.last)).ok_or(ShardError::NotLeader { leader: None })
+    }
+}

@@ -1,0 +1,246 @@
+//! Finds the containers of a query that covers many of them (docs/decisions/0092).
+//!
+//! Containers are visited in the order of their slots and paths. A [`Place`] in that order stays valid when shards are
+//! split or merged, so no container is visited twice or skipped.
+
+use crate::{
+    Path, ResourceType, Scl, TreeView, Value,
+    index::Term,
+    key::{Key, Range},
+    path::Slot,
+    tree::Tree,
+};
+use std::{collections::HashSet, ops::ControlFlow};
+
+/// Maximum number of containers that one step examines.
+const STEP_CONTAINERS: usize = 128;
+
+/// Selects containers.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    roots: HashSet<Vec<String>>,
+    /// For each slot with a root, in ascending order, the deepest path above all of its roots. Empty for the whole tree.
+    prefixes: Vec<(Slot, Path)>,
+    pattern: Option<String>,
+    search_strings: Vec<String>,
+}
+
+/// A position in the order of containers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Place {
+    /// All lower slots are done.
+    pub slot: Slot,
+    /// The last container of this slot that is done.
+    pub after: Option<Path>,
+}
+
+impl Place {
+    /// Returns the position before the first container of a slot.
+    pub fn start(slot: Slot) -> Place {
+        Place { slot, after: None }
+    }
+
+    /// Returns the position after a container.
+    pub fn after(container: Path) -> Place {
+        Place { slot: container.slot(), after: Some(container) }
+    }
+}
+
+impl Scope {
+    /// Selects the containers at or below the roots whose [`label`] matches the pattern. Each searchString must be on
+    /// the container or on a resource above it.
+    pub fn new(mut roots: Vec<Path>, pattern: Option<String>, search_strings: Vec<String>) -> Scope {
+        roots.sort_by_cached_key(Path::slot);
+        let common = |group: &[Path]| {
+            let first = group[0].segments();
+            let shared = |root: &Path| first.iter().zip(root.segments()).take_while(|(a, b)| a == b).count();
+            let length = group.iter().map(shared).min().unwrap_or_default();
+            (group[0].slot(), Path::from_segments(first[..length].to_vec()))
+        };
+        let prefixes = if roots.iter().any(Path::holds_subtrees) {
+            Vec::new()
+        } else {
+            roots.chunk_by(|one, other| one.slot() == other.slot()).map(common).collect()
+        };
+        Scope {
+            roots: roots.into_iter().map(Path::into_segments).collect(),
+            prefixes,
+            pattern,
+            search_strings,
+        }
+    }
+
+    /// Returns some of the selected containers after `from` and up to the slot `last`. Also returns the position of the
+    /// next step, unless these are the last ones.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn step<V: TreeView>(
+        &self,
+        tree: &Tree<'_, V>,
+        from: &Place,
+        last: Slot,
+    ) -> Result<(Vec<Path>, Option<Place>), V::Error> {
+        let Some((slot, prefix)) = self.next_slot(tree.view, from.slot)?.filter(|(slot, _)| *slot <= last)
+        else {
+            return Ok((Vec::new(), None));
+        };
+        let end = if self.prefixes.is_empty() && self.search_strings.is_empty() { last } else { slot };
+        let after = from.after.as_ref().filter(|_| slot == from.slot);
+        let mut found = Vec::new();
+        for resource_type in [ResourceType::Container, ResourceType::LocationContainer] {
+            let term = Term::Type(resource_type);
+            let after = after.map(|after| Key::index(term, after).bytes);
+            let range = Range::index(term, &prefix, after.as_deref()).within_slots(term, slot, end);
+            found.extend(indexed(tree.view, &range, STEP_CONTAINERS)?);
+        }
+        found.sort_by(|one, other| (one.slot(), one.segments()).cmp(&(other.slot(), other.segments())));
+        found.truncate(STEP_CONTAINERS);
+        let next = match found.get(STEP_CONTAINERS - 1) {
+            Some(container) => Some(Place::after(container.clone())),
+            None => (end < last).then(|| Place::start(Slot(end.0 + 1))),
+        };
+        let mut selected = Vec::new();
+        for container in found {
+            if self.covers(tree.scl, &container) && self.has_search_strings(tree, &container)? {
+                selected.push(container);
+            }
+        }
+        Ok((selected, next))
+    }
+
+    /// Returns the first slot from `from` on that may have a selected container, with a path above all of them.
+    fn next_slot<V: TreeView>(&self, view: &V, from: Slot) -> Result<Option<(Slot, Path)>, V::Error> {
+        if !self.prefixes.is_empty() {
+            return Ok(self.prefixes.get(self.prefixes.partition_point(|(slot, _)| *slot < from)).cloned());
+        }
+        let Some(text) = self.search_strings.first() else { return Ok(Some((from, Path::scl_base()))) };
+        let term = Term::SearchString(text);
+        let range = Range::index(term, &Path::scl_base(), None).within_slots(term, from, Slot(u64::MAX));
+        Ok(indexed(view, &range, 1)?.first().map(|path| (path.slot(), Path::scl_base())))
+    }
+
+    fn covers(&self, scl: &Scl, container: &Path) -> bool {
+        let segments = container.segments();
+        // The sessions of MQTT clients are below a top-level container whose name starts with `$`.
+        let top = if segments.first().is_some_and(|first| first == "containers") { 2 } else { 4 };
+        let is_reserved = segments.get(top - 1).is_some_and(|name| name.starts_with('$'));
+        (if is_reserved { top } else { 0 }..=segments.len())
+            .any(|length| self.roots.contains(&segments[..length]))
+            && self.pattern.as_ref().is_none_or(|pattern| matches(pattern, &label(scl, container)))
+    }
+
+    fn has_search_strings<V: TreeView>(
+        &self,
+        tree: &Tree<'_, V>,
+        container: &Path,
+    ) -> Result<bool, V::Error> {
+        let mut missing: Vec<&String> = self.search_strings.iter().collect();
+        let mut next = Some(container.clone());
+        while !missing.is_empty()
+            && let Some(path) = next.filter(|path| !path.holds_subtrees())
+        {
+            tree.inspect(&path, |resource| {
+                if let Some(Value::List(own)) = resource.representation.get("searchStrings") {
+                    missing.retain(|text| !own.contains(text));
+                }
+            })?;
+            // Every second segment is a collection.
+            next = path.parent().and_then(|collection| collection.parent());
+        }
+        Ok(missing.is_empty())
+    }
+}
+
+/// Returns the paths of the first `count` entries in a range of the index.
+fn indexed<V: TreeView>(view: &V, range: &Range, count: usize) -> Result<Vec<Path>, V::Error> {
+    let mut paths = Vec::new();
+    let mut corrupt = None;
+    if range.from < range.to {
+        view.scan(range, false, &mut |key, _| {
+            match Key::indexed_path(key) {
+                Some(path) => paths.push(path),
+                None => corrupt = Some(view.corrupt(key)),
+            }
+            if corrupt.is_none() && paths.len() < count {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+    }
+    corrupt.map_or(Ok(paths), Err)
+}
+
+/// Returns the name of a container in a response: `meter/power` if it belongs to an application, and otherwise its address,
+/// such as `/m2m/containers/power`.
+pub fn label(scl: &Scl, container: &Path) -> String {
+    let (pairs, _) = container.segments().as_chunks::<2>();
+    let is_plain = |([collection, name], expected): (&[String; 2], &str)| {
+        collection == expected && !name.contains(['/', '+', '#'])
+    };
+    if pairs.iter().zip(collections()).all(is_plain) {
+        pairs.iter().map(|[_, name]| name.as_str()).collect::<Vec<_>>().join("/")
+    } else {
+        scl.address(container)
+    }
+}
+
+/// Returns the deepest resource above all containers that a pattern can match.
+pub fn root_of(pattern: &str) -> Path {
+    let names = pattern.split('/').take_while(|name| !matches!(*name, "" | "+" | "#"));
+    let segments = collections().zip(names).flat_map(|(collection, name)| [collection, name]);
+    Path::from_segments(segments.map(str::to_owned).collect())
+}
+
+/// Returns true if the wildcards of a pattern are whole levels, and `#` is the last one.
+pub fn is_pattern(pattern: &str) -> bool {
+    let levels = pattern.strip_suffix("/#").unwrap_or(pattern).split('/');
+    pattern == "#"
+        || !pattern.is_empty() && levels.into_iter().all(|level| level == "+" || !level.contains(['+', '#']))
+}
+
+/// Returns the collections on the way to an application's nested containers.
+fn collections<'a>() -> impl Iterator<Item = &'a str> {
+    ["applications", "containers"].into_iter().chain(std::iter::repeat("subcontainers"))
+}
+
+/// Matches a label as MQTT matches a topic.
+fn matches(pattern: &str, label: &str) -> bool {
+    let mut names = label.split('/');
+    for level in pattern.split('/') {
+        if level == "#" {
+            return true;
+        }
+        if names.next().is_none_or(|name| level != "+" && level != name) {
+            return false;
+        }
+    }
+    names.next().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_like_topic_filters() {
+        for (pattern, label, expected) in [
+            ("+/energy", "meter/energy", true),
+            ("+/energy", "meter/energy/l1", false),
+            ("+/energy", "/m2m/containers/energy", false),
+            ("meter/energy/#", "meter/energy", true),
+            ("/m2m/containers/+", "/m2m/containers/energy", true),
+            ("#", "/m2m/containers/energy", true),
+        ] {
+            assert!(is_pattern(pattern));
+            assert_eq!(matches(pattern, label), expected, "{pattern} {label}");
+        }
+        for pattern in ["", "meter+/energy", "#/energy", "meter/#/#", "meter#"] {
+            assert!(!is_pattern(pattern), "{pattern}");
+        }
+        assert_eq!(root_of("m/tele/+/x").to_string(), "/applications/m/containers/tele");
+        assert_eq!([root_of("+/energy"), root_of("/m2m/containers/#")], [Path::scl_base(), Path::scl_base()]);
+    }
+}

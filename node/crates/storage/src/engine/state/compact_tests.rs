@@ -1,0 +1,152 @@
+//! Compression and blocks are invisible: the engine behaves like a map.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+
+use super::*;
+
+type Model = BTreeMap<Vec<u8>, Bytes>;
+
+fn key(container: u8, sequence: u64) -> Vec<u8> {
+    [&[1, 0, 0, 1, 0, 0, 0, 0, 7, b'i', b'a' + container, 0, 1][..], &sequence.to_be_bytes()].concat()
+}
+
+fn value(sequence: u64, lines: usize) -> Bytes {
+    (0..lines as u64)
+        .map(|line| format!("2026-01-05T10:00:00Z,{}\n", (sequence + line).pow(3) % 9_973))
+        .collect::<String>()
+        .into()
+}
+
+fn open(dir: &Path) -> SledState {
+    SledState::open(dir, &crate::Config::default()).expect("the state opens")
+}
+
+fn write(state: &SledState, changes: &BTreeMap<Vec<u8>, Option<Bytes>>) {
+    let mut changes = changes.iter().map(|(key, value)| Change { key, value: value.as_ref(), new: false });
+    state.write(&mut changes).expect("the write succeeds");
+}
+
+fn append(state: &SledState, sequences: std::ops::Range<u64>, lines: usize) {
+    write(state, &sequences.map(|sequence| (key(0, sequence), Some(value(sequence, lines)))).collect());
+}
+
+fn tags(state: &SledState) -> Vec<u8> {
+    state.db.range([HEAD]..[HEAD + 1]).map(|row| row.expect("a row").1[0]).collect()
+}
+
+fn scan(
+    state: &SledState,
+    from: &[u8],
+    to: &[u8],
+    reverse: bool,
+    mut on_row: impl FnMut(usize),
+) -> Vec<(Vec<u8>, Bytes)> {
+    let mut rows = Vec::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        rows.push((key.to_vec(), Bytes::copy_from_slice(value)));
+        on_row(rows.len());
+        ControlFlow::Continue(())
+    };
+    state.scan(from, to, reverse, &mut visit).expect("the scan succeeds");
+    if reverse {
+        rows.reverse();
+    }
+    rows
+}
+
+#[test]
+fn random_appends_evictions_and_updates_read_back_like_a_map() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut random = StdRng::seed_from_u64(54);
+    let (mut model, mut next) = (Model::new(), [1_u64; 3]);
+    let mut seen = HashSet::new();
+    for is_compact in [false, true, true, false, true] {
+        let state = open(dir.path());
+        if is_compact {
+            state.enable_compression();
+        }
+        for _ in 0..25 {
+            let mut changes = BTreeMap::new();
+            for _ in 0..3 {
+                let container = random.random_range(0..3_u8);
+                let next = &mut next[usize::from(container)];
+                let (start, count) = (random.random_range(0..*next), random.random_range(1..100));
+                match random.random_range(0..8) {
+                    0 => changes
+                        .extend((start..start + count).map(|sequence| (key(container, sequence), None))),
+                    1 => changes.extend([(
+                        key(container, start),
+                        Some(value(count, [1, 40, 4_000][count as usize % 3])),
+                    )]),
+                    _ => {
+                        changes.extend(
+                            (*next..*next + count)
+                                .map(|sequence| (key(container, sequence), Some(value(sequence, 2)))),
+                        );
+                        *next += count;
+                    }
+                }
+            }
+            write(&state, &changes);
+            for (key, value) in changes {
+                match value {
+                    Some(value) => model.insert(key, value),
+                    None => model.remove(&key),
+                };
+            }
+            seen.extend(tags(&state));
+            for _ in 0..4 {
+                let container = random.random_range(0..3_u8);
+                let start = random.random_range(0..next[usize::from(container)]);
+                let mut from = key(container, start);
+                assert_eq!(state.get(&from).unwrap().as_ref(), model.get(&from));
+                // A snapshot continues after a key by appending a zero byte.
+                from.extend(random.random_bool(0.3).then_some(0));
+                let to = key(container, start + random.random_range(1..200));
+                let expected: Vec<_> = model
+                    .range(from.clone()..to.clone())
+                    .map(|(key, value)| (key.clone(), value.clone()))
+                    .collect();
+                assert_eq!(scan(&state, &from, &to, random.random(), drop), expected);
+            }
+        }
+        assert!(scan(&state, &[], &[255], false, drop) == model.clone().into_iter().collect::<Vec<_>>());
+        state.sync().unwrap();
+    }
+    assert_eq!(seen, HashSet::from([WHOLE, CHUNKED, DEFLATED, CHUNKED_DEFLATED, PACKED]));
+    let state = open(dir.path());
+    write(&state, &model.into_keys().map(|key| (key, None)).collect());
+    assert_eq!(state.db.iter().count(), 0);
+}
+
+#[test]
+fn nothing_is_compressed_until_that_is_enabled() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open(dir.path());
+    append(&state, 1..200, 1);
+    append(&state, 200..201, 40);
+    assert_eq!(tags(&state), [WHOLE; 200]);
+}
+
+#[test]
+fn a_scan_returns_each_row_once_although_its_block_is_packed_or_unpacked_meanwhile() {
+    for (reverse, at_row) in [(false, 1), (false, 70), (true, 1), (true, 70)] {
+        let dir = tempfile::tempdir().unwrap();
+        let state = open(dir.path());
+        state.enable_compression();
+        append(&state, 0..128, 1);
+        let expected = scan(&state, &key(0, 0), &key(0, 128), false, drop);
+        assert_eq!((expected.len(), tags(&state).len()), (128, 65));
+        let rows = scan(&state, &key(0, 0), &key(0, 128), reverse, |row| {
+            if row == at_row {
+                // Packs the second block and unpacks the first.
+                write(&state, &[5, 128].map(|sequence| (key(0, sequence), Some(value(sequence, 1)))).into());
+            }
+        });
+        assert_eq!(rows, expected);
+        assert_eq!(tags(&state)[63..], [WHOLE, PACKED, WHOLE]);
+    }
+}

@@ -1,0 +1,46 @@
+//! Compresses stored values. The compressed form is the original length (u32, big-endian) and a raw deflate stream.
+
+use std::cell::RefCell;
+
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+
+use super::EngineError;
+
+/// Size of the sample that shows whether a large value is worth compressing.
+const SAMPLE_BYTES: usize = 4 << 10;
+
+thread_local! {
+    // Creating these costs more than compressing a day of readings.
+    static COMPRESSOR: RefCell<Compress> = RefCell::new(Compress::new(Compression::new(3), false));
+    static DECOMPRESSOR: RefCell<Decompress> = RefCell::new(Decompress::new(false));
+}
+
+/// Returns the compressed form, unless it would save less than a quarter.
+pub(super) fn compress(value: &[u8]) -> Option<Vec<u8>> {
+    if value.len() > 4 * SAMPLE_BYTES {
+        compress(&value[value.len() / 2..][..SAMPLE_BYTES])?;
+    }
+    let mut compressed = Vec::with_capacity(value.len() / 4 * 3);
+    compressed.extend_from_slice(&u32::try_from(value.len()).ok()?.to_be_bytes());
+    let status = COMPRESSOR.with_borrow_mut(|compressor| {
+        compressor.reset();
+        compressor.compress_vec(value, &mut compressed, FlushCompress::Finish)
+    });
+    // Any other status means that the result does not fit, so the value is stored as it is.
+    matches!(status, Ok(Status::StreamEnd)).then_some(compressed)
+}
+
+pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, EngineError> {
+    let (length, stream) = compressed.split_first_chunk().ok_or("a compressed value has no length")?;
+    let length = usize::try_from(u32::from_be_bytes(*length))?;
+    let mut value = Vec::with_capacity(length);
+    let status = DECOMPRESSOR.with_borrow_mut(|decompressor| {
+        decompressor.reset(false);
+        decompressor.decompress_vec(stream, &mut value, FlushDecompress::Finish)
+    })?;
+    if status == Status::StreamEnd && value.len() == length {
+        Ok(value)
+    } else {
+        Err("a compressed value has the wrong length".into())
+    }
+}
