@@ -101,6 +101,7 @@ services:
     configs:
       - {source: prometheus, target: /etc/prometheus/prometheus.yml}
       - {source: alerts, target: /etc/prometheus/alerts.yaml}
+      - {source: reading-alerts, target: /etc/prometheus/reading-alerts.yaml}
     volumes: ["prometheus:/prometheus"]
     ports: ["127.0.0.1:9090:9090"]
     healthcheck: {test: [CMD, promtool, check, ready], interval: 5s, start_period: 60s}
@@ -115,6 +116,7 @@ services:
     configs:
       - {source: datasource, target: /etc/grafana/provisioning/datasources/banyan.yaml}
       - {source: dashboards, target: /etc/grafana/provisioning/dashboards/banyan.yaml}
+      - {source: readings, target: /etc/grafana/readings/readings.json}
     volumes: ["grafana:/var/lib/grafana", "../helm/banyan/files/dashboards:/etc/grafana/dashboards:ro"]
     ports: ["127.0.0.1:3000:3000"]
     healthcheck: {test: [CMD, wget, -q, --spider, "http://127.0.0.1:3000/api/health"], interval: 5s, start_period: 60s}
@@ -133,5 +135,7 @@ configs:
   sealed: {file: compose/gateway.sealed}
   prometheus: {file: compose/prometheus.yaml}
   alerts: {file: ../helm/banyan/files/alerts.yaml}
+  reading-alerts: {file: compose/reading-alerts.yaml}
+  readings: {file: compose/readings.json}
   datasource: {file: compose/datasource.yaml}
   dashboards: {file: compose/dashboards.yaml}

@@ -69,5 +69,5 @@ def test_prometheus_sees_everybody_and_knows_the_alerts(compose):
         if "unknown" not in health:
             break
         time.sleep(0.5)
-    assert len(targets) == 6 and health == {"up"}
+    assert len(targets) == 7 and health == {"up"}
     assert "BanyanNoLeader" in ask("http://127.0.0.1:9090/api/v1/rules")

@@ -569,6 +569,25 @@ restore:
   # -- Backup from which to initialize a new cluster, `s3://bucket/prefix/name`. Remove this value once all nodes are ready.
   place: ""
 
+# == Export
+
+export:
+  # -- Runs [`banyan export`](../../docs/export.md) as a Deployment, with the `objectStore` settings and the pod settings of `jobs`.
+  enabled: false
+  # @schema {pattern: "^(s3://[^/]+(/.*)?)?$"}
+  # -- Location of the Parquet files, `s3://bucket/prefix`.
+  place: ""
+  # -- The containers to export.
+  containers: "#"
+  # -- Length of a window.
+  every: 1h
+  # -- URL of the edges, with a host name that their certificate has.
+  edge: ""
+  # -- Secret whose key `token` is a bearer token that may read the containers; empty for an edge in open mode.
+  tokenSecret: ""
+  # -- Secret whose key `ca.crt` has the CA of the edges; empty: the system's trusted certificates.
+  caSecret: ""
+
 # == Metrics
 
 metrics:

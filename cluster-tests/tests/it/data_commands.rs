@@ -80,6 +80,27 @@ const DAY: &str =
     "time;temperature\n2026-01-05 11:00Z;21,7\n2026-01-05 11:15Z;21,9\n2026-01-05 12:00Z;22,1\n";
 
 #[test]
+fn many_containers_are_read_with_a_pattern_and_keep_their_readings_as_long_as_specified() {
+    beside(LIMIT, || async {
+        let trial = Trial::start().await;
+        trial.prints("put a/energy 1.5 --time 2026-01-05T10:00:00Z --keep 90d", "");
+        trial.prints("put b/energy 2 --time 2026-01-05T11:00:00Z", "");
+        let retention = trial.prints("get /m2m/applications/a/containers/energy/maxInstanceAge", "");
+        assert!(retention.contains("P90D") || retention.contains("7776000"), "{retention}");
+        assert_eq!(
+            trial.prints("get a/+", ""),
+            "CONTAINER  TIME                  VALUE\na/energy   2026-01-05T10:00:00Z  1.5\n"
+        );
+        assert_eq!(trial.prints("get b --newest 1 -o raw", ""), "2\n");
+        assert_eq!(
+            trial.prints("get +/energy --every 1d --combine sum -o csv", ""),
+            "time,name,unit,min,max,mean,last,count,containers\n2026-01-05T00:00:00Z,,,3.5,3.5,3.5,3.5,2,2\n"
+        );
+        trial.fails("get #/energy", 2, "whole levels");
+    });
+}
+
+#[test]
 fn data_is_stored_listed_read_and_deleted() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;

@@ -19,6 +19,8 @@ mod check;
 mod conformance;
 mod cut_link;
 mod data_commands;
+mod export;
+mod fleet;
 mod flow;
 mod gateway;
 mod group_of_thousand;

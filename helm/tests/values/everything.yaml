@@ -85,6 +85,7 @@ edge:
 credentials: {secret: devices}
 objectStore: {secret: bucket, region: eu-central-1, endpoint: "https://store.example.net"}
 backup: {enabled: true, place: "s3://backups/scl/"}
+export: {enabled: true, place: "s3://lake/readings", edge: "https://nscl.example.com", tokenSecret: export-token, caSecret: edge-ca}
 metrics:
   monitor: ServiceMonitor
   labels: {release: prometheus}

@@ -15,6 +15,7 @@
 //! - `readings`: the cost of a value that is sent over MQTT, batched, resent or watched, and of reading the newest
 //!   values (`readings`);
 //! - `mqtt`: CPU time and memory under MQTT loads, compared with Mosquitto and NATS (`mqtt`);
+//! - `time-series`: the CPU time and disk space for storing and summarizing readings, compared with InfluxDB (`time_series`);
 //! - `idle`: the cost of many idle shards (`idle`);
 //! - `overload`: ten times the load that the cluster can handle (`overload`);
 //! - `attack`: legitimate clients before and during attacks on the edge (`attack`);
@@ -32,6 +33,7 @@ mod flat;
 mod mqtt;
 mod readings;
 mod slow_subscriber;
+mod time_series;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -73,6 +75,8 @@ pub(crate) enum Table {
     Readings,
     /// CPU time and memory under MQTT loads, compared with Mosquitto and NATS; opt-in.
     Mqtt,
+    /// CPU time and disk space for storing and summarizing readings, compared with InfluxDB 1; opt-in.
+    TimeSeries,
     /// Legitimate clients while an edge is under attack; opt-in.
     Attack,
     /// The cost of `--shards` idle shards; opt-in.
@@ -123,6 +127,9 @@ pub(crate) struct Options {
     /// Resource counts for `discovery`, measured in turn. The matching resources are created in the first step.
     #[arg(long, value_delimiter = ',', default_value = "20000,200000")]
     resources: Vec<u64>,
+    /// Number of meters for `time-series`. Its sensor has 500 values for each meter.
+    #[arg(long, default_value_t = 2_000)]
+    meters: u32,
     /// Number of nodes for `nodes`.
     #[arg(long, default_value_t = 24)]
     nodes: usize,
@@ -239,6 +246,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Applications) {
         discovery::applications::run(&dir, &options.applications, options.copied, options.shards).await?;
+    }
+    if options.wants(Table::TimeSeries) {
+        time_series::run(&dir, options.meters, options.shards).await?;
     }
     if options.wants(Table::Mqtt) {
         mqtt::run(&options, &dir).await?;

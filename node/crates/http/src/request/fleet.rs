@@ -83,8 +83,11 @@ pub(crate) fn is_requested(target: &Path, query: &str) -> bool {
             _ if container_of(target).is_some() => pairs(query).flatten().any(is_own),
             [] => true,
             [collection, _] => matches!(collection.as_str(), "applications" | "scls" | "groups"),
-            [root, _, collection, _] => {
-                matches!(root.as_str(), "applications" | "scls") && collection == "groups"
+            [root, _, collection, _] if root == "applications" => collection == "groups",
+            [root, .., collection, _] => {
+                root == "scls"
+                    && above.len().is_multiple_of(2)
+                    && matches!(collection.as_str(), "applications" | "groups")
             }
             _ => false,
         }

@@ -105,6 +105,15 @@ fn extra_paths(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)
         });
         found.push(("readings", Json::Object(operations.into_iter().collect())));
     }
+    if [ResourceType::SclBase, ResourceType::Application, ResourceType::Scl, ResourceType::Group]
+        .iter()
+        .any(|of| types.contains(of))
+    {
+        let mut operation = readings::fleet_operation();
+        let success = operation.as_object_mut().expect("an operation").remove("success");
+        operation["responses"] = with_error_responses("200", success.expect("one"));
+        found.push(("readings", json!({"get": operation})));
+    }
     if types.contains(&ResourceType::MembersContent) {
         let mut post =
             get("CREATE a contentInstance in each member", "The response from each member.", said());

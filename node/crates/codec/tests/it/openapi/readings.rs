@@ -47,9 +47,48 @@ const DELETE_PARAMETERS: [(&str, &str, &str); 4] = [
     ("zone", "string", "Time zone for since and until."),
 ];
 
+/// The parameters that select among many containers. A container accepts them too.
+const FLEET_PARAMETERS: [(&str, &str, &str); 6] = [
+    ("container", "string", "Selects containers with a pattern such as +/energy."),
+    (
+        "searchString",
+        "string",
+        "Selects containers that have this searchString, or are below a resource that has it.",
+    ),
+    ("combine", "string", "Combines the aggregates of all containers: sum, mean, min or max."),
+    (
+        "within",
+        "string",
+        "With newest, the time before a container's newest reading in which its names are searched. The default is 1w.",
+    ),
+    ("arrivedSince", "string", "Returns readings that arrived at or after this time."),
+    (
+        "arrivedUntil",
+        "string",
+        "Returns readings that arrived before this time, which must not be in the future.",
+    ),
+];
+
+fn parameter((name, of, meaning): (&str, &str, &str)) -> Json {
+    json!({"name": name, "in": "query", "description": meaning, "schema": {"type": of}})
+}
+
+/// Returns the GET operation of a resource above containers, without its error responses.
+pub(super) fn fleet_operation() -> Json {
+    let format = ("format", "string", "Output format: json, csv, jsonl, excel or prometheus.");
+    let shared = PARAMETERS.into_iter().filter(|(name, ..)| !matches!(*name, "limit" | "format"));
+    json!({
+        "summary": "RETRIEVE the readings of many containers",
+        "parameters": shared.chain([format]).chain(FLEET_PARAMETERS).map(parameter).collect::<Vec<_>>(),
+        "success": {"description": "The readings of the containers that the caller may read, grouped by container.", "content": {
+            "application/json": {"schema": {"type": "array", "items": {"type": "object"}}},
+            "text/csv": {"schema": {"type": "string"}},
+        }},
+    })
+}
+
 /// Returns the GET, POST and DELETE operations, without their error responses.
 pub(super) fn operations() -> [(&'static str, Json); 3] {
-    let parameter = |(name, of, meaning): (&str, &str, &str)| json!({"name": name, "in": "query", "description": meaning, "schema": {"type": of}});
     let list = json!({"type": "array", "items": reference("Reading")});
     let get = json!({
         "summary": "RETRIEVE readings, ordered by measurement time",

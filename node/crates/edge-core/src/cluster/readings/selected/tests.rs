@@ -188,7 +188,7 @@ fn a_few_readings_need_a_short_page() {
         size(Selection { newest: Some(900), limit: Some(100), ..Selection::default() }),
         (102, 10_000)
     );
-    assert_eq!(size(Selection { newest: Some(u64::MAX), ..Selection::default() }), (1_000, 256 << 10));
+    assert_eq!(size(Selection { newest: Some(u64::MAX), ..Selection::default() }), (1_000, 512 << 10));
     assert_eq!(
         size(Selection { newest: Some(1), names: vec!["a".to_owned()], ..Selection::default() }),
         (1_000, 256 << 10)

@@ -1,0 +1,226 @@
+//! Starts Banyan and InfluxDB, and sends each the same writes and queries in its own syntax.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, io};
+
+use banyan_model::Timestamp;
+use banyan_net::percent;
+use cluster_tests::binaries;
+use cluster_tests::cluster::{Cluster, Config, free_ports};
+use cluster_tests::device::Device;
+use cluster_tests::process::{Process, cpu_time};
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::{START_MS, text};
+
+const CONNECTIONS: usize = 16;
+const TIMEOUT: Duration = Duration::from_secs(300);
+const START_ATTEMPTS: usize = 100;
+
+/// The values of one request, with their times in milliseconds.
+pub(super) struct Batch {
+    pub(super) source: String,
+    pub(super) name: &'static str,
+    pub(super) values: Vec<(i64, f64)>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Question {
+    HourlyMeans,
+    Newest,
+    HourlySums,
+}
+
+pub(super) enum Server {
+    Banyan(Box<Cluster>),
+    InfluxDb { process: Process, address: String, data: PathBuf },
+}
+
+impl Server {
+    pub(super) async fn banyan(dir: &Path, shards: u64) -> Server {
+        let config =
+            Config { shards, folder: Some(dir.to_owned()), log: "warn".to_owned(), ..Config::single() };
+        Server::Banyan(Box::new(Cluster::start(binaries::build(), config).await))
+    }
+
+    pub(super) async fn influxdb(dir: &Path) -> Result<Server, String> {
+        let ports = free_ports(2);
+        // The cache is written to the compressed files after two idle seconds instead of ten minutes.
+        let settings = format!(
+            "reporting-enabled = false\nbind-address = '127.0.0.1:{}'\n[meta]\ndir = 'meta'\n[monitor]\nstore-enabled = false\n\
+             [data]\ndir = 'data'\nwal-dir = 'wal'\ncache-snapshot-write-cold-duration = '2s'\nquery-log-enabled = false\n\
+             [http]\nbind-address = '127.0.0.1:{}'\nlog-enabled = false\n",
+            ports[0], ports[1]
+        );
+        fs::create_dir_all(dir)
+            .and_then(|()| fs::write(dir.join("influxdb.conf"), settings))
+            .map_err(text)?;
+        let mut command = Command::new("influxd");
+        command.args(["-config", "influxdb.conf"]).current_dir(dir);
+        let process = Process::start("influxd", command, dir)
+            .map_err(|error| format!("influxd: {error}; apt-get install influxdb"))?;
+        let server =
+            Server::InfluxDb { process, address: format!("127.0.0.1:{}", ports[1]), data: dir.join("data") };
+        for _ in 0..START_ATTEMPTS {
+            if send(&mut server.client(), "POST", "/query?q=create+database+load", "").await.is_ok() {
+                return Ok(server);
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        Err("influxd did not start".to_owned())
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        if let Server::Banyan(_) = self { "Banyan" } else { "InfluxDB" }
+    }
+
+    pub(super) fn pids(&self) -> Vec<u32> {
+        match self {
+            Server::Banyan(cluster) => cluster.pids(),
+            Server::InfluxDb { process, .. } => vec![process.id()],
+        }
+    }
+
+    pub(super) fn cpu(&self) -> Result<Duration, String> {
+        self.pids().into_iter().map(cpu_time).sum::<io::Result<_>>().map_err(text)
+    }
+
+    /// Returns the size of the stored data, without the log that each server trims by itself.
+    pub(super) fn disk_bytes(&self) -> Result<u64, String> {
+        match self {
+            Server::Banyan(cluster) => allocated(&cluster.data(0).join("state")),
+            Server::InfluxDb { data, .. } => allocated(data),
+        }
+        .map_err(text)
+    }
+
+    /// Creates what the server needs before it accepts values from these sources.
+    pub(super) async fn prepare(&self, sources: &[String]) -> Result<(), String> {
+        let Server::Banyan(_) = self else { return Ok(()) };
+        let applications = sources.iter().map(|name| {
+            ("/m2m/applications".to_owned(), json!({"application": {"appId": name}}).to_string())
+        });
+        self.post_all(applications).await?;
+        let container = json!({"container": {"id": "values"}}).to_string();
+        self.post_all(
+            sources.iter().map(|name| (format!("/m2m/applications/{name}/containers"), container.clone())),
+        )
+        .await
+    }
+
+    pub(super) async fn write(&self, batches: impl Iterator<Item = Batch>) -> Result<(), String> {
+        let request = |Batch { source, name, values }: Batch| match self {
+            Server::Banyan(_) => {
+                let rows: Vec<String> =
+                    values.iter().map(|(time, value)| format!("{},{value}\n", Timestamp(*time))).collect();
+                (
+                    format!("/m2m/applications/{source}/containers/values/readings"),
+                    format!("time,{name}\n{}", rows.concat()),
+                )
+            }
+            Server::InfluxDb { .. } => {
+                let lines: Vec<String> = values
+                    .iter()
+                    .map(|(time, value)| format!("{name},source={source} value={value} {time}\n"))
+                    .collect();
+                ("/write?db=load&precision=ms".to_owned(), lines.concat())
+            }
+        };
+        self.post_all(batches.map(request)).await
+    }
+
+    /// Returns the value of each row, by its source or its time in milliseconds.
+    pub(super) async fn ask(&self, question: Question) -> Result<BTreeMap<String, f64>, String> {
+        let get = async |path: &str| {
+            serde_json::from_str::<Value>(&send(&mut self.client(), "GET", path, "").await?).map_err(text)
+        };
+        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        if let Server::Banyan(_) = self {
+            let (path, column) = match question {
+                Question::HourlyMeans => {
+                    ("/m2m/applications/sensor/containers/values/readings?every=1h", "mean")
+                }
+                Question::Newest => ("/m2m/readings?newest=1&name=energy&since=2026-01-01", "value"),
+                Question::HourlySums => {
+                    ("/m2m/readings?since=2026-01-01&every=1h&columns=sum&combine=sum", "sum")
+                }
+            };
+            let key = |row: &Value| match question {
+                Question::Newest => string(&row["container"]).replace("/values", ""),
+                _ => Timestamp::parse(&string(&row["time"])).unwrap_or_default().0.to_string(),
+            };
+            return Ok(list(&get(path).await?)
+                .iter()
+                .filter_map(|row| Some((key(row), row[column].as_f64()?)))
+                .collect());
+        }
+        let query = match question {
+            Question::HourlyMeans => format!(
+                "select mean(value) from temperature where time < {START_MS}ms group by time(1h) fill(none)"
+            ),
+            Question::Newest => "select last(value) from energy group by source".to_owned(),
+            Question::HourlySums => {
+                format!(
+                    "select sum(value) from energy where time >= {START_MS}ms and time < {START_MS}ms + 1w group by time(1h) fill(none)"
+                )
+            }
+        };
+        let response =
+            get(&format!("/query?db=load&epoch=ms&q={}", percent::encode(&query).replace('+', "%2B")))
+                .await?;
+        let mut rows = BTreeMap::new();
+        for series in list(&response["results"][0]["series"]) {
+            let key = |row: &Value| series["tags"].get("source").map_or_else(|| row[0].to_string(), string);
+            rows.extend(list(&series["values"]).iter().filter_map(|row| Some((key(row), row[1].as_f64()?))));
+        }
+        Ok(rows)
+    }
+
+    async fn post_all(&self, requests: impl Iterator<Item = (String, String)>) -> Result<(), String> {
+        let requests = Mutex::new(requests);
+        let next = || requests.lock().next();
+        let connection = async |_| {
+            let mut client = self.client();
+            while let Some((path, body)) = next() {
+                send(&mut client, "POST", &path, &body).await?;
+            }
+            Ok::<(), String>(())
+        };
+        try_join_all((0..CONNECTIONS).map(connection)).await.map(drop)
+    }
+
+    fn client(&self) -> Device {
+        match self {
+            Server::Banyan(cluster) => cluster.device("/m2m"),
+            Server::InfluxDb { address, .. } => Device::new([address], ""),
+        }
+        .with_timeout(TIMEOUT)
+    }
+}
+
+async fn send(client: &mut Device, method: &str, path: &str, body: &str) -> Result<String, String> {
+    let media_type = if body.starts_with('{') { "application/json" } else { "text/csv" };
+    let reply =
+        client.request(method, path, &[("content-type", media_type)], body.as_bytes()).await.map_err(text)?;
+    if reply.status < 300 {
+        Ok(reply.text().to_owned())
+    } else {
+        Err(format!("{path}: {} {}", reply.status, reply.text()))
+    }
+}
+
+/// Returns the disk space of all files below a directory.
+fn allocated(path: &Path) -> io::Result<u64> {
+    if path.is_dir() {
+        fs::read_dir(path)?.map(|entry| allocated(&entry?.path())).sum()
+    } else {
+        Ok(512 * path.metadata()?.blocks())
+    }
+}
