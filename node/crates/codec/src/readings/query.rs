@@ -37,7 +37,11 @@ pub fn point_in_time_in(text: &str, now: Timestamp, zone: TimeZone) -> Option<Ti
     match time::read(text).ok()? {
         MeasurementTime::At(time) => Some(time),
         MeasurementTime::Local(clock) => Some(zone.earliest(clock)),
-        MeasurementTime::AfterArrival(_) => None,
+        // In a reading, a time in 1970 comes from an unset clock. In a query, it is a common way to select everything.
+        MeasurementTime::AfterArrival(_) if text.ends_with('Z') => Timestamp::parse(text),
+        MeasurementTime::AfterArrival(_) => {
+            Timestamp::parse(&format!("{text}T00:00:00Z")).map(|midnight| zone.earliest(midnight.0))
+        }
     }
 }
 
@@ -59,6 +63,8 @@ mod tests {
             ("90m", Some("2026-12-23T10:30:00Z")),
             ("P1M", Some("2026-11-23T12:00:00Z")),
             ("99999999999999999999d", None),
+            ("1970-01-01T00:00:00Z", Some("1970-01-01T00:00:00Z")),
+            ("1970-01-01", Some("1970-01-01T00:00:00Z")),
             ("7", None),
             ("d", None),
             ("yesterday", None),
