@@ -164,6 +164,7 @@ EXAMPLES = {
     "scl.base": "/changed",
     "scl.publicUri": "https://changed",
     "backup.place": "s3://changed",
+    "export.place": "s3://changed",
     "restore.place": "s3://changed/a",
     "extraObjects": [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "changed"}}],
 }

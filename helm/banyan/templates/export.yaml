@@ -49,6 +49,8 @@ spec:
             - {name: metrics, containerPort: 9464}
           readinessProbe:
             httpGet: {path: /metrics, port: metrics}
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
           resources:
             {{- toYaml $jobs.resources | nindent 12 }}
           securityContext:

@@ -25,7 +25,7 @@ pub(super) struct Metrics {
     failures: AtomicU64,
 }
 
-/// Returns the metrics for any request.
+/// Returns the metrics for any request, including a liveness probe.
 struct Endpoint(Arc<Metrics>);
 
 impl Metrics {

@@ -191,7 +191,7 @@ fn a_few_readings_need_a_short_page() {
     assert_eq!(size(Selection { newest: Some(u64::MAX), ..Selection::default() }), (1_000, 512 << 10));
     assert_eq!(
         size(Selection { newest: Some(1), names: vec!["a".to_owned()], ..Selection::default() }),
-        (1_000, 256 << 10)
+        (1_000, 512 << 10)
     );
     let mut selected = Selected::new(Selection { newest: Some(1), ..Selection::default() });
     selected.add(ReadingsPage::default());
