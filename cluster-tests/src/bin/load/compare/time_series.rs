@@ -84,8 +84,8 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
     let edge = servers[0].pids().last().copied().ok_or("the edge has ended")?;
     println!("memory of the edge: {} MiB", resident_bytes(edge).map_err(text)? >> 20);
 
-    // The first value of a block packs the previous block.
-    let (singles, count) = (meters.div_ceil(20), 64 * 30);
+    // The first half is not measured, because a new state file grows by the space that sled keeps free for rewrites.
+    let (singles, count) = (meters.div_ceil(20), 64 * 60);
     let mut servers = [
         Server::banyan(&dir.join("singles"), shards).await,
         Server::influxdb(&dir.join("influxdb-singles")).await?,
@@ -93,9 +93,13 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
     let mut sizes = Vec::new();
     for server in &mut servers {
         server.prepare(&names[..singles as usize]).await?;
-        let batches =
-            (0..count).flat_map(|index| (0..singles).map(move |meter| counter(meter, index..index + 1)));
-        sizes.push(measure_writes(server, batches).await?.1 / f64::from(singles * count));
+        let batches = |indexes: std::ops::Range<u32>| {
+            indexes.flat_map(|index| (0..singles).map(move |meter| counter(meter, index..index + 1)))
+        };
+        server.write(batches(0..count / 2)).await?;
+        sizes.push(
+            measure_writes(server, batches(count / 2..count)).await?.1 / f64::from(singles * count / 2),
+        );
         let newest = (0..singles).map(|meter| (format!("m{meter}"), value(meter, count - 1))).collect();
         check(&server.ask(Question::Newest).await?, &newest)?;
     }
