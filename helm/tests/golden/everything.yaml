@@ -610,6 +610,135 @@ spec:
           name: roots
         name: roots
 ---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  labels:
+    app.kubernetes.io/component: export
+    app.kubernetes.io/instance: banyan
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: banyan
+    app.kubernetes.io/part-of: banyan
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: banyan-0.4.0
+    team: metering
+  name: banyan-export
+  namespace: scl
+spec:
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: export
+      app.kubernetes.io/instance: banyan
+      app.kubernetes.io/name: banyan
+  strategy:
+    type: Recreate
+  template:
+    metadata:
+      annotations:
+        a: b
+      labels:
+        app.kubernetes.io/component: export
+        app.kubernetes.io/instance: banyan
+        app.kubernetes.io/name: banyan
+        team: metering
+        tier: jobs
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args:
+        - export
+        - '#'
+        - --to=s3://lake/readings
+        - --every=1h
+        - --edge=https://nscl.example.com
+        - --metrics=0.0.0.0:9464
+        - --token-file=/etc/banyan/token/token
+        - --edge-ca=/etc/banyan/ca/ca.crt
+        command:
+        - /usr/bin/banyan
+        env:
+        - name: RUST_LOG
+          value: info
+        - name: AWS_REGION
+          value: eu-central-1
+        - name: AWS_ENDPOINT_URL
+          value: https://store.example.net
+        - name: AWS_ACCESS_KEY_ID
+          valueFrom:
+            secretKeyRef:
+              key: AWS_ACCESS_KEY_ID
+              name: bucket
+        - name: AWS_SECRET_ACCESS_KEY
+          valueFrom:
+            secretKeyRef:
+              key: AWS_SECRET_ACCESS_KEY
+              name: bucket
+        - name: SSL_CERT_FILE
+          value: /roots/ca.crt
+        image: banyan:0.4.0
+        imagePullPolicy: IfNotPresent
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+        name: export
+        ports:
+        - containerPort: 9464
+          name: metrics
+        readinessProbe:
+          httpGet:
+            path: /metrics
+            port: metrics
+        resources:
+          limits:
+            memory: 256Mi
+          requests:
+            cpu: 100m
+            memory: 128Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /etc/banyan/ca
+          name: ca
+          readOnly: true
+        - mountPath: /etc/banyan/token
+          name: token
+          readOnly: true
+        - mountPath: /roots
+          name: roots
+      dnsPolicy: Default
+      nodeSelector:
+        jobs: 'yes'
+      priorityClassName: low
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: banyan-node
+      tolerations:
+      - operator: Exists
+      volumes:
+      - name: ca
+        secret:
+          defaultMode: 288
+          secretName: edge-ca
+      - name: token
+        secret:
+          defaultMode: 288
+          secretName: export-token
+      - configMap:
+          name: roots
+        name: roots
+---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:

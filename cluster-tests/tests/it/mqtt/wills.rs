@@ -175,8 +175,7 @@ fn the_will_of_every_client_of_a_killed_edge_is_published_once() {
     let count = value_of("BANYAN_MQTT_WILLS", 200);
     waiting(LIMIT + Duration::from_millis(30 * count), || async {
         open_files::raise();
-        let limits =
-            "[limits]\nsource_connections_max = 0\nsource_half_open_max = 0\nhandshakes_per_second = 0";
+        let limits = "[limits]\nconnections_max = 15000\nsource_connections_max = 0\nsource_half_open_max = 0\nhandshakes_per_second = 0";
         let mut cluster = start(two_edges(), limits).await;
         let topic = |number: u64| format!("fleet{}/wills", number % APPLICATIONS);
         let connect = async |number: u64| {
