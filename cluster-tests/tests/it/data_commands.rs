@@ -147,7 +147,7 @@ fn errors_have_a_message_and_an_exit_code() {
         trial.fails("get", 2, "PATH");
         trial.fails("get meter//power", 2, "as meter/power");
         trial.fails("put meter 1", 2, "only containers store values");
-        trial.fails("get meter --newest 5", 2, "only containers have readings");
+        trial.fails("get /m2m/accessRights --newest 5", 2, "gateways and groups have readings");
         trial.fails("get meter/power --since yesterday", 4, "since");
         trial.fails("put meter/power --time 2999-01-01 5", 4, "time");
         trial.fails("get meter/power --from stranger", 1, "you lack permission to see it");
