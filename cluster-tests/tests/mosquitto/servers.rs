@@ -68,8 +68,9 @@ impl Server {
 
     /// Starts three nodes and two edges in open mode.
     pub(crate) async fn banyan(planted: Option<&'static str>) -> Server {
-        let cluster =
-            Cluster::start(binaries::build(), Config { mqtt: true, planted, ..Config::default() }).await;
+        // On a busy machine, another node than the preferred one may win the first election of a shard.
+        let config = Config { mqtt: true, planted, leader_return_ms: 1_000, ..Config::default() };
+        let cluster = Cluster::start(binaries::build(), config).await;
         // A new cluster transfers leaderships, after which a shared subscription may repeat messages.
         eventually(TIMEOUT, async || {
             has_final_leaders(&cluster).await.then_some(()).ok_or("leaders are moving")
