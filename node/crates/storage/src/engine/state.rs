@@ -11,11 +11,13 @@
 //! - All readers wait while a batch is written, so each batch should contain the changes of one group only.
 //!
 //! Keys: `0 | key` holds a tag byte and the value in the form that the tag names. The chunks of a large value are under
-//! `1 | key | number (u32)`. Numbers are big-endian.
+//! `1 | key | number (u32)`. Numbers are big-endian. A [`block`] of values is under `2 | key`, apart from the leaves that
+//! each new instance rewrites.
 
 #[cfg(test)]
 mod batches;
 mod block;
+mod columns;
 #[cfg(test)]
 mod compact_tests;
 mod deflate;
@@ -46,6 +48,7 @@ const CHUNK_BYTES: usize = 4 << 10;
 
 const HEAD: u8 = 0;
 const CHUNK: u8 = 1;
+const BLOCK: u8 = 2;
 
 /// The value itself.
 const WHOLE: u8 = 0;
@@ -54,8 +57,6 @@ const CHUNKED: u8 = 1;
 /// Like the first two, for the compressed form of the value.
 const DEFLATED: u8 = 2;
 const CHUNKED_DEFLATED: u8 = 3;
-/// A [`block`] of values.
-const PACKED: u8 = 4;
 
 /// How long a dropped handle in this process may still hold sled's lock.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -164,6 +165,10 @@ fn open_with_retry(config: &sled::Config) -> Result<sled::Db, EngineError> {
 
 fn head_key(key: &[u8]) -> Vec<u8> {
     [&[HEAD], key].concat()
+}
+
+fn block_key(key: &[u8]) -> Vec<u8> {
+    [&[BLOCK], key].concat()
 }
 
 fn chunk_key(key: &[u8], number: u32) -> Vec<u8> {

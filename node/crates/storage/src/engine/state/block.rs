@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::{EngineError, deflate};
+use super::{EngineError, columns, deflate};
 
 /// Number of sequence numbers in a block. It divides 256, so the keys of a block differ only in their last byte.
 const ROWS: u8 = 64;
@@ -17,6 +17,8 @@ const ROWS: u8 = 64;
 const ROWS_MIN: usize = 32;
 /// 17 blocks with their keys are below the 128 KiB at which sled stores a leaf as a blob.
 const BYTES_MAX: usize = 6 << 10;
+/// Size of an entry without its value.
+const HEADER_BYTES: usize = 5;
 
 /// The values of a block, by the last byte of their keys.
 pub(super) type Rows = BTreeMap<u8, Bytes>;
@@ -32,6 +34,16 @@ pub(super) fn instance_key(bytes: &[u8]) -> Option<&[u8]> {
     let [1, _, _, _, _, _, _, _, _, b'i', rest @ ..] = bytes else { return None };
     let path_bytes = rest.iter().position(|byte| *byte == 1)?;
     bytes.get(..bytes.len() - rest.len() + path_bytes + 1 + size_of::<u64>())
+}
+
+/// Returns false if the common start of two keys shows that no instance is between them.
+pub(super) fn may_have_instances(from: &[u8], to: &[u8]) -> bool {
+    let common = from.iter().zip(to).take_while(|(one, other)| one == other).count();
+    match from[..common] {
+        [1, _, _, _, _, _, _, _, _, kind, ..] => kind == b'i',
+        [space, ..] => space == 1,
+        [] => true,
+    }
 }
 
 /// Returns the key of the block that covers an instance's key.
@@ -56,19 +68,58 @@ pub(super) fn last_key(block: &[u8]) -> Vec<u8> {
     row_key(block, block[block.len() - 1] | (ROWS - 1))
 }
 
-/// Returns the packed form, unless the rows are too few or compress too little. Before compression, each row is the last
-/// byte of its key, the length of its value (u16, big-endian) and the value.
+/// Returns the packed form, unless the rows are too few or compress too little.
+///
+/// The form is a width (u16) and compressed entries. An entry is the last byte of a key, the length of the value (u16), the
+/// position of its padding (u16), and the value. Numbers are big-endian. If the width is not 0, each entry is padded to it
+/// and has the previous one subtracted from it, and the columns of these bytes are compressed.
 pub(super) fn pack(rows: &Rows) -> Option<Vec<u8>> {
-    if rows.len() < ROWS_MIN {
-        return None;
-    }
-    let mut plain = Vec::with_capacity(rows.values().map(|value| 3 + value.len()).sum());
+    let longest = rows.values().max_by_key(|value| value.len()).filter(|_| rows.len() >= ROWS_MIN)?;
+    let width = HEADER_BYTES + longest.len();
+    let mut entries = Vec::with_capacity(rows.len() * width);
+    let mut equal_bytes = 0;
     for (row, value) in rows {
-        plain.push(*row);
-        plain.extend_from_slice(&u16::try_from(value.len()).ok()?.to_be_bytes());
-        plain.extend_from_slice(value);
+        let gap = if value.len() < longest.len() { best_gap(value, longest) } else { 0 };
+        entries.extend(header(*row, value, gap)?);
+        entries.extend_from_slice(&value[..gap]);
+        entries.resize(entries.len() + longest.len() - value.len(), 0);
+        entries.extend_from_slice(&value[gap..]);
+        equal_bytes += columns::equal_bytes(&entries[entries.len() - longest.len()..], longest);
     }
-    deflate::compress(&plain).filter(|packed| packed.len() <= BYTES_MAX)
+    let mut plain = Vec::with_capacity(entries.len());
+    let is_aligned = equal_bytes * 10 > entries.len() * 7;
+    if is_aligned {
+        let differences =
+            entries.iter().skip(width).zip(&entries).map(|(own, above)| own.wrapping_sub(*above));
+        let differences: Vec<u8> = entries[..width].iter().copied().chain(differences).collect();
+        columns::transpose(&differences, width, &mut plain);
+    } else {
+        for (row, value) in rows {
+            plain.extend(header(*row, value, 0)?);
+            plain.extend_from_slice(value);
+        }
+    }
+    let width = u16::try_from(if is_aligned { width } else { 0 }).ok()?;
+    let packed = [&width.to_be_bytes()[..], &deflate::compress(&plain)?].concat();
+    Some(packed).filter(|packed| packed.len() <= BYTES_MAX)
+}
+
+fn header(row: u8, value: &[u8], gap: usize) -> Option<[u8; HEADER_BYTES]> {
+    let (length, gap) =
+        (u16::try_from(value.len()).ok()?.to_be_bytes(), u16::try_from(gap).ok()?.to_be_bytes());
+    Some([row, length[0], length[1], gap[0], gap[1]])
+}
+
+/// Returns the position at which padding gives a value the most bytes in common with a longer one. That is usually the end
+/// of a number with fewer digits.
+fn best_gap(value: &[u8], longest: &[u8]) -> usize {
+    let shifted = &longest[longest.len() - value.len()..];
+    let (mut gain, mut best) = (0, (0, 0));
+    for (index, byte) in value.iter().enumerate() {
+        gain += i32::from(*byte == longest[index]) - i32::from(*byte == shifted[index]);
+        best = best.max((gain, index + 1));
+    }
+    best.1
 }
 
 pub(super) fn unpack(packed: &[u8]) -> Result<Rc<Rows>, EngineError> {
@@ -78,17 +129,36 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Rc<Rows>, EngineError> {
     if let Some(rows) = recent {
         return Ok(rows);
     }
-    let mut plain = Bytes::from(deflate::decompress(packed)?);
-    let mut rows = Rows::new();
-    while !plain.is_empty() {
-        let &[row, high, low] = plain.first_chunk().ok_or("a block ends within the header of a row")?;
-        let end = 3 + usize::from(u16::from_be_bytes([high, low]));
-        if end > plain.len() {
-            return Err("a block ends within a row".into());
+    let (width, compressed) = packed.split_first_chunk().ok_or("a block has no width")?;
+    let width = usize::from(u16::from_be_bytes(*width));
+    let mut entries = deflate::decompress(compressed)?;
+    if width > 0 {
+        if entries.is_empty() || !entries.len().is_multiple_of(width) {
+            return Err("the size of a block does not match its width".into());
         }
-        rows.insert(row, plain.split_to(end).slice(3..));
+        let differences = std::mem::take(&mut entries);
+        columns::transpose(&differences, differences.len() / width, &mut entries);
+        for index in width..entries.len() {
+            entries[index] = entries[index].wrapping_add(entries[index - width]);
+        }
+    }
+    let mut rest = entries.as_slice();
+    let mut rows = Rows::new();
+    while !rest.is_empty() {
+        let (row, value) = next_entry(&mut rest, width).ok_or("a block has an invalid entry")?;
+        rows.insert(row, value);
     }
     let rows = Rc::new(rows);
     RECENT.set(Some((packed.to_vec(), Rc::clone(&rows))));
     Ok(rows)
+}
+
+/// Removes the first entry from `entries`, and returns its row and its value.
+fn next_entry(entries: &mut &[u8], width: usize) -> Option<(u8, Bytes)> {
+    let &[row, length_high, length_low, gap_high, gap_low] = entries.first_chunk()?;
+    let length = usize::from(u16::from_be_bytes([length_high, length_low]));
+    let gap = usize::from(u16::from_be_bytes([gap_high, gap_low]));
+    let padded = &entries.split_off(..width.max(HEADER_BYTES + length))?[HEADER_BYTES..];
+    let (before, after) = (padded.get(..gap)?, padded.get(padded.len() - length + gap..)?);
+    Some((row, [before, after].concat().into()))
 }

@@ -33,8 +33,14 @@ fn append(state: &SledState, sequences: std::ops::Range<u64>, lines: usize) {
     write(state, &sequences.map(|sequence| (key(0, sequence), Some(value(sequence, lines)))).collect());
 }
 
+/// The entry of [`tags`] for a block.
+const PACKED: u8 = u8::MAX;
+
+/// Returns the tag of each value and block, in the order of their keys.
 fn tags(state: &SledState) -> Vec<u8> {
-    state.db.range([HEAD]..[HEAD + 1]).map(|row| row.expect("a row").1[0]).collect()
+    let rows = state.db.iter().map(|row| row.expect("a row")).filter(|(key, _)| key[0] != CHUNK);
+    let tags = rows.map(|(key, value)| (key[1..].to_vec(), if key[0] == BLOCK { PACKED } else { value[0] }));
+    tags.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 fn scan(
@@ -79,13 +85,15 @@ fn random_appends_evictions_and_updates_read_back_like_a_map() {
                         .extend((start..start + count).map(|sequence| (key(container, sequence), None))),
                     1 => changes.extend([(
                         key(container, start),
-                        Some(value(count, [1, 40, 4_000][count as usize % 3])),
+                        Some(value(count, [1, 40, 9_000][count as usize % 3])),
                     )]),
                     _ => {
-                        changes.extend(
-                            (*next..*next + count)
-                                .map(|sequence| (key(container, sequence), Some(value(sequence, 2)))),
-                        );
+                        changes.extend((*next..*next + count).map(|sequence| {
+                            (
+                                key(container, sequence),
+                                Some(value(sequence, [1, 2, 12][usize::from(container)])),
+                            )
+                        }));
                         *next += count;
                     }
                 }
@@ -148,5 +156,31 @@ fn a_scan_returns_each_row_once_although_its_block_is_packed_or_unpacked_meanwhi
         });
         assert_eq!(rows, expected);
         assert_eq!(tags(&state)[63..], [WHOLE, PACKED, WHOLE]);
+    }
+}
+
+#[test]
+fn readings_take_few_bytes_in_a_batch_and_in_a_block() {
+    let line = |index: u64| {
+        let counter =
+            f64::from(1_000_000 + 200 * index as u32 + crc32fast::hash(&index.pow(2).to_le_bytes()) % 200);
+        format!("2026-01-05T{:02}:{:02}:00Z,{}\n", index / 4, index % 4 * 15, counter / 1e3)
+    };
+    let day: String = (0..96).map(line).collect();
+    let compressed = deflate::compress_value(day.as_bytes()).unwrap();
+    assert_eq!(deflate::decompress(&compressed).unwrap(), day.as_bytes());
+    assert!(compressed.len() < 4 * 96, "{}", compressed.len());
+
+    let aligned = |row: u8| {
+        format!("{row:016x} time,energy\n{} {:x}", line(row.into()), u64::from(row) * 900_000 + (1 << 40))
+    };
+    let ragged =
+        |row: u8| format!("{0} and {0}, {1}", "word ".repeat(usize::from(row) % 7), line(row.into()));
+    for (value, is_aligned) in [(&aligned as &dyn Fn(u8) -> String, true), (&ragged, false)] {
+        let rows: block::Rows = (0..64).map(|row| (row, value(row).into())).collect();
+        let packed = block::pack(&rows).unwrap();
+        assert_eq!(*block::unpack(&packed).unwrap(), rows);
+        assert_eq!(packed[..2] != [0, 0], is_aligned);
+        assert!(packed.len() < 14 * 64, "{}", packed.len());
     }
 }

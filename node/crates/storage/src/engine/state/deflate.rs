@@ -1,10 +1,13 @@
-//! Compresses stored values. The compressed form is the original length (u32, big-endian) and a raw deflate stream.
+//! Compresses stored values. The compressed form is the length before compression (u32, big-endian) and a raw deflate
+//! stream. The highest bit of the length is set if the value was rearranged into [tiles](columns::to_tiles) first.
 
 use std::cell::RefCell;
 
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 
-use super::EngineError;
+use super::{EngineError, columns};
+
+const HAS_TILES: u32 = 1 << 31;
 
 /// Size of the sample that shows whether a large value is worth compressing.
 const SAMPLE_BYTES: usize = 4 << 10;
@@ -15,13 +18,26 @@ thread_local! {
     static DECOMPRESSOR: RefCell<Decompress> = RefCell::new(Decompress::new(false));
 }
 
+/// Like [`compress`], for a value that may be a table.
+pub(super) fn compress_value(value: &[u8]) -> Option<Vec<u8>> {
+    if columns::has_similar_lines(value) {
+        return deflate(&columns::to_tiles(value), HAS_TILES, value.len());
+    }
+    compress(value)
+}
+
 /// Returns the compressed form, unless it would save less than a quarter.
 pub(super) fn compress(value: &[u8]) -> Option<Vec<u8>> {
     if value.len() > 4 * SAMPLE_BYTES {
         compress(&value[value.len() / 2..][..SAMPLE_BYTES])?;
     }
-    let mut compressed = Vec::with_capacity(value.len() / 4 * 3);
-    compressed.extend_from_slice(&u32::try_from(value.len()).ok()?.to_be_bytes());
+    deflate(value, 0, value.len())
+}
+
+fn deflate(value: &[u8], flags: u32, original_bytes: usize) -> Option<Vec<u8>> {
+    let length = u32::try_from(value.len()).ok().filter(|length| *length < HAS_TILES)?;
+    let mut compressed = Vec::with_capacity(original_bytes / 4 * 3);
+    compressed.extend_from_slice(&(flags | length).to_be_bytes());
     let status = COMPRESSOR.with_borrow_mut(|compressor| {
         compressor.reset();
         compressor.compress_vec(value, &mut compressed, FlushCompress::Finish)
@@ -32,14 +48,15 @@ pub(super) fn compress(value: &[u8]) -> Option<Vec<u8>> {
 
 pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, EngineError> {
     let (length, stream) = compressed.split_first_chunk().ok_or("a compressed value has no length")?;
-    let length = usize::try_from(u32::from_be_bytes(*length))?;
+    let header = u32::from_be_bytes(*length);
+    let length = usize::try_from(header & !HAS_TILES)?;
     let mut value = Vec::with_capacity(length);
     let status = DECOMPRESSOR.with_borrow_mut(|decompressor| {
         decompressor.reset(false);
         decompressor.decompress_vec(stream, &mut value, FlushDecompress::Finish)
     })?;
     if status == Status::StreamEnd && value.len() == length {
-        Ok(value)
+        if header & HAS_TILES == 0 { Ok(value) } else { columns::from_tiles(&value) }
     } else {
         Err("a compressed value has the wrong length".into())
     }

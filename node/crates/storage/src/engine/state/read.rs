@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::block::{self, Rows};
 use super::{
-    CHUNKED, CHUNKED_DEFLATED, DEFLATED, EngineError, PACKED, SledState, Visit, WHOLE, chunk_count,
+    BLOCK, CHUNKED, CHUNKED_DEFLATED, DEFLATED, EngineError, SledState, Visit, WHOLE, block_key, chunk_count,
     chunk_key, deflate, head_key,
 };
 
@@ -58,7 +58,6 @@ impl SledState {
         loop {
             let version = is_instance.then(|| self.moves.settled());
             let rows = match self.db.get(head_key(key))? {
-                Some(head) if head.first() == Some(&PACKED) => Some(block::unpack(&head[1..])?),
                 Some(head) => return self.value(key, &head).map(Some),
                 None => block::key_of(key).map(|block| self.block(&block)).transpose()?.flatten(),
             };
@@ -71,10 +70,7 @@ impl SledState {
 
     /// Returns the rows of a block, if it is packed.
     pub(super) fn block(&self, key: &[u8]) -> Result<Option<Rc<Rows>>, EngineError> {
-        match self.db.get(head_key(key))?.as_deref() {
-            Some([PACKED, packed @ ..]) => block::unpack(packed).map(Some),
-            _ => Ok(None),
-        }
+        self.db.get(block_key(key))?.map(|packed| block::unpack(&packed)).transpose()
     }
 
     pub(super) fn read_range(
@@ -105,38 +101,50 @@ impl SledState {
         visit: Visit<'_>,
     ) -> Result<ControlFlow<(), Option<Vec<u8>>>, EngineError> {
         let version = self.moves.settled();
-        let first_block = block::instance_key(from).and_then(block::key_of);
-        let start = match first_block.as_deref().map(head_key) {
-            Some(block) if self.db.get(&block)?.is_some_and(|head| head.first() == Some(&PACKED)) => block,
-            _ => head_key(from),
-        };
-        let mut range = self.db.range(start..head_key(to));
-        let mut done: Option<(sled::IVec, bool)> = None;
+        let step =
+            |range: &mut sled::Iter| if reverse { range.next_back() } else { range.next() }.transpose();
+        let mut heads = self.db.range(head_key(from)..head_key(to));
+        let mut blocks = block::may_have_instances(from, to).then(|| {
+            let first = block::instance_key(from).and_then(block::key_of);
+            self.db.range(block_key(first.as_deref().unwrap_or(from))..block_key(to))
+        });
+        let mut next_head = step(&mut heads)?;
+        let mut next_block = blocks.as_mut().map(step).transpose()?.flatten();
+        let mut done: Option<sled::IVec> = None;
         loop {
-            let row = if reverse { range.next_back() } else { range.next() };
             if !self.moves.is_at(version) {
-                let end = |(key, is_block): (sled::IVec, bool)| {
-                    if is_block && !reverse { block::last_key(&key[1..]) } else { key[1..].to_vec() }
+                let end = |key: sled::IVec| {
+                    if key[0] == BLOCK && !reverse { block::last_key(&key[1..]) } else { key[1..].to_vec() }
                 };
                 return Ok(ControlFlow::Continue(done.map(end)));
             }
-            let Some((stored_key, head)) = row.transpose()? else { return Ok(ControlFlow::Break(())) };
+            let is_block = next_block.as_ref().is_some_and(|(block, _)| {
+                next_head.as_ref().is_none_or(|(head, _)| (block[1..] < head[1..]) != reverse)
+            });
+            let next = if is_block { next_block.take() } else { next_head.take() };
+            let Some((stored_key, stored)) = next else {
+                return Ok(ControlFlow::Break(()));
+            };
             let key = &stored_key[1..];
-            let flow = match head.split_first() {
+            let flow = match stored.split_first() {
+                _ if is_block => visit_block(key, &*block::unpack(&stored)?, from..to, reverse, visit),
                 Some((&WHOLE, value)) => visit(key, value),
-                Some((&PACKED, packed)) => {
-                    visit_block(key, &*block::unpack(packed)?, from..to, reverse, visit)
+                _ => {
+                    self.scanned(key, &stored)?.map_or(ControlFlow::Continue(()), |value| visit(key, &value))
                 }
-                _ => self.scanned(key, &head)?.map_or(ControlFlow::Continue(()), |value| visit(key, &value)),
             };
             if flow.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
-            done = Some((stored_key, head.first() == Some(&PACKED)));
+            match &mut blocks {
+                Some(blocks) if is_block => next_block = step(blocks)?,
+                _ => next_head = step(&mut heads)?,
+            }
+            done = Some(stored_key);
         }
     }
 
-    /// Returns the value that the record under `0 | key` represents, unless that is a block.
+    /// Returns the value that the record under `0 | key` represents.
     fn value(&self, key: &[u8], head: &[u8]) -> Result<Bytes, EngineError> {
         match head.split_first() {
             Some((&WHOLE, value)) => Ok(Bytes::copy_from_slice(value)),

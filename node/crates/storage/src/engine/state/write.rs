@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::block::{self, Rows};
 use super::{
-    CHUNK_BYTES, CHUNKED, CHUNKED_DEFLATED, Change, DEFLATED, EngineError, PACKED, SledState, WHOLE,
+    CHUNK_BYTES, CHUNKED, CHUNKED_DEFLATED, Change, DEFLATED, EngineError, SledState, WHOLE, block_key,
     chunk_count, chunk_key, deflate, head_key,
 };
 
@@ -64,7 +64,7 @@ impl<'a> BatchBuilder<'a> {
         if let Some(rows) = self.state.block(key)? {
             if !block.changes.is_empty() {
                 self.moves_rows = true;
-                self.batch.remove(head_key(key));
+                self.batch.remove(block_key(key));
                 for (row, value) in rows.iter() {
                     self.batch
                         .insert(head_key(&block::row_key(key, *row)), [&[WHOLE], value.as_ref()].concat());
@@ -100,7 +100,7 @@ impl<'a> BatchBuilder<'a> {
         let is_small = rows.values().all(|value| value.len() <= SMALL_BYTES_MAX);
         let Some(packed) = is_small.then(|| block::pack(&rows)).flatten() else { return Ok(false) };
         stored.into_iter().for_each(|row_key| self.batch.remove(row_key));
-        self.batch.insert(head_key(key), [&[PACKED], packed.as_slice()].concat());
+        self.batch.insert(block_key(key), packed);
         self.moves_rows = true;
         Ok(true)
     }
@@ -118,7 +118,7 @@ impl<'a> BatchBuilder<'a> {
             return Ok(());
         };
         let compressed =
-            (may_compress && value.len() > SMALL_BYTES_MAX).then(|| deflate::compress(value)).flatten();
+            (may_compress && value.len() > SMALL_BYTES_MAX).then(|| deflate::compress_value(value)).flatten();
         let (value, whole, chunked) = match &compressed {
             Some(compressed) => (compressed.as_slice(), DEFLATED, CHUNKED_DEFLATED),
             None => (value.as_ref(), WHOLE, CHUNKED),
