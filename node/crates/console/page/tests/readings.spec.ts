@@ -137,3 +137,13 @@ test("an incomplete response is an error, not a shorter plot or file", async ({ 
   await page.getByLabel("Range").selectOption("7d");
   await expect(page.getByRole("alert")).toContainText("the response is incomplete: the connection was aborted");
 });
+
+test("the measurements of an export come before its identifiers", async ({ page }) => {
+  const container = await createContainer("export", "meter");
+  await store(container, [0.25, 0.5].map((usage, hour) => ({ time: `2025-01-05T0${hour}:00:00Z`, account: 4711, usage })));
+  await open(page, `/tree${container}`);
+  await expect(page.locator(".newest")).toContainText("usage");
+  await expect(page.locator(".plots").getByRole("img").first()).toHaveAccessibleName(/^usage/);
+  await open(page, "/applications?find=export");
+  await expect(rowsOf(page, "Applications")).toContainText("meter: usage");
+});

@@ -2,6 +2,7 @@
 import { DAY, type Interval, MINUTE, ONE_MINUTE, SECOND, intervals, localZone, startOf } from "../calendar";
 import { count } from "../parts";
 import { type Row, type Series, type Source, fetchRows, numberOf, seriesKey } from "./client";
+import { headline } from "./headline";
 import { type Selection, boundsOf } from "./selection";
 
 /** Number of newest readings in which series outside the range are found. */
@@ -62,7 +63,7 @@ export async function load(source: Source, selection: Selection, signal: AbortSi
 
   const recent = await rowsOf(queryOf([], { newest: `${RECENT_ROWS}` }));
   const mayBeOlder = recent.length === RECENT_ROWS;
-  const newest = recent.find(isSelected) ?? (mayBeOlder ? (await rowsOf(queryOf(names, { newest: "1" })))[0] : undefined);
+  const newest = headline(recent.filter(isSelected)) ?? (mayBeOlder ? (await rowsOf(queryOf(names, { newest: "1" })))[0] : undefined);
   if (!newest) return { selection, series: distinct(recent) };
 
   const bounds = boundsOf(selection, newest.time);
@@ -80,7 +81,10 @@ export async function load(source: Source, selection: Selection, signal: AbortSi
 
   const totals = await rowsOf(queryOf(names, { ...period, every: WHOLE_RANGE, limit: `${SERIES_MAX}` }));
   const numeric = distinct(totals.filter(row => row.mean && isSelected(row)));
-  const plotted = numeric.slice(0, PLOTS_MAX);
+  // A constant series, such as the number of a meter, is plotted last.
+  const changing = new Set(totals.filter(({ min, max }) => numberOf(min) !== numberOf(max)).map(seriesKey));
+  const rank = (series: Series) => (changing.has(seriesKey(series)) ? 0 : 1);
+  const plotted = [...numeric].sort((one, other) => rank(one) - rank(other)).slice(0, PLOTS_MAX);
   const plottedNames = [...new Set(plotted.map(({ name }) => name))];
   const keys = new Set(plotted.map(seriesKey));
   const result = (part: Partial<RangeData>): ReadingsData => ({

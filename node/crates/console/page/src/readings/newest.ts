@@ -3,12 +3,15 @@ import type { Refused } from "../api";
 import type { View } from "../app";
 import { find, isRefusal, read } from "../asking";
 import { type Row, fetchRows } from "./client";
+import { headline } from "./headline";
 import { type Resource, children } from "../resource";
 
 /** Browsers open six connections to a host, and other views of the console need some of them. */
 const CONCURRENCY = 4;
 /** Maximum number of containers that are queried for one application. */
 const CONTAINERS_MAX = 20;
+/** Number of readings that show which series of a container changes. */
+const RECENT_ROWS = 100;
 
 export interface NewestReading {
   row?: Row;
@@ -46,7 +49,7 @@ async function newestReading(application: string, { scl, as, signal }: Reader): 
   for (const [index, container] of containers.entries()) {
     if (index === CONTAINERS_MAX) return { ...result, isPartial: true };
     try {
-      const [row] = (await fetchRows({ container, as }, { newest: "1" }, signal)).rows;
+      const row = headline((await fetchRows({ container, as }, { newest: `${RECENT_ROWS}` }, signal)).rows);
       if (row && row.time > (result.row?.time ?? -Infinity)) Object.assign(result, { row, container });
     } catch (error) {
       if (!isRefusal((error as Refused).status)) throw error;
