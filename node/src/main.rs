@@ -142,8 +142,9 @@ fn parse(profile: Option<&Profile>) -> Program {
 }
 
 fn main() -> ExitCode {
-    let profile = Profile::of(env::args_os());
-    let program = parse(profile.as_ref().ok().and_then(Option::as_ref));
+    let profile = Profile::with_name(env::args_os());
+    let (profile_name, options) = profile.as_ref().ok().cloned().flatten().unzip();
+    let program = parse(options.as_ref());
     if let Command::Edge(arguments) = program.command {
         return banyan_edge::program::run(*arguments);
     }
@@ -173,8 +174,23 @@ fn main() -> ExitCode {
         output::note(json!({ "error": exit_reason::sentence(&*failure), "exit_code": exit_code }));
     } else if is_interactive {
         exit_reason::print_always(&*failure);
+        if let Some(name) = profile_name.filter(|_| may_be_caused_by_profile(&*failure)) {
+            output::note(format_args!(
+                "the command used the profile {name}; to run it without a profile, add --profile ''"
+            ));
+        }
     }
     ExitCode::from(exit_code)
+}
+
+/// Returns true if the address or the credentials that a profile supplies could explain a failure.
+fn may_be_caused_by_profile(failure: &(dyn Error + 'static)) -> bool {
+    let of_export =
+        if let Some(ExportError::Data(error)) = failure.downcast_ref() { Some(error) } else { None };
+    matches!(
+        of_export.or(failure.downcast_ref()),
+        Some(DataError::Silent { .. } | DataError::Tls(_) | DataError::Refused { status: 401..=403, .. })
+    )
 }
 
 /// Returns the exit code for a failure.

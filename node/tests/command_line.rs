@@ -144,3 +144,23 @@ fn an_unknown_environment_variable_is_reported_once_and_ignored() {
     assert!(stderr(&refused).contains("BANYAN_NODE_SHARDS: invalid type"), "{}", stderr(&refused));
     assert_eq!(refused.status.code(), Some(1));
 }
+
+#[test]
+fn an_error_names_the_profile_that_may_have_caused_it() {
+    let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let run = |words: &[&str]| {
+        let mut command = banyan(words);
+        command
+            .env_remove("BANYAN_PROFILE")
+            .env("HOME", home.path())
+            .env("XDG_CONFIG_HOME", home.path())
+            .output()
+            .unwrap()
+    };
+    assert!(run(&["profile", "add", "home", "--edge", &format!("http://{free}")]).status.success());
+    let error = stderr(&run(&["put", "a/c", "1"]));
+    assert!(error.contains("used the profile home") && error.contains("--profile ''"), "{error}");
+    let error = stderr(&run(&["put", "a/c", "1", "--profile", "", "--edge", &format!("http://{free}")]));
+    assert!(error.contains("failed") && !error.contains("profile"), "{error}");
+}

@@ -111,6 +111,16 @@ impl Profile {
     /// # Errors
     /// [`ProfileError`]: the named profile does not exist, or the file cannot be read.
     pub fn of(command_line: impl IntoIterator<Item = OsString>) -> Result<Option<Profile>, ProfileError> {
+        Ok(Profile::with_name(command_line)?.map(|(_, profile)| profile))
+    }
+
+    /// Like [`Profile::of`], and also returns the name of the profile.
+    ///
+    /// # Errors
+    /// As for [`Profile::of`].
+    pub fn with_name(
+        command_line: impl IntoIterator<Item = OsString>,
+    ) -> Result<Option<(String, Profile)>, ProfileError> {
         let words: Vec<String> =
             command_line.into_iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
         let takes_profile = |word: &String| word == FOR_OPERATORS || FOR_DATA.contains(&word.as_str());
@@ -134,7 +144,7 @@ impl Profile {
         let profiles = Profiles::read()?;
         match named.as_deref().or(profiles.current()) {
             Some(name) => match profiles.get(name) {
-                Some(profile) => Ok(Some(profile.clone())),
+                Some(profile) => Ok(Some((name.to_owned(), profile.clone()))),
                 None => Err(ProfileError::Unknown(name.to_owned())),
             },
             None => Ok(None),
