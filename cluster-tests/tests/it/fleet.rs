@@ -7,8 +7,10 @@ use banyan_http::request::readings::now;
 use banyan_model::Timestamp;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Reply;
+use cluster_tests::sse::EventStream;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
 
 use crate::support::{beside, cluster};
 
@@ -300,6 +302,55 @@ fn a_window_of_the_feed_has_corrections_deletions_and_gaps() {
             [window(start, middle).await, window(middle, end).await],
             [r#""gap" 2"#, r#""deleted" 3"#]
         );
+    });
+}
+
+#[test]
+fn a_live_stream_follows_many_containers_and_resumes_at_its_last_id() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { shards: 2, ..Config::single() }).await;
+        let meters = [meter(&cluster, "a", &[]).await, meter(&cluster, "b", &[]).await];
+        let open = async |from: &str, query: &str, header: &str| {
+            let edge = &cluster.edges()[0];
+            let request = format!(
+                "GET /m2m/readings?{query} HTTP/1.1\r\nHost: {edge}\r\nFrom: {from}\r\nAccept: text/event-stream\r\n{header}\r\n"
+            );
+            EventStream::open(TcpStream::connect(edge).await.unwrap(), request.as_bytes()).await.unwrap()
+        };
+        // Returns the rows up to the first id that covers everything stored so far, and that id.
+        let catch_up = async |stream: &mut EventStream| {
+            let (mut rows, end) = (Vec::new(), Timestamp(now().0 + 10));
+            loop {
+                let event = stream.next().await.unwrap().expect("the stream stays open");
+                let parsed = event.data.iter().map(|line| serde_json::from_str::<Value>(line).unwrap());
+                rows.extend(
+                    parsed.map(|row| format!("{}={}", row["container"].as_str().unwrap(), row["value"])),
+                );
+                if let Some(id) = event.id.filter(|id| Timestamp::parse(id).unwrap() > end) {
+                    rows.sort();
+                    return (rows.join(" "), id);
+                }
+            }
+        };
+        ok(&cluster, "POST", &meters[0], r#"{"kWh": 0}"#).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        let mut all = open("/m2m", "container=%2B/energy&name=kWh", "").await;
+        let mut own = open("b", "container=%2B/energy", "").await;
+        for readings in &meters {
+            ok(&cluster, "POST", readings, r#"{"kWh": 1, "volt": 230}"#).await;
+        }
+        let (rows, id) = catch_up(&mut all).await;
+        assert_eq!(rows, "a/energy=1 b/energy=1");
+        assert_eq!(catch_up(&mut own).await.0, "b/energy=1 b/energy=230");
+        drop(all);
+        ok(&cluster, "POST", &meters[1], r#"{"kWh": 2}"#).await;
+        let mut resumed = open("/m2m", "arrivedSince=1d", &format!("Last-Event-ID: {id}\r\n")).await;
+        assert_eq!(catch_up(&mut resumed).await.0, "b/energy=2");
+        for (query, header) in
+            [("every=1h", ""), ("arrivedSince=2999-01-01", ""), ("", "Last-Event-ID: 1-1\r\n")]
+        {
+            assert_eq!(open("/m2m", query, header).await.status, 400, "{query} {header}");
+        }
     });
 }
 

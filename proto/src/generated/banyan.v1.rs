@@ -4096,6 +4096,9 @@ pub struct FleetContainer {
     /// Instances of the arrival window may have been evicted before `page`.
     #[prost(bool, tag = "5")]
     pub has_gap: bool,
+    /// No instance after `page` overlaps its last one.
+    #[prost(bool, tag = "6")]
+    pub is_disjoint: bool,
 }
 /// Requests a page of a collection's lists; the first page if `from` is absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

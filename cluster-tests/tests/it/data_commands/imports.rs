@@ -159,7 +159,7 @@ fn a_large_file_is_imported_in_parts_and_only_once() {
         let receipt: Value = serde_json::from_slice(&reply.body).expect("JSON");
         assert_eq!(
             (reply.status, &receipt["readings"], &receipt["replaced"]),
-            (200, &12_000.into(), &0.into())
+            (200, &12_000.into(), &Value::Null)
         );
         let listed = trial.prints("ls -l a/c -o jsonl", "");
         assert!(listed.contains("\"count\":2"), "{listed}");
@@ -182,6 +182,24 @@ fn a_large_file_is_imported_in_parts_and_only_once() {
         assert!(reply.status == 200 && reply.text().contains("\"replaced\":1"), "{reply:?}");
         let report = trial.reports("put a/c --zone Europe/Berlin", correction);
         assert!(report.contains("replaced 1 stored readings"), "{report}");
+        // A file that is stored unchanged is compared with the stored readings only if it overlaps them.
+        for (row, replaced) in [("2025-08-01T00:00:00Z,1", None), ("2025-08-01T00:00:00Z,2", Some(1))] {
+            let reply = trial.post("c", "", &[], format!("time,kWh\n{row}\n").as_bytes()).await;
+            let receipt: Value = serde_json::from_slice(&reply.body).expect("JSON");
+            assert_eq!((reply.status, receipt["replaced"].as_u64()), (201, replaced), "{receipt}");
+        }
+
+        let hourly = trial.prints("get a/c --every 1h --since 2025-08-01 -o csv", "");
+        trial.reports("put a/hourly", &hourly);
+        assert!(trial.prints("get a/hourly -o csv", "").contains("2025-08-01T00:00:00Z,kWh.mean,2,"));
+
+        let next_week = banyan_model::Timestamp(banyan_http::request::readings::now().0 + 6 * 86_400_000);
+        let prices = format!("time,price\n{next_week},0.25\n");
+        let reply = trial.post("c", "", &[], prices.as_bytes()).await;
+        assert!(reply.status == 400 && reply.text().contains("?ahead=7d"), "{reply:?}");
+        trial.reports("put a/prices --ahead 7d", &prices);
+        trial.reports(&format!("put a/prices 0.5 --ahead 7d --time {next_week}"), "");
+        assert_eq!(trial.prints("get a/prices -o csv", "").matches(&next_week.to_string()).count(), 2);
     });
 }
 

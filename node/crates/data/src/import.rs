@@ -37,6 +37,9 @@ pub(crate) struct ImportOptions {
     /// Unit of line protocol timestamps: ns, us, ms or s [default: judged by their size]
     #[arg(long, value_name = "UNIT", conflicts_with = "value")]
     precision: Option<String>,
+    /// Accept times up to this far in the future, for prices and forecasts: 7d [default: 1d]
+    #[arg(long, value_name = "SPAN")]
+    pub(crate) ahead: Option<String>,
     /// Show how the input is read, without storing it
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -44,7 +47,7 @@ pub(crate) struct ImportOptions {
 
 impl ImportOptions {
     pub(crate) fn parse(&self) -> Result<Options, DataError> {
-        let given: [(&str, &[String]); 8] = [
+        let given: [(&str, &[String]); 9] = [
             ("zone", self.zone.as_slice()),
             ("time-column", &self.time_column),
             ("time-format", self.time_format.as_slice()),
@@ -53,6 +56,7 @@ impl ImportOptions {
             ("encoding", self.encoding.as_slice()),
             ("repeated-hour", self.repeated_hour.as_slice()),
             ("precision", self.precision.as_slice()),
+            ("ahead", self.ahead.as_slice()),
         ];
         let mut options = Options::new(OptionSyntax::CommandLine);
         for (name, values) in given {

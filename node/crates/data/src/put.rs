@@ -104,7 +104,11 @@ impl Put {
             None => {
                 let path = edge.readings(
                     &self.address,
-                    [("time", self.time.clone()), ("zone", self.import.zone.clone())],
+                    [
+                        ("time", self.time.clone()),
+                        ("zone", self.import.zone.clone()),
+                        ("ahead", self.import.ahead.clone()),
+                    ],
                 );
                 let stored = self.store(&edge, &path, content, false).await?;
                 match stored.receipt["readings"].as_u64() {
@@ -144,7 +148,7 @@ impl Put {
         let is_small = may_be_unchanged && content.1.len() <= UNCHANGED_BYTES_MAX;
         let unchanged = is_small.then(|| import.unchanged(content.0, &content.1, now())).flatten();
         let zone = unchanged.as_ref().and_then(|(_, zone)| zone.map(|zone| zone.to_string()));
-        let path = edge.readings(&self.address, [("zone", zone)]);
+        let path = edge.readings(&self.address, [("zone", zone), ("ahead", self.import.ahead.clone())]);
         let parts = import.parts().take(if unchanged.is_some() { 0 } else { usize::MAX });
         let parts = parts.map(|part| (part.batch.count, (Some(CSV), part.bytes.into())));
 
@@ -152,7 +156,7 @@ impl Put {
         let template = "{wide_bar} {human_pos} of {human_len} readings, {eta} left";
         progress.set_style(ProgressStyle::with_template(template).expect("the template is a valid constant"));
         let mut receipt = import::receipt(import);
-        let mut replaced = Some(0);
+        let mut replaced = 0;
         let mut known = 0;
         for (count, content) in unchanged.map(|(batch, _)| (batch.count, content)).into_iter().chain(parts) {
             let stored = self.store(edge, &path, content, progress.position() > 0).await.and_then(|stored| {
@@ -168,7 +172,7 @@ impl Put {
                 }
             })?;
             known += if stored.is_new { 0 } else { count };
-            replaced = replaced.zip(stored.receipt["replaced"].as_u64()).map(|(sum, count)| sum + count);
+            replaced += stored.receipt["replaced"].as_u64().unwrap_or(0);
             receipt["address"] = stored.receipt["address"].clone();
             progress.inc(count as u64);
         }
@@ -178,13 +182,11 @@ impl Put {
         if known > 0 {
             note(format_args!("{known} of them were already stored"));
         }
-        if let Some(replaced) = replaced {
+        if replaced > 0 {
             receipt["replaced"] = replaced.into();
-            if replaced > 0 {
-                note(format_args!(
-                    "replaced {replaced} stored readings that had the same name and time, but other values"
-                ));
-            }
+            note(format_args!(
+                "replaced {replaced} stored readings that had the same name and time, but other values"
+            ));
         }
         self.print(receipt.to_string().as_bytes())
     }

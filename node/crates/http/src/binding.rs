@@ -13,8 +13,7 @@ mod without_body;
 use crate::{
     Handler, Response, Service,
     channel_message::channel_response,
-    events::{self, Requester},
-    gzip,
+    events, gzip,
     handler::{Exchange, LineStream, Pages},
     hold::HeldConnections,
     identity::Identity,
@@ -272,14 +271,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             }
             ReadingsPart::Fleet => self.fleet(request, head, peer, context).await,
             ReadingsPart::Live(selection) => {
-                let claims = Claims::from(&head.headers);
-                let requester = Requester {
-                    watch: self.watch_credential(peer, &claims, &request.requesting_entity),
-                    identity: Arc::clone(&self.identity),
-                    peer: peer.clone(),
-                    headers: head.headers.clone(),
-                    entity: request.requesting_entity.clone(),
-                };
+                let requester = self.stream_requester(head, peer, &request.requesting_entity);
                 let interval = self.config.comment_interval;
                 match self.handler.watch(request, selection).await {
                     Ok(events) => {

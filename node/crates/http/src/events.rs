@@ -8,19 +8,22 @@ use crate::{
     Response, ResponseBody,
     accept::Accept,
     activity::{self, Activity},
-    handler::{ListingError, LiveContent, LiveEnd, LiveEvent, LiveStream},
+    handler::{FleetStream, ListingError, LiveContent, LiveEnd, LiveEvent, LiveStream},
     identity::{self, CredentialWatch, Identity, no_longer_valid},
     request::{claims::Claims, criteria::pairs},
     response::{ResponseContext, http_status},
 };
 use banyan_codec::{
     Edition, Format, Style, encode_representation,
-    readings::{Format as ReadingsFormat, Writer},
+    readings::{FleetLayout, FleetRows, FleetWriter, Format as ReadingsFormat, Writer},
 };
 use banyan_model::{Entity, Refusal, StatusCode};
 use banyan_net::Peer;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use http::{HeaderMap, HeaderName, HeaderValue, header, request::Parts};
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
@@ -105,11 +108,12 @@ impl<I: Identity> Requester<I> {
     }
 }
 
+type EncodedEvents = BoxStream<'static, Result<Bytes, LiveEnd>>;
+
 /// A stream whose client still reads.
 struct OpenStream<I> {
-    events: LiveStream,
+    events: EncodedEvents,
     requester: Requester<I>,
-    edition: Edition,
     comment_interval: Duration,
     comment_due: Instant,
     /// The connection, until the client half-closes it.
@@ -123,10 +127,38 @@ pub(super) fn response<I: Identity>(
     comment_interval: Duration,
     context: &ResponseContext,
 ) -> Response {
+    let edition = context.edition;
+    encoded_response(events.map_ok(move |event| written(event, edition)).boxed(), requester, comment_interval)
+}
+
+/// Like [`response`], for the feed of many containers. Only the end of a window has an id.
+pub(super) fn fleet_response<I: Identity>(
+    rows: FleetStream,
+    requester: Requester<I>,
+    comment_interval: Duration,
+) -> Response {
+    let mut writer = FleetWriter::new(ReadingsFormat::JsonLines, &FleetLayout::Feed);
+    let events = rows.map_err(|error| LiveEnd::Broken(error.0)).map_ok(move |part| {
+        let mut out = Vec::new();
+        for rows in part {
+            match rows {
+                FleetRows::Position(time) => out.extend_from_slice(format!("id: {time}\n\n").as_bytes()),
+                rows => write_data(&mut out, &writer.write(&[rows])),
+            }
+        }
+        Bytes::from(out)
+    });
+    encoded_response(events.boxed(), requester, comment_interval)
+}
+
+fn encoded_response<I: Identity>(
+    events: EncodedEvents,
+    requester: Requester<I>,
+    comment_interval: Duration,
+) -> Response {
     let open = OpenStream {
         events,
         requester,
-        edition: context.edition,
         comment_interval,
         comment_due: Instant::now() + comment_interval,
         connection: activity::connection(),
@@ -153,7 +185,7 @@ impl<I: Identity> OpenStream<I> {
     async fn next(&mut self) -> Option<(Result<Bytes, ListingError>, bool)> {
         let part = tokio::select! {
             event = self.events.next() => match event? {
-                Ok(event) => written(event, self.edition),
+                Ok(event) => event,
                 Err(LiveEnd::Refused(refusal)) => return Some((Ok(end(&refusal)), true)),
                 Err(LiveEnd::Broken(why)) => return Some((Err(ListingError(why)), true)),
             },
@@ -197,13 +229,18 @@ fn written(event: LiveEvent, edition: Edition) -> Bytes {
         }
         None => Bytes::new(),
     };
+    write_data(&mut out, &data);
+    out.into()
+}
+
+/// Ends an event with these lines as its data.
+fn write_data(out: &mut Vec<u8>, data: &[u8]) {
     for line in data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         out.extend_from_slice(b"data: ");
         out.extend_from_slice(line);
         out.push(b'\n');
     }
     out.push(b'\n');
-    out.into()
 }
 
 /// Encodes the final event, which reports why the stream has closed.

@@ -37,7 +37,7 @@ pub use device::{
 };
 pub use discover::{Candidate, Cursor, Match, Page, Search, discover, discover_visible};
 pub use listing::{LISTED_BYTES_MAX, LISTED_INSTANCES_MAX, VISITED_INSTANCES_MAX};
-pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX, readings_page};
+pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX, has_disjoint_instances, readings_page};
 pub use references::resolve_references;
 pub use root_members::{list_members, list_members_of_type};
 

@@ -85,7 +85,7 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
     println!("memory of the edge: {} MiB", resident_bytes(edge).map_err(text)? >> 20);
 
     // The first half is not measured, because a new state file grows by the space that sled keeps free for rewrites.
-    let (singles, count) = (meters.div_ceil(20), 64 * 60);
+    let (singles, count) = (meters.div_ceil(20).min(100), 64 * 60);
     let mut servers = [
         Server::banyan(&dir.join("singles"), shards).await,
         Server::influxdb(&dir.join("influxdb-singles")).await?,

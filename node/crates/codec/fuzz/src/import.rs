@@ -27,6 +27,9 @@ pub fn read(bytes: &[u8]) {
     }
     let media_type = [None, Some("text/csv"), Some("application/json"), None][usize::from(choice >> 6)];
     let file = Import::read(media_type, content, &options, NOW).ok().flatten();
+    if content.starts_with(b"time,") && !content.ends_with(b"\x1a") && content.ends_with(b"\n") {
+        compare_with_general_parser(content);
+    }
     for import in file.into_iter().chain(Import::read_line_protocol(content, &options, NOW)) {
         let mut readings = Vec::new();
         for part in import.parts() {
@@ -39,5 +42,18 @@ pub fn read(bytes: &[u8]) {
     }
     if let Ok(json) = senml_json(content) {
         let _ = NewBatch::read(Some("application/senml+json"), json.as_bytes(), Arrival { at: NOW, time: None, zone: None });
+    }
+}
+
+/// Checks the parser for regular tables against the general one, which gets any table that ends with an empty line.
+fn compare_with_general_parser(content: &[u8]) {
+    let read = |bytes: &[u8]| {
+        let import = Import::read(Some("text/csv"), bytes, &Options::new(OptionSyntax::Query), NOW).ok().flatten();
+        let import = import.map(|import| (import.readings().collect::<Vec<_>>(), import.unchanged(Some("text/csv"), bytes, NOW)));
+        let batch = NewBatch::read(Some("text/csv"), bytes, Arrival { at: NOW, time: None, zone: None });
+        (import, batch.map(|batch| stored(Some("text/csv"), bytes, NOW, batch.span)).ok())
+    };
+    if std::str::from_utf8(content).is_ok() && !content.contains(&b'"') {
+        assert_eq!(read(content), read(&[content, b"\n"].concat()), "{}", String::from_utf8_lossy(content));
     }
 }

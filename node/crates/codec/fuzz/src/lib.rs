@@ -79,6 +79,14 @@ pub fn readings(bytes: &[u8]) {
         let written = [writer.begin(), writer.readings(&readings), writer.end().to_vec()].concat();
         let again = NewBatch::read(Some(format.media_type()), &written, arrival).expect("a batch");
         let again = stored(Some(format.media_type()), &written, arrival.at, again.span);
-        assert_eq!(again, readings, "{format:?} {}", String::from_utf8_lossy(&written));
+        // Excel gets a long integer as text.
+        let is_same = |(again, sent): (&readings::Reading, &readings::Reading)| {
+            again == sent
+                || matches!(format, readings::Format::Excel { .. })
+                    && again.value.number().is_some_and(|number| number.as_str().len() > 15)
+                    && (again.time, &again.name, again.value.number()) == (sent.time, &sent.name, sent.value.number())
+        };
+        let is_same = again.len() == readings.len() && again.iter().zip(&readings).all(is_same);
+        assert!(is_same, "{format:?} {}: {again:?} {readings:?}", String::from_utf8_lossy(&written));
     }
 }

@@ -2,8 +2,9 @@
 
 use super::{
     Reading,
-    builder::{Arrival, Builder, TOO_NEW},
-    shape,
+    builder::{AHEAD_MAX, Arrival, Builder, TOO_NEW},
+    regular::Regular,
+    shape::{self, Shape},
 };
 use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
 
@@ -25,8 +26,21 @@ impl NewBatch {
     /// # Errors
     /// The content looks like a batch but is malformed. The error gives the location of the problem.
     pub fn read(media_type: Option<&str>, bytes: &[u8], arrival: Arrival) -> Result<NewBatch, Refusal> {
-        let mut builder = Builder::new(arrival.at, Some(arrival));
-        if arrival.time.is_some_and(|time| time > builder.time_max) {
+        NewBatch::read_ahead(media_type, bytes, arrival, AHEAD_MAX)
+    }
+
+    /// Like [`NewBatch::read`], for readings that may be up to `ahead_ms` in the future, such as prices or forecasts.
+    ///
+    /// # Errors
+    /// As for [`NewBatch::read`].
+    pub fn read_ahead(
+        media_type: Option<&str>,
+        bytes: &[u8],
+        arrival: Arrival,
+        ahead_ms: i64,
+    ) -> Result<NewBatch, Refusal> {
+        let mut builder = Builder { ahead_ms, ..Builder::new(arrival.at, Some(arrival)) };
+        if arrival.time.is_some_and(|time| builder.is_too_new(time)) {
             return Err(Refusal::attribute("time", TOO_NEW));
         }
         let media_type = match shape::read(media_type, bytes, &mut builder) {
@@ -76,6 +90,12 @@ fn read_stored(
     created: Timestamp,
     span: Option<MeasuredSpan>,
 ) -> Vec<Reading> {
+    if span.is_some()
+        && media_type.is_some_and(|declared| Shape::of(declared) == Shape::Csv)
+        && let Some(table) = Regular::read(bytes)
+    {
+        return table.readings;
+    }
     if shape::read(media_type, bytes, &mut builder).is_err() {
         return Vec::new();
     }

@@ -13,6 +13,9 @@ pub(super) const NAME_MAX: usize = 256;
 /// How far a device clock may be ahead of the server clock, in milliseconds.
 pub(super) const AHEAD_MAX: i64 = 86_400_000;
 
+/// How far readings may be in the future if their sender says that they are, in milliseconds.
+pub const FORECAST_MAX_MS: i64 = 366 * 86_400_000;
+
 /// The context in which a batch arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Arrival {
@@ -33,8 +36,9 @@ pub(super) struct Builder {
     /// True if the undated readings have local times without a zone, rather than offsets from the arrival time.
     pub(super) is_local: bool,
     pub(super) names: HashSet<Arc<str>>,
-    /// Latest acceptable measurement time.
-    pub(super) time_max: Timestamp,
+    pub(super) now: Timestamp,
+    /// How far a new reading may be in the future, in milliseconds.
+    pub(super) ahead_ms: i64,
     /// `None` when parsing stored content.
     pub(super) arrival: Option<Arrival>,
     /// True if the units of binary values start with [`BINARY`].
@@ -54,7 +58,7 @@ impl From<Refusal> for StopReason {
     }
 }
 
-pub(super) const TOO_NEW: &str = "more than a day ahead of the server clock";
+pub(super) const TOO_NEW: &str = "more than a day ahead of the server clock; send prices or forecasts over HTTP with enough time, as in ?ahead=7d";
 
 pub(super) const NO_ZONE: &str =
     "has no time zone; add one, as in 12:00:00+01:00, or set a default with ?zone=+01:00";
@@ -66,7 +70,8 @@ impl Builder {
             undated: Vec::new(),
             is_local: false,
             names: HashSet::new(),
-            time_max: Timestamp(now.0.saturating_add(AHEAD_MAX)),
+            now,
+            ahead_ms: AHEAD_MAX,
             arrival,
             marks_binary: false,
         }
@@ -84,10 +89,14 @@ impl Builder {
     /// Returns true if a time is plausible for a measurement.
     pub(super) fn is_past(&self, time: MeasurementTime) -> bool {
         match time {
-            MeasurementTime::At(time) => time <= self.time_max,
+            MeasurementTime::At(time) => time.0 <= self.now.0.saturating_add(AHEAD_MAX),
             MeasurementTime::AfterArrival(_) => false,
             MeasurementTime::Local(_) => true,
         }
+    }
+
+    pub(super) fn is_too_new(&self, time: Timestamp) -> bool {
+        time.0 > self.now.0.saturating_add(self.ahead_ms)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -164,8 +173,8 @@ impl Builder {
     /// Rejects times that would put a new reading at the wrong position in the series.
     fn check(&self, place: &ErrorLocation<'_>, time: MeasurementTime) -> Result<(), Refusal> {
         match time {
-            MeasurementTime::At(time) if time > self.time_max => Err(place.reject(TOO_NEW)),
-            MeasurementTime::AfterArrival(delay) if delay > AHEAD_MAX => Err(place.reject(TOO_NEW)),
+            MeasurementTime::At(time) if self.is_too_new(time) => Err(place.reject(TOO_NEW)),
+            MeasurementTime::AfterArrival(delay) if delay > self.ahead_ms => Err(place.reject(TOO_NEW)),
             // A single local time without a zone is replaced by the arrival time. Several different ones would become
             // indistinguishable.
             MeasurementTime::Local(clock)

@@ -1,6 +1,6 @@
 //! Combines the summaries of many containers into one row per interval and quantity.
 
-use super::{Interval, Number, Reading, Value, decimal::Decimal};
+use super::{Interval, Number, Reading, decimal::Decimal, reading::is_same};
 use banyan_model::Timestamp;
 use std::{
     collections::{BTreeMap, HashMap, btree_map::Entry},
@@ -87,6 +87,7 @@ impl Combination {
         })
     }
 
+    #[inline]
     fn add(self, total: Decimal, value: Decimal) -> Decimal {
         match self {
             Combination::Sum | Combination::Mean => total.plus(value),
@@ -118,14 +119,14 @@ impl Combiner {
 
     /// Sets the base of the current container's first increase of a quantity.
     pub fn precede(&mut self, reading: &Reading) {
-        let Value::Number(number) = &reading.value else { return };
+        let Some(number) = &reading.value.number() else { return };
         let index = self.open(reading);
         self.series[index].previous = Some(Decimal::of(number));
     }
 
     /// Adds the next reading of the current container.
     pub fn add(&mut self, reading: &Reading) {
-        let Value::Number(number) = &reading.value else { return };
+        let Some(number) = &reading.value.number() else { return };
         let (value, start) = (Decimal::of(number), self.interval.begin(reading.time));
         let index = self.open(reading);
         let series = &mut self.series[index];
@@ -190,7 +191,7 @@ impl Combiner {
         if self
             .series
             .get(self.recent)
-            .is_none_or(|series| (&series.quantity.0, &series.quantity.1) != (name, unit))
+            .is_none_or(|series| !is_same(&series.quantity.0, name) || !is_same(&series.quantity.1, unit))
         {
             self.recent = *self.indexes.entry((name.clone(), unit.clone())).or_insert_with_key(|quantity| {
                 self.series.push(Series {

@@ -1,61 +1,72 @@
 //! Arithmetic on the digits of readings.
 
-use super::Number;
+use super::{Number, number::POWERS_OF_TEN};
 use std::cmp::Ordering;
 
-/// A number that is exact as long as it has at most 38 digits. The difference of two large meter readings would
-/// otherwise show floating-point noise.
+/// A number that is exact as long as it has at most 23 digits before the point and 15 after it. The difference of two large
+/// meter readings would otherwise show floating-point noise.
 #[derive(Clone, Copy)]
 pub(super) enum Decimal {
-    Exact { digits: i128, decimals: u32 },
+    /// `units` counts steps of the last possible decimal, and `decimals` is the number of decimals to show.
+    Exact {
+        units: i128,
+        decimals: u32,
+    },
     Rounded(f64),
 }
 
-/// Maximum number of decimals of an exact number.
-const DECIMALS_MAX: usize = 30;
+const DECIMALS_MAX: u32 = 15;
 
 impl Decimal {
-    pub(super) const ZERO: Decimal = Decimal::Exact { digits: 0, decimals: 0 };
+    pub(super) const ZERO: Decimal = Decimal::Exact { units: 0, decimals: 0 };
 
+    #[inline]
     pub(super) fn of(number: &Number) -> Decimal {
-        let text = number.as_str().as_bytes();
-        let unsigned = text.strip_prefix(b"-").unwrap_or(text);
-        let (mut digits, mut decimals) = (0_i128, 0);
-        for (index, byte) in unsigned.iter().enumerate() {
-            match byte {
-                b'0'..=b'9' if index < 38 => digits = 10 * digits + i128::from(byte - b'0'),
-                b'.' if unsigned.len() - index - 1 <= DECIMALS_MAX => decimals = unsigned.len() - index - 1,
-                _ => return Decimal::Rounded(number.to_f64()),
+        match number.short_digits() {
+            Some((digits, decimals)) => {
+                Decimal::Exact { units: i128::from(digits) * step(decimals), decimals }
             }
-        }
-        Decimal::Exact {
-            digits: if unsigned.len() < text.len() { -digits } else { digits },
-            decimals: decimals as u32,
+            None => Decimal::of_long(number).unwrap_or_else(|| Decimal::Rounded(number.to_f64())),
         }
     }
 
+    fn of_long(number: &Number) -> Option<Decimal> {
+        let (whole, fraction) = number.as_str().split_once('.').unwrap_or((number.as_str(), ""));
+        let decimals = u32::try_from(fraction.len()).ok().filter(|decimals| *decimals <= DECIMALS_MAX)?;
+        let digits: i128 = [whole, fraction].concat().parse().ok()?;
+        Some(Decimal::Exact { units: digits.checked_mul(step(decimals))?, decimals })
+    }
+
+    #[inline]
     pub(super) fn plus(self, other: Decimal) -> Decimal {
-        let exact = self.aligned(other).and_then(|(one, two, decimals)| {
-            Some(Decimal::Exact { digits: one.checked_add(two)?, decimals })
-        });
-        exact.unwrap_or_else(|| Decimal::Rounded(self.to_f64() + other.to_f64()))
+        if let (
+            Decimal::Exact { units: one, decimals: first },
+            Decimal::Exact { units: two, decimals: second },
+        ) = (self, other)
+            && let Some(units) = one.checked_add(two)
+        {
+            return Decimal::Exact { units, decimals: first.max(second) };
+        }
+        Decimal::Rounded(self.to_f64() + other.to_f64())
     }
 
     /// Returns the growth of a counter from `previous` to this value, or `None` if the counter was reset.
+    #[inline]
     pub(super) fn growth_from(self, previous: Decimal) -> Option<Decimal> {
         let negated = match previous {
-            Decimal::Exact { digits, decimals } if digits > i128::MIN => {
-                Decimal::Exact { digits: -digits, decimals }
+            Decimal::Exact { units, decimals } if units > i128::MIN => {
+                Decimal::Exact { units: -units, decimals }
             }
             other => Decimal::Rounded(-other.to_f64()),
         };
         self.compare(previous).is_ge().then(|| self.plus(negated))
     }
 
+    #[inline]
     pub(super) fn compare(self, other: Decimal) -> Ordering {
-        match self.aligned(other) {
-            Some((one, two, _)) => one.cmp(&two),
-            None => self.to_f64().partial_cmp(&other.to_f64()).unwrap_or(Ordering::Equal),
+        match (self, other) {
+            (Decimal::Exact { units: one, .. }, Decimal::Exact { units: two, .. }) => one.cmp(&two),
+            _ => self.to_f64().partial_cmp(&other.to_f64()).unwrap_or(Ordering::Equal),
         }
     }
 
@@ -65,34 +76,24 @@ impl Decimal {
 
     /// Returns `None` if the number has overflowed.
     pub(super) fn to_number(self) -> Option<Number> {
-        let Decimal::Exact { digits, decimals } = self else { return Number::from_f64(self.to_f64()) };
-        let decimals = decimals as usize;
-        let text = format!("{:01$}", digits.unsigned_abs(), decimals + 1);
-        let (whole, fraction) = text.split_at(text.len() - decimals);
-        let [sign, point] = [if digits < 0 { "-" } else { "" }, if decimals > 0 { "." } else { "" }];
+        let Decimal::Exact { units, decimals } = self else { return Number::from_f64(self.to_f64()) };
+        let text = format!("{:01$}", (units / step(decimals)).unsigned_abs(), decimals as usize + 1);
+        let (whole, fraction) = text.split_at(text.len() - decimals as usize);
+        let [sign, point] = [if units < 0 { "-" } else { "" }, if decimals > 0 { "." } else { "" }];
         Number::from_json(&[sign, whole, point, fraction].concat())
     }
 
-    /// Returns the digits of two exact numbers with the same number of decimals, and that number.
-    fn aligned(self, other: Decimal) -> Option<(i128, i128, u32)> {
-        let (
-            Decimal::Exact { digits: one, decimals: first },
-            Decimal::Exact { digits: two, decimals: second },
-        ) = (self, other)
-        else {
-            return None;
-        };
-        match first.cmp(&second) {
-            Ordering::Equal => Some((one, two, first)),
-            Ordering::Less => Some((one.checked_mul(10_i128.pow(second - first))?, two, second)),
-            Ordering::Greater => Some((one, two.checked_mul(10_i128.pow(first - second))?, first)),
-        }
-    }
-
+    #[inline]
     fn to_f64(self) -> f64 {
         match self {
-            Decimal::Exact { digits, decimals } => digits as f64 / 10_f64.powi(decimals as i32),
+            Decimal::Exact { units, .. } => units as f64 / step(0) as f64,
             Decimal::Rounded(number) => number,
         }
     }
+}
+
+/// Returns the units in one step of a number's last decimal.
+#[inline]
+fn step(decimals: u32) -> i128 {
+    POWERS_OF_TEN[(DECIMALS_MAX - decimals) as usize].into()
 }

@@ -17,7 +17,9 @@ mod numbers;
 mod options;
 mod points;
 mod records;
+mod regular;
 mod stamp;
+mod summaries;
 mod table;
 mod time_columns;
 mod timeline;
@@ -34,6 +36,7 @@ use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
 use points::Points;
 use std::iter;
 
+const CSV: &str = "text/csv";
 /// Size at which a part ends: half of the default limit for a request body.
 const PART_BYTES_MAX: usize = 512 << 10;
 /// Size of a CSV row without its name, value and unit.
@@ -46,6 +49,9 @@ pub struct Import {
     report: Report,
     /// The zone of the file's local times, if it has any.
     zone: Option<TimeZone>,
+    /// True for a regular table, which is known to be stored unchanged.
+    is_regular: bool,
+    ahead_ms: i64,
 }
 
 /// How a file was interpreted.
@@ -99,6 +105,11 @@ impl Import {
         now: Timestamp,
     ) -> Result<Option<Import>, Refusal> {
         let mut context = Context::new(options, now);
+        if matches!(media_type.map_or(Shape::Unknown, Shape::of), Shape::Csv | Shape::Unknown)
+            && regular::read(bytes, &mut context)?
+        {
+            return Ok(Some(Import { is_regular: true, ..context.finish()? }));
+        }
         let import = match context.read(media_type, bytes) {
             // Like a message, a JSON record may have only missing values.
             Ok(Outcome::Imported)
@@ -164,8 +175,16 @@ impl Import {
         now: Timestamp,
     ) -> Option<(NewBatch, Option<TimeZone>)> {
         let span = self.span().filter(|_| self.count() <= READINGS_MAX)?;
+        if self.is_regular {
+            let media_type = media_type.filter(|declared| Shape::of(declared) == Shape::Csv).unwrap_or(CSV);
+            return Some((
+                NewBatch { media_type: media_type.to_owned(), count: self.count(), span: Some(span) },
+                None,
+            ));
+        }
         let offset = self.zone.map(|zone| zone.offset_at(span.first));
-        let batch = NewBatch::read(media_type, bytes, Arrival { at: now, time: None, zone: offset }).ok()?;
+        let arrival = Arrival { at: now, time: None, zone: offset };
+        let batch = NewBatch::read_ahead(media_type, bytes, arrival, self.ahead_ms).ok()?;
         let batch = Some(batch).filter(|batch| batch.span == Some(span) && batch.count == self.count())?;
         let mut theirs = stored(Some(&batch.media_type), bytes, now, batch.span);
         let mut ours: Vec<Reading> = self.readings().collect();
@@ -190,8 +209,7 @@ impl Import {
             }
             let span = MeasuredSpan { first: readings.first()?.time, last: readings.last()?.time };
             let mut writer = Writer::new(Format::Csv, false);
-            let batch =
-                NewBatch { media_type: "text/csv".to_owned(), count: readings.len(), span: Some(span) };
+            let batch = NewBatch { media_type: CSV.to_owned(), count: readings.len(), span: Some(span) };
             Some(Part { bytes: [writer.begin(), writer.readings(&readings)].concat(), batch })
         })
     }
@@ -242,7 +260,8 @@ impl<'a> Context<'a> {
         if let Some(zone) = self.zone {
             self.understood("zone", zone);
         }
-        Ok(Import { points: self.points, report: self.report, zone: self.zone })
+        let Context { points, report, zone, options, .. } = self;
+        Ok(Import { points, report, zone, is_regular: false, ahead_ms: options.ahead_ms() })
     }
 
     fn understood(&mut self, property: &'static str, value: impl ToString) {

@@ -7,6 +7,17 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Number(CompactString);
 
+/// The powers of ten up to 10^15.
+pub(super) const POWERS_OF_TEN: [i64; 16] = {
+    let mut powers = [1; 16];
+    let mut index = 1;
+    while index < powers.len() {
+        powers[index] = 10 * powers[index - 1];
+        index += 1;
+    }
+    powers
+};
+
 /// The result of parsing text as a number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum NumberText {
@@ -34,6 +45,43 @@ impl Number {
         let is_short =
             text.len() <= 300 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-'));
         (is_short || number.to_f64().is_finite()).then_some(number)
+    }
+
+    /// Returns the short JSON number without an exponent that a text starts with. Most values are such numbers.
+    #[inline]
+    pub(super) fn plain_prefix(text: &str) -> Option<Number> {
+        let bytes = text.as_bytes();
+        let digits_end =
+            |start: usize| start + bytes[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let start = usize::from(bytes.first() == Some(&b'-'));
+        let mut end = digits_end(start);
+        let is_whole = matches!(bytes[start..end], [_] | [b'1'..=b'9', ..]);
+        if let [b'.', b'0'..=b'9', ..] = bytes[end..] {
+            end = digits_end(end + 1);
+        }
+        (is_whole && end <= 300).then(|| Number(text[..end].into()))
+    }
+
+    /// Returns the number that a text is, if it is a short JSON number without an exponent.
+    pub(super) fn plain(text: &str) -> Option<Number> {
+        Number::plain_prefix(text).filter(|number| number.0.len() == text.len())
+    }
+
+    /// Returns the digits of a number without its point, and how many follow the point, unless it has an exponent or more
+    /// than 15 characters. An `f64` holds such digits exactly.
+    #[inline]
+    pub(super) fn short_digits(&self) -> Option<(i64, u32)> {
+        let text = Some(self.0.as_bytes()).filter(|text| text.len() <= 15)?;
+        let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+        let (mut digits, mut decimals) = (0, 0);
+        for (index, byte) in unsigned.iter().enumerate() {
+            match byte {
+                b'0'..=b'9' => digits = 10 * digits + i64::from(byte - b'0'),
+                b'.' => decimals = unsigned.len() - index - 1,
+                _ => return None,
+            }
+        }
+        Some((if unsigned.len() < text.len() { -digits } else { digits }, decimals as u32))
     }
 
     /// Returns milliseconds as seconds.
@@ -67,8 +115,15 @@ impl Number {
     }
 
     /// Returns the nearest `f64`.
+    #[inline]
     pub fn to_f64(&self) -> f64 {
-        self.0.parse().unwrap_or(f64::INFINITY)
+        // Both operands are exact, so the quotient is correctly rounded. Zero may be negative.
+        match self.short_digits() {
+            Some((digits, decimals)) if digits != 0 => {
+                digits as f64 / POWERS_OF_TEN[decimals as usize] as f64
+            }
+            _ => self.0.parse().unwrap_or(f64::INFINITY),
+        }
     }
 
     /// Returns the number in JSON syntax.
@@ -93,8 +148,8 @@ impl NumberText {
     /// Parses a number leniently, including `+5`, `.5`, `5.` and `21,5`. Text with leading zeros is treated as a serial
     /// number, not a number.
     pub(super) fn read(text: &str, comma: CommaMeaning) -> NumberText {
-        if is_plain(text) {
-            return NumberText::Number(Number(text.into()));
+        if let Some(number) = Number::plain(text) {
+            return NumberText::Number(number);
         }
         let (sign, digits) = match text.as_bytes() {
             [b'-', ..] => ("-", &text[1..]),
@@ -132,17 +187,6 @@ impl NumberText {
             None => NumberText::TooLarge,
         }
     }
-}
-
-/// Returns true for a short JSON number without an exponent, which most values are.
-fn is_plain(text: &str) -> bool {
-    let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
-    let (whole, rest) = digits.split_at(digits.iter().take_while(|byte| byte.is_ascii_digit()).count());
-    let has_valid_end = match rest {
-        [b'.', fraction @ ..] => !fraction.is_empty() && fraction.iter().all(u8::is_ascii_digit),
-        rest => rest.is_empty(),
-    };
-    has_valid_end && digits.len() <= 300 && matches!(whole, [_] | [b'1'..=b'9', ..])
 }
 
 fn is_digits(text: &str) -> bool {

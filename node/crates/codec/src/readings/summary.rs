@@ -2,7 +2,7 @@
 //!
 //! A summary holds only aggregates, so a year of values takes as much memory as an hour.
 
-use super::{Number, Reading, TimeZone, Value, decimal::Decimal};
+use super::{Number, Reading, TimeZone, Value, decimal::Decimal, reading::is_same};
 use banyan_model::{
     Timestamp,
     time::{XsdDuration, civil},
@@ -85,6 +85,7 @@ impl Interval {
     }
 
     /// Returns the start of the interval that contains `time`.
+    #[inline]
     pub fn begin(self, time: Timestamp) -> Timestamp {
         let local = self.zone.local(time);
         match self.length {
@@ -113,25 +114,28 @@ impl Summarizer {
     /// Adds a reading. If the reading starts a new interval, returns the summaries of the previous interval, sorted by
     /// name.
     pub fn add(&mut self, reading: Reading) -> Vec<Summary> {
-        let Reading { time, name, value, unit } = reading;
-        let span = self.interval.begin(time);
-        let complete = if span == self.span { Vec::new() } else { self.end() };
-        self.span = span;
-        let quantity = (name, unit);
-        match self.groups.binary_search_by(|(known, _)| known.cmp(&quantity)) {
-            Ok(index) => self.groups[index].1.add(time, value),
-            Err(index) => {
-                let mut group = Group {
-                    min: None,
-                    max: None,
-                    mean: 0.0,
-                    numbers: 0.0,
-                    last: (time, value.clone()),
-                    count: 0,
-                };
-                group.add(time, value);
-                self.groups.insert(index, (quantity, group));
+        self.add_all(&[reading])
+    }
+
+    /// Adds readings, and returns the summaries of the intervals that they complete.
+    pub fn add_all(&mut self, readings: &[Reading]) -> Vec<Summary> {
+        let mut complete = Vec::new();
+        let mut index = 0;
+        for Reading { time, name, value, unit } in readings {
+            let span = self.interval.begin(*time);
+            if span != self.span {
+                complete.extend(self.end());
+                self.span = span;
             }
+            if self.groups.get(index).is_none_or(|(own, _)| !is_same(&own.0, name) || !is_same(&own.1, unit))
+            {
+                let found = self.groups.binary_search_by(|(own, _)| (&own.0, &own.1).cmp(&(name, unit)));
+                index = found.unwrap_or_else(|index| {
+                    self.groups.insert(index, ((name.clone(), unit.clone()), Group::new(*time, value)));
+                    index
+                });
+            }
+            self.groups[index].1.add(*time, value);
         }
         complete
     }
@@ -144,9 +148,13 @@ impl Summarizer {
 }
 
 impl Group {
-    fn add(&mut self, time: Timestamp, value: Value) {
+    fn new(time: Timestamp, value: &Value) -> Group {
+        Group { min: None, max: None, mean: 0.0, numbers: 0.0, last: (time, value.clone()), count: 0 }
+    }
+
+    fn add(&mut self, time: Timestamp, value: &Value) {
         self.count += 1;
-        if let Value::Number(number) = &value {
+        if let Some(number) = value.number().as_deref() {
             let size = number.to_f64();
             // Numbers with more than 15 digits may differ although they round to the same `f64`.
             let is_beyond = |extreme: &Option<(f64, Number)>, side: Ordering| {
@@ -168,7 +176,7 @@ impl Group {
             self.mean += size / self.numbers - self.mean / self.numbers;
         }
         if time >= self.last.0 {
-            self.last = (time, value);
+            self.last = (time, value.clone());
         }
     }
 
@@ -245,6 +253,16 @@ mod tests {
         summarizer.add(reading("2026-12-23T13:00:00Z", "state", "off"));
         let summaries: Vec<String> = summarizer.end().iter().map(shown).collect();
         assert_eq!(summaries, ["2026-12-23T00:00:00Z state - - - Text(\"off\") 2"]);
+    }
+
+    #[test]
+    fn numbers_in_strings_count_as_numbers() {
+        let mut summarizer = Summarizer::new(Interval::new(duration("P1D").unwrap()).unwrap());
+        for text in ["21.5", "007", "22.5"] {
+            let value = Value::Text(text.into());
+            summarizer.add(Reading { value, ..reading("2026-12-23T12:00:00Z", "level", "0") });
+        }
+        assert_eq!(shown(&summarizer.end()[0]), "2026-12-23T00:00:00Z level 21.5 22.5 22 Text(\"22.5\") 2");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use super::{
     Value,
     builder::{Builder, StopReason},
+    excel,
     number::{CommaMeaning, NumberText},
     place::ErrorLocation,
     time::{self, MeasurementTime, ON_ARRIVAL},
@@ -182,6 +183,7 @@ fn add_row(
     let mut time = ON_ARRIVAL;
     let mut name = None;
     let mut unit = None;
+    let is_excel = matches!(columns, [Column::Time(true), Column::Name, Column::Value, Column::Unit]);
 
     for (at, cell) in row.iter().enumerate() {
         let place = ErrorLocation::Member(line, header.cells.get(at).map_or("", String::as_str));
@@ -189,8 +191,8 @@ fn add_row(
             Some(Column::Time(is_utc)) => {
                 time = time_of(cell, *is_utc).map_err(|reason| place.reject(reason))?
             }
-            Some(Column::Name) => name = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
-            Some(Column::Unit) => unit = builder.name(&place, [unmarked(cell, is_plain_name), ""])?,
+            Some(Column::Name) => name = builder.name(&place, [label(cell, is_excel), ""])?,
+            Some(Column::Unit) => unit = builder.name(&place, [label(cell, is_excel), ""])?,
             Some(Column::Value | Column::Quantity(_)) => {}
             Some(Column::Empty) | None if cell.trim().is_empty() => {}
             Some(Column::Empty) | None => {
@@ -205,7 +207,7 @@ fn add_row(
             _ => continue,
         };
         let place = ErrorLocation::Member(line, quantity.as_deref().unwrap_or("value"));
-        if let Some(value) = value(cell, header.comma()).map_err(|reason| place.reject(reason))? {
+        if let Some(value) = value(cell, header.comma(), is_excel).map_err(|reason| place.reject(reason))? {
             builder.add(
                 &ErrorLocation::Member(line, "time"),
                 time,
@@ -228,8 +230,14 @@ fn time_of(cell: &str, is_utc: bool) -> Result<MeasurementTime, String> {
     })
 }
 
+/// Returns the name or unit in a cell, without its escape prefix.
+pub(super) fn label(cell: &str, is_excel: bool) -> &str {
+    unmarked(if is_excel { excel::unescaped(cell, is_plain_name) } else { cell }, is_plain_name)
+}
+
 /// Reads the value in a cell; `None` for an empty one.
-pub(super) fn value(cell: &str, comma: CommaMeaning) -> Result<Option<Value>, String> {
+pub(super) fn value(cell: &str, comma: CommaMeaning, is_excel: bool) -> Result<Option<Value>, String> {
+    let cell = if is_excel { excel::unescaped(cell, |text| is_plain_text(text, comma)) } else { cell };
     let text = unmarked(cell, |text| is_plain_text(text, comma));
     if text.len() < cell.len() {
         return Ok(Some(Value::Text(text.into())).filter(|_| !text.is_empty()));
@@ -262,7 +270,7 @@ fn plain(cell: &str, comma: CommaMeaning) -> Plain {
 }
 
 /// Escape prefix for text that would otherwise be interpreted as a number or formula.
-const MARK: char = '\'';
+pub(super) const MARK: char = '\'';
 
 /// Returns true if a text value is parsed back unchanged without escaping.
 pub(super) fn is_plain_text(text: &str, comma: CommaMeaning) -> bool {
@@ -283,7 +291,7 @@ pub(super) fn marked(text: &str, is_plain: impl Fn(&str) -> bool) -> String {
 }
 
 /// Removes the escape prefix that [`marked`] added.
-pub(super) fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
+fn unmarked(cell: &str, is_plain: impl Fn(&str) -> bool) -> &str {
     match cell.strip_prefix(MARK) {
         Some(text) if !(is_plain(text.trim_start_matches(MARK)) && is_plain(text)) => text,
         _ => cell,

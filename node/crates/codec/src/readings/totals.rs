@@ -79,7 +79,7 @@ impl Totalizer {
 
     /// Notes a reading from before the first interval, in any order. The newest one is the base of the first increase.
     pub fn precede(&mut self, reading: Reading) {
-        let Value::Number(number) = &reading.value else { return };
+        let Some(number) = &reading.value.number() else { return };
         let own = (reading.time, Decimal::of(number));
         let known = self.previous.entry((reading.name, reading.unit)).or_insert(own);
         if known.0 <= own.0 {
@@ -95,7 +95,7 @@ impl Totalizer {
         let quantity = (name, unit);
         let new_group = || Group { first: value.clone(), sum: None, increase: None, resets: 0 };
         let group = self.groups.entry(quantity.clone()).or_insert_with(new_group);
-        if let Value::Number(number) = &value {
+        if let Some(number) = &value.number() {
             let number = Decimal::of(number);
             let previous =
                 self.previous.insert(quantity, (time, number)).map_or(number, |(_, previous)| previous);

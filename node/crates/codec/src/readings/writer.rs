@@ -6,7 +6,7 @@ mod prometheus;
 pub use fleet::{FleetLayout, FleetRows, FleetWriter};
 
 use super::{
-    Column, Number, Reading, Summary, Totals, Value,
+    Column, Number, Reading, Summary, Totals, Value, excel,
     number::CommaMeaning,
     reading::BINARY,
     table::{IN_UTC, is_plain_name, is_plain_text, marked},
@@ -69,7 +69,7 @@ enum Cell<'a> {
 const UNNAMED: &str = "value";
 
 const READING: [&str; 3] = ["name", "value", "unit"];
-const SUMMARY: [&str; 7] = ["name", "unit", "min", "max", "mean", "last", "count"];
+pub(super) const SUMMARY: [&str; 7] = ["name", "unit", "min", "max", "mean", "last", "count"];
 
 impl Writer {
     /// Creates a writer for readings or for summaries.
@@ -170,7 +170,7 @@ impl Writer {
                     |row| {
                         let (time, cells) = cells(row);
                         let time = time.to_string().replace('T', " ").replace('Z', "");
-                        (with_comma(&time, comma), cells.into_iter().map(move |cell| cell.in_table(comma)))
+                        (with_comma(&time, comma), cells.into_iter().map(move |cell| cell.in_excel(comma)))
                     },
                 );
             }
@@ -305,6 +305,18 @@ impl<'a> Cell<'a> {
             Cell::Missing => "null".to_owned(),
         };
         out.extend_from_slice(digits.as_bytes());
+    }
+
+    fn in_excel(&self, comma: CommaMeaning) -> String {
+        let cell = self.in_table(comma);
+        match self {
+            Cell::Name(_) => excel::escaped(cell, is_plain_name),
+            Cell::Value(Value::Text(_)) | Cell::Binary(_) => {
+                excel::escaped(cell, |text| is_plain_text(text, comma))
+            }
+            Cell::Value(Value::Number(_)) if excel::is_rounded(&cell) => text_cell(&cell, comma),
+            _ => cell,
+        }
     }
 
     fn in_table(&self, comma: CommaMeaning) -> String {

@@ -409,12 +409,17 @@ fn a_file_is_stored_unchanged_only_if_every_release_reads_it_correctly() {
 
 #[test]
 fn an_export_of_any_size_can_be_imported_again() {
-    let values =
-        [Value::Text("21.5".into()), Value::Text("n/a".into()), Value::Bool(true), Value::Number(7.into())];
+    let values = [
+        Value::Text("21.5".into()),
+        Value::Text("007".into()),
+        Value::Text("n/a".into()),
+        Value::Bool(true),
+        Value::Number(7.into()),
+    ];
     let reading = |index: usize| Reading {
         time: Timestamp(1_741_946_400_000 + index as i64 / 3 * 1_500),
         name: [None, Some("=a".into()), Some("b,c".into())][index % 3].clone(),
-        value: values[index % 4].clone(),
+        value: values[index % values.len()].clone(),
         unit: (index.is_multiple_of(5)).then(|| "°C".into()),
     };
     let readings: Vec<Reading> = (0..10_500).map(reading).collect();
@@ -431,4 +436,28 @@ fn an_export_of_any_size_can_be_imported_again() {
         assert_eq!(import.parts().count(), 2);
         assert!(stored_readings(&import) == readings, "{format:?}");
     }
+}
+
+#[test]
+fn summaries_become_readings_with_the_names_of_their_columns() {
+    let expected = "2026-01-05T10:00 power.min=1 kW, 2026-01-05T10:00 power.max=3 kW, 2026-01-05T10:00 power.mean=2.5 kW, \
+                    2026-01-05T10:00 power.last=3 kW, 2026-01-05T10:00 power.count=4";
+    check(
+        "",
+        "time,name,unit,min,max,mean,last,count\n2026-01-05T10:00:00Z,power,kW,1,3,2.5,3,4\n",
+        expected,
+    );
+    let record = r#"{"time":"2026-01-05T10:00:00Z","name":"power","unit":"kW","min":1,"max":3,"mean":2.5,"last":3,"count":4}"#;
+    check("", format!("[{record}]"), expected);
+    check("", format!("{record}\n"), expected);
+}
+
+#[test]
+fn times_more_than_a_day_ahead_need_an_option() {
+    for file in ["time,price\n2026-12-26T00:00:00Z,0.3\n", "Datum;price\n26.12.2026;0,3\n"] {
+        check_rejection("zone=UTC", file, "--ahead 7d");
+        check_rejection("zone=UTC&ahead=2d", file, "more than 48 hours ahead");
+        assert_eq!(import("zone=UTC&ahead=3d", file.as_bytes()).unwrap().unwrap().count(), 1);
+    }
+    check_rejection("ahead=367d", "", "from 1d to 366d");
 }

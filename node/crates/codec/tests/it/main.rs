@@ -11,6 +11,7 @@ mod listing;
 mod openapi;
 mod reading;
 mod readings;
+mod regular;
 mod round_trip;
 mod sample;
 mod totals;

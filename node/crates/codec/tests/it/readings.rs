@@ -60,6 +60,7 @@ fn value() -> impl Strategy<Value = Value> {
         "21,5",
         "1,000",
         "007",
+        "'007",
         "true",
         "FALSE",
         "nan",
@@ -168,4 +169,25 @@ fn senml_has_valid_names_and_keeps_binary_values() {
     for format in FORMATS.into_iter().filter(|format| *format != Format::SenMl) {
         assert_eq!(written(format, stored_for_writer), written(format, stored), "{format:?}");
     }
+}
+
+#[test]
+fn excel_gets_as_text_what_it_would_round_or_convert() {
+    let values = [
+        Value::Text("007".into()),
+        Value::Text("1/2".into()),
+        number("123456789012345678"),
+        number("123456789012345"),
+    ];
+    let reading = |value| Reading {
+        time: Timestamp(1_798_027_200_000),
+        name: Some("1-0:1.8.0".into()),
+        value,
+        unit: None,
+    };
+    let rows = Writer::new(Format::Excel { has_decimal_comma: false }, false).readings(&values.map(reading));
+    assert_eq!(
+        String::from_utf8(rows).unwrap().replace("2026-12-23 12:00:00,", ""),
+        "'1-0:1.8.0,'007,\r\n'1-0:1.8.0,'1/2,\r\n'1-0:1.8.0,'123456789012345678,\r\n'1-0:1.8.0,123456789012345,\r\n"
+    );
 }

@@ -24,7 +24,7 @@ use banyan_model::{
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
 };
 use banyan_net::FairPermit;
-use futures_util::stream;
+use futures_util::{Stream, StreamExt, stream};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -65,6 +65,12 @@ impl LiveStreams {
     /// Creates the shared state of the streams, which close when `stop` is cancelled. `open` counts them.
     pub fn new(stop: CancellationToken, open: Gauge) -> LiveStreams {
         LiveStreams { stop, open }
+    }
+
+    /// Counts a stream as open while it exists, and ends it when the edge stops.
+    pub(super) fn counted<S: Stream>(&self, stream: S) -> impl Stream<Item = S::Item> + use<S> {
+        let open = GaugeGuard::of(self.open.clone());
+        stream.take_until(self.stop.clone().cancelled_owned()).inspect(move |_| _ = &open)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::Binding;
 use crate::{
     Handler,
+    events::Requester,
     handler::{Exchange, ListingError},
     identity::{CredentialWatch, Identity, no_longer_valid},
     request::claims::Claims,
@@ -12,6 +13,7 @@ use banyan_model::{Entity, Refusal, ResponsePrimitive};
 use banyan_net::Peer;
 use futures_util::{Stream, StreamExt};
 use http::request::Parts;
+use std::sync::Arc;
 
 impl<H: Handler, I: Identity> Binding<H, I> {
     /// Watches the credential in `claims`, which has identified `entity`.
@@ -25,6 +27,17 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let claims = Claims::from(&head.headers);
         let entity = self.requesting_entity(peer, &claims).await?;
         Ok(self.watch_credential(peer, &claims, &entity))
+    }
+
+    /// Returns the client of a live stream, whose credential has identified `entity`.
+    pub(super) fn stream_requester(&self, head: &Parts, peer: &Peer, entity: &Entity) -> Requester<I> {
+        Requester {
+            watch: self.watch_credential(peer, &Claims::from(&head.headers), entity),
+            identity: Arc::clone(&self.identity),
+            peer: peer.clone(),
+            headers: head.headers.clone(),
+            entity: entity.clone(),
+        }
     }
 
     /// Waits for a slow response, unless the credential becomes invalid first. A polled message that is dropped here

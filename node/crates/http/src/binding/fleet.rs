@@ -10,7 +10,7 @@ use crate::{
     response::ResponseContext,
 };
 use banyan_codec::readings::{FleetLayout, FleetWriter, Format};
-use banyan_model::{Refusal, RequestPrimitive, ResponsePrimitive, StatusCode};
+use banyan_model::{Refusal, RequestPrimitive, ResponsePrimitive};
 use banyan_net::Peer;
 use http::request::Parts;
 
@@ -23,6 +23,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> HandlerOutcome {
         context.prefer_json();
+        if request.correlation.is_none() && events::are_wanted(head, &context.accept) {
+            return self.live_fleet(request, head, peer).await;
+        }
         let scope = request.target.parent().unwrap_or_default();
         let parsed = parse(&request, head, context);
         let selection = parsed.clone().map(|(selection, _)| selection);
@@ -38,6 +41,18 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         };
         response.await.map_or_else(|response| HandlerOutcome::Ours(response.into()), HandlerOutcome::Whole)
     }
+
+    async fn live_fleet(&self, request: RequestPrimitive, head: &Parts, peer: &Peer) -> HandlerOutcome {
+        let query = target::without_target_id(head.uri.query().unwrap_or_default());
+        let selection = FleetSelection::read_live(&query, events::last_id(&head.headers), now());
+        let requester = self.stream_requester(head, peer, &request.requesting_entity);
+        match self.handler.fleet(request, selection).await {
+            Ok(rows) => {
+                HandlerOutcome::Whole(events::fleet_response(rows, requester, self.config.comment_interval))
+            }
+            Err(response) => HandlerOutcome::Ours(response.into()),
+        }
+    }
 }
 
 fn parse(
@@ -47,10 +62,6 @@ fn parse(
 ) -> Result<(FleetSelection, Format), Refusal> {
     if request.correlation.is_some() {
         return Err(Refusal::attribute(names::spelled(&names::CORRELATION_ID), "not supported for readings"));
-    }
-    if events::are_wanted(head, &context.accept) {
-        let info = "Accept: only a container has a live stream; poll with arrivedSince and arrivedUntil, or subscribe over MQTT";
-        return Err(Refusal::new(StatusCode::NotAcceptable, info));
     }
     let (selection, format) =
         FleetSelection::read(&target::without_target_id(head.uri.query().unwrap_or_default()), now())?;

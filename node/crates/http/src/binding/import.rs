@@ -10,7 +10,7 @@ use crate::{
 use banyan_codec::readings::{NewBatch, import::Import};
 use banyan_model::{
     Body, Method, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Timestamp,
-    readings::MeasuredSpan,
+    readings::{ANY_OVERLAP, MeasuredSpan},
 };
 use banyan_net::{Peer, Share};
 use bytes::Bytes;
@@ -43,7 +43,21 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
         let is_influx = head.extensions.get::<InfluxWrite>().is_some();
         let mut receipt = file_receipt(import, original.is_none());
-        if !is_influx && let Some(replaced) = self.count_replaced(&request, import).await {
+        if let Some((batch, bytes)) = original.as_ref().filter(|_| request.correlation.is_none()) {
+            // Most files continue their series. They replace nothing, so there is nothing to count.
+            let mut appending = request.clone();
+            set_batch(&mut appending, batch, bytes);
+            appending.conditions.if_none_match = vec![ANY_OVERLAP.to_owned()];
+            let response = self.handler.exchange(appending, peer).await.response;
+            match response.status {
+                StatusCode::PreconditionFailed => {}
+                StatusCode::Created | StatusCode::Ok if response.retarget.is_none() => {
+                    return with_receipt(response, receipt);
+                }
+                _ => return response,
+            }
+        }
+        if !is_influx && let Some(replaced @ 1..) = self.count_replaced(&request, import).await {
             receipt["replaced"] = replaced.into();
         }
         let parts = import.parts().take(if original.is_some() { 0 } else { usize::MAX });
@@ -105,7 +119,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             Upload::File(import, original) => file_receipt(import, original.is_none()),
         };
         if let Upload::File(import, _) = upload
-            && let Some(replaced) = self.count_replaced(&request, import).await
+            && let Some(replaced @ 1..) = self.count_replaced(&request, import).await
         {
             receipt["replaced"] = replaced.into();
         }

@@ -4,11 +4,8 @@ use super::{
     criteria::{once, pairs, refuse},
     selection::{time_in, zone},
 };
-use banyan_codec::readings::Deletion;
+use banyan_codec::readings::{Deletion, FORECAST_MAX_MS};
 use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
-
-/// No reading is further ahead of the clock than this, in milliseconds.
-const AHEAD_MAX: i64 = 86_400_000;
 
 /// Parses the range and the names to delete. Without `until`, the range ends now.
 pub(crate) fn read(query: &str, now: Timestamp) -> Result<Deletion, Refusal> {
@@ -32,7 +29,7 @@ pub(crate) fn read(query: &str, now: Timestamp) -> Result<Deletion, Refusal> {
             "select the readings with since, until or name; to delete all, delete the container",
         ));
     }
-    let last = until.map_or(now.0, |until| (until.0 - 1).min(now.0 + AHEAD_MAX));
+    let last = until.map_or(now.0, |until| (until.0 - 1).min(now.0 + FORECAST_MAX_MS));
     let span = MeasuredSpan { first: since.unwrap_or(Timestamp::FIRST), last: Timestamp(last) };
     if span.first > span.last {
         return Err(refuse("since", "must be before until, which defaults to now"));

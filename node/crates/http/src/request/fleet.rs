@@ -12,6 +12,10 @@ use std::ops::Range;
 /// The parameters that a query of one container does not have.
 const OWN_NAMES: [&str; 6] =
     ["container", "searchString", "combine", "within", "arrivedSince", "arrivedUntil"];
+/// The parameters of a live stream, apart from `name`.
+const LIVE_NAMES: [&str; 4] = ["container", "searchString", "arrivedSince", "zone"];
+/// How far the clock of the edge that gave a client its position may be ahead, in milliseconds.
+const CLOCK_DIFFERENCE_MAX_MS: i64 = 60_000;
 const PROMETHEUS: &str = "prometheus";
 /// Default of `within`: one week, in milliseconds.
 const WITHIN_MS: u64 = 7 * 86_400_000;
@@ -58,6 +62,8 @@ pub enum RowSelection {
     },
     /// The instances that arrived within this window.
     Arrived(Range<Timestamp>),
+    /// The instances that arrive from this time on, in windows without end.
+    Live(Timestamp),
 }
 
 /// The values of [`OWN_NAMES`], and the length of `every` if it is fixed.
@@ -117,13 +123,46 @@ impl FleetSelection {
         Ok((selection, format.filter(|_| !is_prometheus)))
     }
 
+    /// Parses the query of a live stream. `last_id` is the Last-Event-ID header, which takes precedence over `arrivedSince`.
+    pub(crate) fn read_live(
+        query: &str,
+        last_id: Option<&str>,
+        now: Timestamp,
+    ) -> Result<FleetSelection, Refusal> {
+        let mut names = Vec::new();
+        for pair in pairs(query) {
+            match pair? {
+                (parameter, name) if parameter == "name" => names.push(name),
+                (parameter, _) if LIVE_NAMES.contains(&&*parameter) => {}
+                (parameter, _) => {
+                    let expected = LIVE_NAMES.join(", ");
+                    return Err(refuse(
+                        &parameter,
+                        &format!("unknown parameter for a live stream; expected {expected} or name"),
+                    ));
+                }
+            }
+        }
+        let OwnParameters { pattern, search_strings, arrived_since, .. } = OwnParameters::read(query, now)?;
+        let why = "not a valid event id for this stream; omit it to start with the next value";
+        let resumed = last_id
+            .filter(|id| !id.is_empty())
+            .map(|id| Timestamp::parse(id).ok_or_else(|| refuse("Last-Event-ID", why)));
+        let since = resumed.transpose()?.or(arrived_since).unwrap_or(now);
+        if since.0 > now.0 + CLOCK_DIFFERENCE_MAX_MS {
+            return Err(refuse("arrivedSince", &format!("must not be after the current time, {now}")));
+        }
+        let readings = Selection { names, ..Selection::default() };
+        Ok(FleetSelection { pattern, search_strings, readings, rows: RowSelection::Live(since) })
+    }
+
     pub(crate) fn layout(&self) -> FleetLayout {
         match &self.rows {
             RowSelection::All | RowSelection::Newest { .. } => FleetLayout::Readings,
             RowSelection::Gauges { .. } => FleetLayout::Prometheus,
             RowSelection::Summaries { columns, .. } => FleetLayout::Totals(columns.clone()),
             RowSelection::Combined { columns, .. } => FleetLayout::Combined(columns.clone()),
-            RowSelection::Arrived(_) => FleetLayout::Feed,
+            RowSelection::Arrived(_) | RowSelection::Live(_) => FleetLayout::Feed,
         }
     }
 }

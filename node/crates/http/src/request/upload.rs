@@ -96,7 +96,10 @@ impl Upload {
         }
         let arrival =
             Arrival { at: *now, time: options.time, zone: options.zone.map(|zone| zone.offset_at(*now)) };
-        Ok(Upload::Batch(NewBatch::read(media_type, bytes, arrival)?, bytes.clone()))
+        Ok(Upload::Batch(
+            NewBatch::read_ahead(media_type, bytes, arrival, options.ahead_ms())?,
+            bytes.clone(),
+        ))
     }
 
     /// Validates the body of an InfluxDB write request.

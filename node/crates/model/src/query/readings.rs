@@ -8,7 +8,7 @@ use crate::{
     Body, Content, Path, Refusal, Timestamp, TreeView, envelope,
     key::{Key, Range},
     late,
-    late_group::LateGroup,
+    late_group::{LateGroup, LateGroups},
     readings::{MeasuredInstance, MeasuredSpan, ReadingsOrder, ReadingsPage, ReadingsPlace, ReadingsQuery},
     record::{Instance, InstancesState, Record},
     represent,
@@ -22,6 +22,8 @@ pub const READINGS_INSTANCES_MAX: u32 = 1_000;
 pub const READINGS_OCTETS_MAX: u32 = 1 << 20;
 /// Number of consecutive late instances after which a binary search finds the next on-time instance.
 const LATE_RUN: usize = 16;
+/// Size of the content of an instance that is cheap to read, in bytes.
+const SMALL_BYTES_MAX: u64 = 512;
 
 /// Handles a RETRIEVE of readings.
 pub(super) fn retrieve<V: TreeView>(
@@ -70,9 +72,35 @@ fn page<V: TreeView>(
         instances_max: limit(query.instances_max, READINGS_INSTANCES_MAX) as usize,
         octets_max: limit(query.octets_max, READINGS_OCTETS_MAX).into(),
     };
-    let (on_time, end) = search.on_time()?;
+    let OnTime { instances, end, is_cut } = search.on_time()?;
     let late = search.late(end)?;
-    search.merge(on_time, late)
+    let mut page = search.merge(instances, late)?;
+    if is_cut {
+        page.next = page.instances.last().map(|last| search.place(last.measured(), last.sequence));
+    }
+    Ok(page)
+}
+
+/// Returns true if each instance of a container ends before the next one starts.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn has_disjoint_instances<V: TreeView>(tree: &Tree<'_, V>, container: &Path) -> Result<bool, V::Error> {
+    Ok(tree.instances(container)?.is_some_and(|state| !has_late(&state)))
+}
+
+fn has_late(state: &InstancesState) -> bool {
+    state.late != LateGroups::default()
+}
+
+/// The selected on-time instances of a page.
+#[derive(Default)]
+struct OnTime {
+    instances: Vec<Instance>,
+    /// If they do not fit into the page, there is one extra instance with this rank. Nothing after it belongs to the page.
+    end: Option<Rank>,
+    /// True if they fill the page and the next instance was not read, so the next page may be empty.
+    is_cut: bool,
 }
 
 /// The sort key of an instance, ascending in the order of the query.
@@ -119,17 +147,18 @@ impl<V: TreeView> Search<'_, V> {
         }
     }
 
+    fn is_full(&self, instances: usize, bytes: u64) -> bool {
+        instances >= self.instances_max || bytes >= self.octets_max
+    }
+
     fn is_reverse(&self) -> bool {
         self.query.order == ReadingsOrder::NewestFirst
     }
 
-    /// Returns the selected on-time instances. If they do not fit into a page, the result includes one extra instance
-    /// and its rank; nothing after that rank belongs to the page.
-    fn on_time(&self) -> Result<(Vec<Instance>, Option<Rank>), V::Error> {
+    fn on_time(&self) -> Result<OnTime, V::Error> {
         let (mut from, mut to) = self.arrivals()?;
-        let mut instances = Vec::new();
+        let OnTime { mut instances, mut end, mut is_cut } = OnTime::default();
         let mut bytes = 0;
-        let mut end = None;
         while from < to {
             let mut late_run = 0;
             let mut last_late = None;
@@ -156,12 +185,17 @@ impl<V: TreeView> Search<'_, V> {
                 if !self.selects(span, instance.sequence) {
                     return ControlFlow::Continue(());
                 }
-                if instances.len() >= self.instances_max || bytes >= self.octets_max {
+                if self.is_full(instances.len(), bytes) {
                     end = Some(self.rank(self.place(span, instance.sequence)));
                 }
                 bytes += instance.content_size;
+                // Decompressing a large instance costs more than an empty page.
+                is_cut = self.is_full(instances.len() + 1, bytes)
+                    && instance.content_size > SMALL_BYTES_MAX
+                    && !has_late(self.state)
+                    && instance.sequence != if self.is_reverse() { from } else { to - 1 };
                 instances.push(instance);
-                if end.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                if end.is_some() || is_cut { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
             if let Some(corrupt) = corrupt {
                 return Err(corrupt);
@@ -179,25 +213,29 @@ impl<V: TreeView> Search<'_, V> {
                 }
             }
         }
-        Ok((instances, end))
+        Ok(OnTime { instances, end, is_cut: is_cut && end.is_none() })
     }
 
     /// Returns the range of sequence numbers in which on-time instances can match.
     fn arrivals(&self) -> Result<(u64, u64), V::Error> {
         let ReadingsQuery { since, until, order, after, .. } = *self.query;
         let (oldest, next) = (self.state.oldest, self.state.next);
-        // On-time instances are in measurement order, so the page after one of them needs no search.
+        if since.zip(self.state.newest_reading).is_some_and(|(since, newest)| newest < since) {
+            return Ok((next, next));
+        }
         if let (Some(after), ReadingsOrder::OldestFirst) = (after, order)
-            && let Some(last) = self.tree.instance(self.container, after.sequence)?
-            && last.behind.is_none()
-            && last.measured().first == after.time
-            && since.is_none_or(|since| last.measured().last >= since)
+            && self.is_on_time(after)?
         {
+            // On-time instances are in measurement order, so the page after one of them needs no search.
             return Ok((after.sequence + 1, next));
         }
         let after = after.map(|after| after.time);
         Ok(match order {
             ReadingsOrder::OldestFirst => match since.max(after) {
+                // Most queries with a start either cover the whole container or need a search anyway.
+                Some(from) if self.first_not((oldest, oldest + 1), |newest| newest < from)? == oldest => {
+                    (oldest, next)
+                }
                 Some(from) => (self.first_not((oldest, next), |newest| newest < from)?, next),
                 None => (oldest, next),
             },
@@ -211,6 +249,23 @@ impl<V: TreeView> Search<'_, V> {
                 (None, None) => (oldest, next),
             },
         })
+    }
+
+    /// Returns true if a position is that of a selected on-time instance.
+    fn is_on_time(&self, place: ReadingsPlace) -> Result<bool, V::Error> {
+        let since = self.query.since;
+        if !has_late(self.state)
+            && (self.state.oldest..self.state.next).contains(&place.sequence)
+            && since.is_none_or(|since| place.time >= since)
+        {
+            return Ok(true);
+        }
+        Ok(self.tree.instance(self.container, place.sequence)?.is_some_and(|instance| {
+            let span = instance.measured();
+            instance.behind.is_none()
+                && span.first == place.time
+                && since.is_none_or(|since| span.last >= since)
+        }))
     }
 
     fn first_not(&self, range: (u64, u64), is_before: impl Fn(Timestamp) -> bool) -> Result<u64, V::Error> {
@@ -274,7 +329,7 @@ impl<V: TreeView> Search<'_, V> {
         let mut on_time = on_time.into_iter().peekable();
         let mut late = late.into_iter().peekable();
         while on_time.peek().is_some() || late.peek().is_some() {
-            if page.instances.len() >= self.instances_max || bytes >= self.octets_max {
+            if self.is_full(page.instances.len(), bytes) {
                 let place = |last: &MeasuredInstance| self.place(last.measured(), last.sequence);
                 page.next = page.instances.last().map(place);
                 break;

@@ -36,6 +36,10 @@ use crate::{time::Timestamp, value::Content};
 /// The segment below a container that addresses its readings.
 pub const READINGS: &str = "readings";
 
+/// An eTag for `if_none_match`, which no HTTP header can contain. With it, storing readings fails with PRECONDITION_FAILED
+/// if the container has an instance in their time span. Nodes before 0.4.0 ignore it.
+pub const ANY_OVERLAP: &str = "\noverlap";
+
 /// The times of the first and the last reading in a content, rounded down to milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]

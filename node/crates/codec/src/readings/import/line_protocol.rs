@@ -54,7 +54,7 @@ pub(super) fn read(text: &str, context: &mut Context<'_>) -> Result<(), Refusal>
             "" => options.time.unwrap_or(context.now),
             text => timestamp(text, options.precision)
                 .ok_or(timeline::Problem::Invalid)
-                .and_then(|time| timeline::check(time, context.now))
+                .and_then(|time| timeline::check(time, context))
                 .map_err(|problem| match problem {
                     timeline::Problem::Future => place.reject(problem.explain(text, options)),
                     _ => place.reject(format_args!(

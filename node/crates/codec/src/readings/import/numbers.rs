@@ -199,8 +199,11 @@ impl Kind {
                     quoted(cell)
                 ))
             }
-            None => match table::value(if raw.starts_with('\'') { raw } else { cell }, CommaMeaning::Unclear)
-            {
+            None => match table::value(
+                if raw.starts_with('\'') { raw } else { cell },
+                CommaMeaning::Unclear,
+                false,
+            ) {
                 Ok(Some(value @ (Value::Text(_) | Value::Bool(_)))) => Ok(Some((value, ""))),
                 _ => text(cell),
             },

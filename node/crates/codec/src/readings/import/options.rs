@@ -1,6 +1,6 @@
 //! The options of an import, which are both command-line flags and query parameters.
 
-use crate::readings::TimeZone;
+use crate::readings::{FORECAST_MAX_MS, TimeZone, builder::AHEAD_MAX, duration};
 use banyan_model::Timestamp;
 use encoding_rs::Encoding;
 
@@ -26,6 +26,7 @@ pub struct Options {
     pub readings_max: usize,
     /// True if content without a recognizable table is left to the caller instead of being rejected.
     pub allows_opaque: bool,
+    pub(super) ahead_ms: Option<i64>,
     pub(super) time_columns: Vec<String>,
     pub(super) time_format: Option<String>,
     pub(super) name_columns: Vec<String>,
@@ -52,7 +53,7 @@ const PRECISIONS: [(&str, i128); 9] = [
 
 impl Options {
     /// The names that [`Options::set`] accepts.
-    pub const NAMES: [&str; 8] = [
+    pub const NAMES: [&str; 9] = [
         "zone",
         "time-column",
         "time-format",
@@ -61,6 +62,7 @@ impl Options {
         "encoding",
         "repeated-hour",
         "precision",
+        "ahead",
     ];
 
     /// Returns the options for a file that is not ambiguous.
@@ -70,6 +72,7 @@ impl Options {
             time: None,
             readings_max: usize::MAX,
             allows_opaque: false,
+            ahead_ms: None,
             time_columns: Vec::new(),
             time_format: None,
             name_columns: Vec::new(),
@@ -124,8 +127,19 @@ impl Options {
                 let precision = PRECISIONS.iter().find(|(unit, _)| *unit == value);
                 once(&mut self.precision, precision.ok_or_else(|| invalid("precision", "ns, us, ms or s"))?.1)
             }
+            "ahead" => {
+                let span = duration(value).filter(|span| span.months == 0 && !span.negative);
+                let millis = span.and_then(|span| i64::try_from(span.millis).ok());
+                let millis = millis.filter(|millis| (AHEAD_MAX..=FORECAST_MAX_MS).contains(millis));
+                once(&mut self.ahead_ms, millis.ok_or_else(|| invalid("duration", "one from 1d to 366d"))?)
+            }
             _ => Err("unknown option".to_owned()),
         }
+    }
+
+    /// Returns how far a reading may be in the future, in milliseconds.
+    pub fn ahead_ms(&self) -> i64 {
+        self.ahead_ms.unwrap_or(AHEAD_MAX)
     }
 
     /// Returns true if an option is set that applies only to a file with columns.

@@ -6,7 +6,7 @@ mod search;
 
 use super::{
     Context, Options, Outcome, line_protocol::series_name, listed, numbers, points::Repeats, quoted,
-    stamp::Stamp, time_columns, timeline, words,
+    stamp::Stamp, summaries, time_columns, timeline, words,
 };
 use crate::readings::{
     Reading, Value,
@@ -63,7 +63,11 @@ fn is_standard(text: &str, options: &Options) -> bool {
         !is_list && text.split_once('\n').is_some_and(|(first, _)| first.trim_end().ends_with('}'));
     if !is_list && !is_lines {
         let has_time = || MESSAGE_TIMES.iter().any(|name| text.contains(name));
-        return !text.contains('[') && !text.contains("\"tags\"") && options.zone.is_none() && !has_time();
+        return !text.contains('[')
+            && !text.contains("\"tags\"")
+            && options.zone.is_none()
+            && !has_time()
+            && !text.contains("\"mean\":");
     }
     let first =
         serde_json::Deserializer::from_str(&text[usize::from(is_list)..]).into_iter::<&RawValue>().next();
@@ -126,7 +130,7 @@ fn read_senml(records: &[&RawValue], context: &mut Context<'_>) -> Result<Outcom
             Err(StopReason::Refused(refusal)) => return Err(refusal),
         }
         for Reading { time, name, value, unit } in parser.builder.dated.drain(..) {
-            let time = timeline::check(time, context.now)
+            let time = timeline::check(time, context)
                 .map_err(|problem| place.reject(problem.explain(&time.to_string(), context.options)))?;
             let series = context.points.series_id(name.as_deref().unwrap_or_default(), "v")?;
             let unit = context.points.unit_id(unit.as_deref().unwrap_or_default())?;
@@ -141,21 +145,22 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
     let options = context.options;
     context.understood("time", &list.time);
     let is_standard = list.is_top && time::is_name(&list.time);
-    let text_of = |record: &[Member<'_>]| {
-        record
-            .iter()
-            .find(|(name, _)| *name == list.time)
-            .and_then(|(_, value)| scalar_text(value))
-            .unwrap_or_default()
-            .into_owned()
-    };
+    let text_of = |record: &[Member<'_>]| member_text(record, &list.time);
     if is_standard && list.records.iter().any(|record| text_of(record).is_empty()) {
         // Records without a time were measured on arrival.
         return Ok(Outcome::Unrecognized);
     }
     let stamps: Vec<Option<Stamp>> =
         list.records.iter().map(|record| time_columns::parse(&text_of(record), true, options)).collect();
-    let labels = list.records.iter().map(|record| label(record, options)).collect::<Result<Vec<_>, _>>()?;
+    let is_summary = is_standard
+        && options.name_columns.is_empty()
+        && summaries::has_columns(
+            list.records.iter().flatten().map(|(name, _)| &**name).filter(|name| *name != list.time),
+        );
+    let label_of = |record: &Vec<Member<'_>>| {
+        if is_summary { Ok(member_text(record, "name")) } else { label(record, options) }
+    };
+    let labels = list.records.iter().map(label_of).collect::<Result<Vec<_>, _>>()?;
     let mut numbers: HashMap<(&str, Option<Cow<'_, str>>), usize> = HashMap::new();
     let series = labels.iter().zip(&list.records).map(|(label, record)| {
         let name = record.iter().find(|(name, _)| name == "name").and_then(|(_, value)| scalar_text(value));
@@ -180,7 +185,9 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
         *position += 1;
         let place = ErrorLocation::Item(&ErrorLocation::Top, *position as usize - 1);
         let is_value = |(name, _): &&Member<'_>| {
-            *name != list.time && !options.name_columns.iter().any(|column| column == name)
+            *name != list.time
+                && !options.name_columns.iter().any(|column| column == name)
+                && !(is_summary && matches!(&**name, "name" | "unit"))
         };
         let values: Vec<Member<'_>> = record.iter().filter(is_value).cloned().collect();
         for Reading { name, value, unit, .. } in readings(&values, &place, &mut builder)? {
@@ -200,6 +207,9 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
             let name: Vec<&str> =
                 [list.prefix.as_str(), label, own].into_iter().filter(|part| !part.is_empty()).collect();
             let series = context.points.series_id(&name.join("."), column)?;
+            let unit = unit.or_else(|| {
+                (is_summary && summaries::has_unit(column)).then(|| member_text(record, "unit").into())
+            });
             let unit = context.points.unit_id(unit.as_deref().unwrap_or(if own.is_empty() {
                 &list.unit
             } else {
@@ -263,6 +273,12 @@ fn label(record: &[Member<'_>], options: &Options) -> Result<String, Refusal> {
         })
     };
     Ok(options.name_columns.iter().map(value).collect::<Result<Vec<_>, _>>()?.join("."))
+}
+
+/// Returns the text of a record's member, which is empty if the member is missing.
+fn member_text(record: &[Member<'_>], wanted: &str) -> String {
+    let value = record.iter().find(|(name, _)| name == wanted).and_then(|(_, value)| scalar_text(value));
+    value.unwrap_or_default().into_owned()
 }
 
 /// Returns the text of a string, or the digits of a number.

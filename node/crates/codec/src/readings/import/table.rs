@@ -9,6 +9,7 @@ use super::{
     points::{Repeats, SeriesId},
     quoted,
     stamp::{self, Date, Stamp},
+    summaries,
     time_columns::{self, Times},
     timeline, words,
 };
@@ -37,6 +38,8 @@ struct Table<'g> {
     is_standard: bool,
     /// True if the columns are among `time`, `name`, `value` and `unit`.
     is_list: bool,
+    /// True for the response to a query with `every`.
+    is_summary: bool,
 }
 
 /// Returns true for a single line that has a timestamp and numbers.
@@ -101,7 +104,8 @@ impl<'g> Table<'g> {
         let others = || (0..names.len()).filter(|column| !times.start.columns.contains(column)).map(name);
         let is_list = others().any(|name| name == "value")
             && others().all(|name| matches!(name, "name" | "value" | "unit" | ""));
-        if is_list && name_columns.is_empty() {
+        let is_summary = summaries::has_columns(others());
+        if (is_list || is_summary) && name_columns.is_empty() {
             name_columns.extend(names.iter().position(|name| name == "name"));
         }
         let is_standard = matches!(times.start.columns[..], [column] if time_columns::is_standard_name(name(column)))
@@ -126,7 +130,7 @@ impl<'g> Table<'g> {
             "time",
             times.start.columns.iter().map(|column| name(*column)).collect::<Vec<_>>().join(" + "),
         );
-        Ok(Table { grid, layout, times, name_columns, is_standard, is_list })
+        Ok(Table { grid, layout, times, name_columns, is_standard, is_list, is_summary })
     }
 
     fn rows(&self) -> impl Iterator<Item = Row<'g>> + Clone {
@@ -142,6 +146,11 @@ impl<'g> Table<'g> {
         self.is_list
             && self.is_standard
             && ["name", "unit"].iter().all(|name| self.layout.names.iter().any(|own| own == name))
+    }
+
+    /// Returns true for an export with `format=excel`.
+    fn is_excel(&self) -> bool {
+        (self.is_summary || self.is_export()) && self.name(0).ends_with(stored::IN_UTC)
     }
 
     /// Removes a last row whose interval reaches from the start of the first row to the end of the one before it.
@@ -260,6 +269,9 @@ impl<'g> Table<'g> {
         let mut units_first = None;
         for index in indexes {
             let name = self.name(index);
+            if self.is_summary && name == "unit" {
+                continue;
+            }
             let is_unit =
                 if self.is_standard { self.is_list && name == "unit" } else { words::is_unit(name) };
             let values = columns.iter_mut().rfind(|column| column.kind.is_numeric || self.is_list);
@@ -280,7 +292,9 @@ impl<'g> Table<'g> {
                     }
                     let count = counts.entry(name).and_modify(|count| *count += 1).or_insert(1);
                     let name = if *count == 1 { name.to_owned() } else { format!("{name} ({count})") };
-                    columns.push(Column { index, name, kind, units: units_first.take() });
+                    let has_shared_unit = self.is_summary && summaries::has_unit(&name);
+                    let shared_units = names.iter().position(|name| has_shared_unit && name == "unit");
+                    columns.push(Column { index, name, kind, units: units_first.take().or(shared_units) });
                 }
             }
         }
@@ -327,13 +341,15 @@ impl<'g> Table<'g> {
 
     fn value<'r>(&'r self, row: Row<'r>, column: &Column) -> Result<Option<(Value, &'r str)>, String> {
         let unit = match column.units {
-            Some(units) => stored::unmarked(row.raw(units), stored::is_plain_name).trim(),
+            Some(units) => stored::label(row.raw(units), self.is_excel()).trim(),
             None => self.layout.units.get(column.index).map_or("", String::as_str),
         };
         if self.is_export() {
             let comma =
                 if self.grid.separator == b';' { CommaMeaning::Decimal } else { CommaMeaning::Unclear };
-            return Ok(stored::value(row.raw(column.index), comma)?.map(|value| (value, unit)));
+            return Ok(
+                stored::value(row.raw(column.index), comma, self.is_excel())?.map(|value| (value, unit))
+            );
         }
         let value = column.kind.value(row.cell(column.index), row.raw(column.index))?;
         Ok(value.map(|(value, own_unit)| (value, if own_unit.is_empty() { unit } else { own_unit })))
@@ -342,7 +358,7 @@ impl<'g> Table<'g> {
     /// Returns the cells of the name columns, joined by dots.
     fn label(&self, row: Row<'_>) -> String {
         let cell = |column: &usize| {
-            let cell = stored::unmarked(row.raw(*column), stored::is_plain_name).trim();
+            let cell = stored::label(row.raw(*column), self.is_excel()).trim();
             let code = cell.strip_prefix("=\"").and_then(|formula| formula.strip_suffix('"'));
             code.filter(|_| !self.is_export()).unwrap_or(cell)
         };

@@ -14,6 +14,8 @@ use std::borrow::Cow;
 
 /// Number of rows from which the roles of the columns are decided.
 const SAMPLE_ROWS: usize = 200;
+/// Fewer numbered columns than this are channels, not the periods of a day.
+pub(super) const PERIODS_MIN: usize = 23;
 
 /// Columns whose cells, joined by spaces, form a timestamp.
 #[derive(Clone, PartialEq, Eq)]
@@ -204,8 +206,6 @@ fn best<'c, 'n>(candidates: &'c [Candidate<'n>]) -> Option<&'c Candidate<'n>> {
 
 /// Rejects a table of days that has the time of day elsewhere, because all its values would be stored at midnight.
 fn check_days(layout: &Layout, time: &Candidate<'_>, sample: &[Row<'_>]) -> Result<(), Refusal> {
-    /// Fewer numbered columns than this are channels.
-    const PERIODS_MIN: usize = 23;
     if time.stamps.iter().flatten().any(|stamp| stamp.clock.unwrap_or(0) != 0) {
         return Ok(());
     }

@@ -5,12 +5,7 @@ use super::{
     Context, Options, quoted,
     stamp::{DAY, Date, Stamp, days},
 };
-use crate::readings::{
-    TimeZone,
-    builder::{AHEAD_MAX, TOO_NEW},
-    time::is_unset,
-    zone::Occurrence,
-};
+use crate::readings::{TimeZone, time::is_unset, zone::Occurrence};
 use banyan_model::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,6 +40,7 @@ impl Problem {
     pub(super) fn allows_arrival_time(self) -> bool {
         matches!(self, Problem::Invalid | Problem::NoZone | Problem::Unset)
     }
+
     /// Returns the error message, with the remedy, for the text of the timestamp.
     pub(super) fn explain(self, text: &str, options: &Options) -> String {
         let clock = if text.contains(':') { " %H:%M" } else { "" };
@@ -99,7 +95,11 @@ impl Problem {
                 options.spelled("repeated-hour", "first"),
                 options.spelled("repeated-hour", "second"),
             ),
-            Problem::Future => format!("{TOO_NEW}: {text}"),
+            Problem::Future => format!(
+                "more than {} ahead of the server clock: {text}; for prices or forecasts, allow enough time, as in {}",
+                options.ahead_ms.map_or("a day".to_owned(), |millis| format!("{} hours", millis / 3_600_000)),
+                options.spelled("ahead", "7d"),
+            ),
             Problem::Unset => {
                 format!("{text} is in 1970, so the clock was not set; remove or correct these rows")
             }
@@ -148,15 +148,15 @@ pub(super) fn resolve(
             Occurrence::Twice(..) => return Err(Problem::Repeated),
             Occurrence::Never(_) => return Err(Problem::Skipped),
         };
-        check(time, context.now)
+        check(time, context)
     };
     occurrences.into_iter().zip(stamps).map(time).collect()
 }
 
 /// Rejects a time that a stored reading cannot have.
-pub(super) fn check(time: Timestamp, now: Timestamp) -> Result<Timestamp, Problem> {
+pub(super) fn check(time: Timestamp, context: &Context<'_>) -> Result<Timestamp, Problem> {
     match time {
-        _ if time.0 > now.0.saturating_add(AHEAD_MAX) => Err(Problem::Future),
+        _ if time.0 > context.now.0.saturating_add(context.options.ahead_ms()) => Err(Problem::Future),
         _ if time < Timestamp::FIRST => Err(Problem::Invalid),
         _ if is_unset(time) => Err(Problem::Unset),
         _ => Ok(time),

@@ -50,6 +50,8 @@ pub enum FleetRows {
         container: String,
         period: Range<Timestamp>,
     },
+    /// A live stream has sent everything that arrived before this time.
+    Position(Timestamp),
     /// The newest reading of each name, each with the recent minimum and maximum if they were requested.
     Gauges {
         container: String,
@@ -75,6 +77,7 @@ impl FleetRows {
             FleetRows::Combined(combined) => combined.len(),
             FleetRows::Arrived { readings, deletion, .. } => readings.len() + usize::from(deletion.is_some()),
             FleetRows::Gap { .. } => 1,
+            FleetRows::Position(_) => 0,
             FleetRows::Gauges { gauges, .. } => gauges.len(),
         }
     }
@@ -183,6 +186,7 @@ fn add_rows<'a>(part: &'a FleetRows, added: &[&str], rows: &mut Vec<(Timestamp, 
             ];
             rows.push((period.start, cells.concat()));
         }
+        FleetRows::Position(_) => {}
         FleetRows::Gauges { container, gauges } => {
             rows.extend(gauges.iter().map(|(reading, _)| {
                 (reading.time, [&[Cell::Name(container)][..], &reading_cells(reading)].concat())

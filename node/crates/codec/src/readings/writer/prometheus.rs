@@ -29,7 +29,7 @@ impl Exposition {
             let value = match &reading.value {
                 Value::Number(number) => Some(number.as_str()),
                 Value::Bool(value) => Some(if *value { "1" } else { "0" }),
-                Value::Text(_) => None,
+                Value::Text(text) => Some(&**text).filter(|_| reading.value.number().is_some()),
             };
             let seconds = Number::from_millis(reading.time.0);
             let [min, max] = [0, 1].map(|index| extremes.as_ref().map(|extremes| extremes[index].as_str()));

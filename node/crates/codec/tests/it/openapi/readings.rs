@@ -23,7 +23,7 @@ const PARAMETERS: [(&str, &str, &str); 9] = [
     ("columns", "string", "Adds first, sum or increase to the aggregates, separated by commas."),
 ];
 
-const IMPORT_PARAMETERS: [(&str, &str, &str); 10] = [
+const IMPORT_PARAMETERS: [(&str, &str, &str); 11] = [
     ("time", "string", "Time of the readings that have none."),
     ("zone", "string", "Time zone of times that have none, such as Europe/Berlin or +01:00."),
     ("time-column", "string", "Name of the column with the time, or its position counted from 1."),
@@ -37,6 +37,7 @@ const IMPORT_PARAMETERS: [(&str, &str, &str); 10] = [
         "Which pass through a repeated hour the file has, if it has only one: first or second.",
     ),
     ("precision", "string", "Unit of line protocol timestamps: ns, us, ms or s."),
+    ("ahead", "string", "Accepts times up to this far in the future, from 1d (the default) to 366d."),
     ("dry-run", "boolean", "Reports how the body is read, without storing it."),
 ];
 
@@ -139,7 +140,7 @@ pub(super) fn schemas() -> [(&'static str, Json); 2] {
             "readings": {"type": "integer", "description": "The number of readings found in the body."},
             "first": time(),
             "last": time(),
-            "replaced": {"type": "integer", "description": "The number of stored readings to which a file has given other values."},
+            "replaced": {"type": "integer", "description": "The number of stored readings to which a file has given other values, if there are any."},
             "converted": {"type": "boolean", "description": "True if a file is stored as CSV with UTC times instead of its original bytes."},
             "layout": {"type": "object", "additionalProperties": {"type": "string"}, "description": "How a file was read."},
             "series": {"type": "object", "additionalProperties": {"type": "integer"}, "description": "The number of readings for each of the first 100 names."},

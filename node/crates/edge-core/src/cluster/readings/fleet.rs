@@ -2,9 +2,11 @@
 //!
 //! `scope` determines the resources whose containers are read, `pages` fetches those containers from one shard after
 //! another, `series` reads one container to its end, and `rows` turns its readings into the rows of the response.
+//! `live` repeats the query for consecutive windows of the feed.
 //!
 //! Invariant: a response is either complete or fails. Memory holds one page, and the rows that are not per container.
 
+mod live;
 mod newest;
 mod pages;
 mod rows;
@@ -19,8 +21,7 @@ use banyan_http::{
     handler::{FleetSelection, FleetStream, RowSelection},
     request::readings::is_container,
 };
-use banyan_model::{Entity, Method, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode};
-use banyan_net::FairPermit;
+use banyan_model::{Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode};
 use futures_util::{StreamExt, stream};
 use pages::Pages;
 use rows::Rows;
@@ -43,7 +44,6 @@ struct Query {
     pages: Pages,
     rows: Rows,
     is_complete: bool,
-    _permit: FairPermit,
 }
 
 /// Starts a query. Any response that contains no readings is returned as the error.
@@ -53,14 +53,7 @@ pub(in crate::cluster) async fn read(
     selection: Result<FleetSelection, Refusal>,
 ) -> Result<FleetStream, ResponsePrimitive> {
     let scope = request.target.parent().unwrap_or_default();
-    let retrieve_scope =
-        RequestPrimitive::new(Method::Retrieve, scope.clone(), request.requesting_entity.clone());
-    let requester = Requester {
-        client: forwarder.client.clone(),
-        scl: forwarder.contacts.scl.clone(),
-        entity: request.requesting_entity.clone(),
-        timeout: forwarder.timeout,
-    };
+    let entity = request.requesting_entity.clone();
     // An application with a point of contact serves this path itself.
     if !is_container(&scope) && scope.segments().first().is_some_and(|first| first == "applications") {
         let response = forwarder.handle(request).await;
@@ -68,35 +61,55 @@ pub(in crate::cluster) async fn read(
             return Err(response);
         }
     }
-    let mut selection = selection?;
-    let _permit = forwarder.guard.take_listing(&requester.entity).map_err(|full| *full)?;
-    let roots = scope::roots(forwarder, &requester, &scope, &mut selection).await?;
-    let mut pages = Pages::new(requester.clone(), roots, &selection);
-    // A mistyped name must not look like a fleet without readings.
-    if !pages.has_next().await? && !scope.holds_subtrees() {
-        let response = forwarder.handle(retrieve_scope).await;
-        if response.status != StatusCode::Ok {
-            return Err(response);
-        }
+    let selection = selection?;
+    if let RowSelection::Live(since) = selection.rows {
+        return live::follow(forwarder, entity, scope, selection, since).await;
     }
+    let permit = forwarder.guard.take_listing(&entity).map_err(|full| *full)?;
     let is_buffered = matches!(selection.rows, RowSelection::Combined { .. } | RowSelection::Gauges { .. });
-    let mut query = Query { pages, rows: Rows::new(requester, selection), is_complete: false, _permit };
+    let mut query = Query::open(forwarder, &entity, &scope, selection).await?;
     // As long as nothing is sent, an error is the status of the response.
     let mut first = vec![query.next_part().await?];
     while is_buffered && !query.is_complete {
         first.push(query.next_part().await?);
     }
-    let rest = stream::try_unfold((query, scope), |(mut query, scope)| async move {
+    let rest = stream::try_unfold((query, scope, permit), |(mut query, scope, permit)| async move {
         if query.is_complete {
             return Ok(None);
         }
         let part = query.next_part().await.map_err(|response| listing_error(&scope, response))?;
-        Ok(Some((part, (query, scope))))
+        Ok(Some((part, (query, scope, permit))))
     });
     Ok(stream::iter(first).map(Ok).chain(rest).boxed())
 }
 
 impl Query {
+    async fn open(
+        forwarder: &Forwarder,
+        entity: &Entity,
+        scope: &Path,
+        mut selection: FleetSelection,
+    ) -> Result<Query, ResponsePrimitive> {
+        let requester = Requester {
+            client: forwarder.client.clone(),
+            scl: forwarder.contacts.scl.clone(),
+            entity: entity.clone(),
+            timeout: forwarder.timeout,
+        };
+        let roots = scope::roots(forwarder, &requester, scope, &mut selection).await?;
+        let mut pages = Pages::new(requester.clone(), roots, &selection);
+        // A mistyped name must not look like a fleet without readings.
+        if !pages.has_next().await? && !scope.holds_subtrees() {
+            let response = forwarder
+                .handle(RequestPrimitive::new(Method::Retrieve, scope.clone(), entity.clone()))
+                .await;
+            if response.status != StatusCode::Ok {
+                return Err(response);
+            }
+        }
+        Ok(Query { pages, rows: Rows::new(requester, selection), is_complete: false })
+    }
+
     async fn next_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
         let mut part = Vec::new();
         let mut count = 0;

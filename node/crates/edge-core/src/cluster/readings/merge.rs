@@ -100,11 +100,19 @@ impl Merge {
         }
         let mut readings =
             stored_for_writer(content.content_type.as_deref(), &content.bytes, *creation_time, *span);
-        readings.retain(|reading| self.selects(reading));
+        let is_in_period = self.since.is_none_or(|since| instance.first() >= since)
+            && self.until.is_none_or(|until| instance.last() < until);
+        if !is_in_period || !self.names.is_empty() {
+            readings.retain(|reading| self.selects(reading));
+        }
         readings.sort_by(|one, other| {
             self.rank(one.time).cmp(&self.rank(other.time)).then_with(|| one.name.cmp(&other.name))
         });
-        self.ready.append(&mut readings);
+        if self.ready.is_empty() {
+            self.ready = readings;
+        } else {
+            self.ready.append(&mut readings);
+        }
     }
 
     /// Returns the times of an instance's first and last reading in sort order.
@@ -167,6 +175,11 @@ impl Merge {
     /// not start before `end`.
     pub(super) fn take(&mut self, end: Option<Timestamp>) -> Vec<Reading> {
         self.release(end);
+        self.take_ready()
+    }
+
+    /// Removes and returns the readings whose order is already final.
+    pub(super) fn take_ready(&mut self) -> Vec<Reading> {
         mem::take(&mut self.ready)
     }
 

@@ -126,11 +126,23 @@ impl Selected {
 
     /// Returns the lines that the next page completes.
     pub(super) fn add(&mut self, page: ReadingsPage) -> Lines {
+        self.add_page(page, false)
+    }
+
+    /// Like [`Selected::add`]. If `is_disjoint`, no later instance overlaps the page's last one, so that is complete too.
+    pub(super) fn add_page(&mut self, page: ReadingsPage, is_disjoint: bool) -> Lines {
+        let mut summaries = Vec::new();
         for instance in page.instances {
             self.merge.add(instance);
+            // Summarizing each instance at once keeps few readings in memory.
+            if let Some(summarizer) = &mut self.summarizer {
+                summaries.extend(summarizer.add_all(&self.merge.take_ready()));
+            }
         }
         self.after = page.next.filter(|place| !self.merge.is_after_pass(place.time));
-        if self.after.is_none() {
+        if is_disjoint {
+            self.merge.settle(None);
+        } else if self.after.is_none() {
             // If the pass ends early, the instances that follow the page may overlap its last one.
             self.merge.settle(page.next.map(|place| place.time));
         }
@@ -140,8 +152,7 @@ impl Selected {
         let lines = match &mut self.summarizer {
             None => Lines::Readings(self.window.select(readings, |reading: &Reading| reading.time)),
             Some(summarizer) => {
-                let mut summaries: Vec<Summary> =
-                    readings.into_iter().flat_map(|reading| summarizer.add(reading)).collect();
+                summaries.extend(summarizer.add_all(&readings));
                 if is_last {
                     summaries.extend(summarizer.end());
                 }

@@ -11,7 +11,7 @@ use banyan_model::{
         self,
         fleet::{Place, Scope},
     },
-    readings::{ReadingsPage, ReadingsQuery},
+    readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
     tree::Tree,
 };
 use banyan_proto::{release::LaterFeature, v1};
@@ -151,12 +151,17 @@ impl PageReader<'_> {
             let newest = selection.until.map_or(newest.last(), |until| until.min(newest.last()));
             selection.since = selection.since.max(Some(Timestamp(newest.0.saturating_sub_unsigned(within))));
         }
+        // The second-newest instance would only show that it does not overlap the newest.
+        let is_disjoint = (selection.order, selection.instances_max) == (ReadingsOrder::NewestFirst, 2)
+            && query::has_disjoint_instances(tree, container)?;
+        selection.instances_max -= u32::from(is_disjoint);
         let page = read(&selection)?;
         let preceding = self.query.preceding.filter(|_| !page.instances.is_empty());
         Ok(v1::FleetContainer {
             preceding: preceding.map(|query| read(&query.into())).transpose()?.map(Into::into),
             page: Some(page.into()),
             since_ms: selection.since.map(|since| since.0),
+            is_disjoint,
             ..Default::default()
         })
     }

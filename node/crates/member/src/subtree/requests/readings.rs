@@ -7,11 +7,11 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
-use banyan_codec::readings::{Arrival, Deletion, NewBatch, Reading, stored};
+use banyan_codec::readings::{Arrival, Deletion, FORECAST_MAX_MS, NewBatch, Reading, stored};
 use banyan_model::{
     Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
-    StatusCode, Timestamp, Value, forwarded,
-    readings::{MeasuredSpan, READINGS, ReadingsRequest},
+    StatusCode, Timestamp, Value, forwarded, query,
+    readings::{ANY_OVERLAP, MeasuredSpan, READINGS, ReadingsQuery, ReadingsRequest},
     record::Instance,
     repetition, represent,
     tree::Tree,
@@ -24,9 +24,6 @@ use std::{collections::BTreeMap, sync::Arc};
 const COMPARED_PER_BYTE: u64 = 32;
 const COMPARED_BYTES_MIN: u64 = 64 << 10;
 const COMPARED_BYTES_MAX: u64 = 4 << 20;
-
-/// Milliseconds by which a forwarded reading may be ahead of the clock; the same limit applies to other readings.
-const AHEAD_MAX_MS: i64 = 86_400_000;
 
 /// Returns the response to a duplicate batch whose readings are still current; it needs no log entry. If a later batch
 /// has replaced one of its readings, the operation is changed to store the batch again. `apply` detects a duplicate
@@ -80,6 +77,26 @@ fn by_time_and_name(instance: &Instance) -> BTreeMap<(Timestamp, Option<Arc<str>
         groups.entry((reading.time, reading.name.clone())).or_default().push(reading);
     }
     groups
+}
+
+/// Returns true if a request stores readings only into an empty time span, and its span is not empty.
+pub(super) fn has_excluded_overlap(
+    shard: &Inner,
+    view: &View<'_>,
+    request: &RequestPrimitive,
+) -> Result<bool, ViewError> {
+    let Some(ReadingsRequest::Store { span: Some(span), .. }) = request.readings else { return Ok(false) };
+    if request.conditions.if_none_match != [ANY_OVERLAP] {
+        return Ok(false);
+    }
+    let period = ReadingsQuery {
+        since: Some(span.first),
+        until: Some(Timestamp(span.last.0.saturating_add(1))),
+        instances_max: 1,
+        ..ReadingsQuery::default()
+    };
+    let container = request.target.parent().unwrap_or_default();
+    Ok(!query::readings_page(&Tree::new(view, &shard.scl), &container, &period)?.instances.is_empty())
 }
 
 /// Converts an authorized DELETE of readings to the CREATE of the instance that hides them.
@@ -137,7 +154,7 @@ fn forwarded_span(
         let ends = readings.first().zip(readings.last());
         ends.is_some_and(|(first, last)| (first.time, last.time) == (span.first, span.last))
     };
-    let claimed = claimed.filter(|span| span.last.0 <= now.0.saturating_add(AHEAD_MAX_MS));
+    let claimed = claimed.filter(|span| span.last.0 <= now.0.saturating_add(FORECAST_MAX_MS));
     claimed.filter(matches_content).or_else(|| {
         let batch =
             NewBatch::read(media_type, &content.bytes, Arrival { at, time: None, zone: None }).ok()?;

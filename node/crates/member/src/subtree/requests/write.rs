@@ -321,6 +321,9 @@ fn decide(
     if request.readings.is_some() && !shard.group.uses(Feature::Readings) {
         request.readings = None;
     }
+    if readings::has_excluded_overlap(shard, view, &request)? {
+        return Ok(Decision::Answer(ResponsePrimitive::status(StatusCode::PreconditionFailed)));
+    }
     let policy = Policy { name_seed: rand::random(), ..shard.config.policy.clone() };
     let at = shard.signals.stamp();
     let command =

@@ -6,7 +6,7 @@ use crate::readings::{
     import::{
         Options,
         stamp::{DAY, Date, Stamp},
-        time_columns, words,
+        summaries, time_columns, words,
     },
     json::{self, Json, Member},
     members, time,
@@ -119,8 +119,13 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
     }
     if let Some(time) = own_time {
         let is_metric = rest.iter().any(|(name, _)| name == "tags");
-        let is_standard =
-            time::is_name(&time) && options.zone.is_none() && !options.describes_table() && !is_metric;
+        let is_summary =
+            summaries::has_columns(rest.iter().map(|(name, _)| &**name).filter(|name| *name != time));
+        let is_standard = time::is_name(&time)
+            && options.zone.is_none()
+            && !options.describes_table()
+            && !is_metric
+            && !is_summary;
         if !found.lists.is_empty() || !is_standard {
             let is_message = found.lists.is_empty();
             let (prefix, unit) = Default::default();

@@ -1,6 +1,6 @@
 //! Selects the newest readings of each name from a container's readings, which arrive newest first.
 
-use banyan_codec::readings::{Number, Reading, Value};
+use banyan_codec::readings::{Number, Reading};
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) struct Newest {
@@ -24,14 +24,15 @@ impl Newest {
     }
 
     pub(super) fn add(&mut self, reading: Reading) {
-        let kept = self.names.entry(reading.name.clone()).or_default();
-        if kept.is_complete {
+        if self.names.get(&reading.name).is_some_and(|kept| kept.is_complete) {
             return;
         }
+        let kept = self.names.entry(reading.name.clone()).or_default();
         let newest = kept.readings.first().unwrap_or(&reading);
         let is_recent =
             self.extremes_ms.is_some_and(|length| newest.time.0.abs_diff(reading.time.0) <= length);
-        if let (Value::Number(number), true) = (&reading.value, is_recent && newest.unit == reading.unit) {
+        if let Some(number) = reading.value.number().filter(|_| is_recent && newest.unit == reading.unit) {
+            let number = &*number;
             let [min, max] = kept.extremes.get_or_insert_with(|| [number.clone(), number.clone()]);
             if number.to_f64() < min.to_f64() {
                 *min = number.clone();

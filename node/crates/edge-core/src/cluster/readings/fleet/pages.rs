@@ -26,6 +26,8 @@ pub(super) struct Container {
     /// The newest instances before the period, if the query needs them.
     pub(super) preceding: Option<ReadingsPage>,
     pub(super) has_gap: bool,
+    /// True if no instance after the page overlaps its last one.
+    pub(super) is_disjoint: bool,
 }
 
 pub(super) struct Pages {
@@ -60,7 +62,7 @@ impl Pages {
             Some((&ReadingsQuery { instances_max, ..newest_two.clone() }).into())
         };
         match &selection.rows {
-            RowSelection::All => {}
+            RowSelection::All | RowSelection::Live(_) => {}
             RowSelection::Newest { count, within_ms } => {
                 (query.measured, query.within_ms) = (newest_first(Some(*count)), *within_ms)
             }
@@ -95,7 +97,8 @@ impl Pages {
 
     pub(super) async fn next(&mut self) -> Result<Option<Container>, ResponsePrimitive> {
         self.has_next().await?;
-        let Some(v1::FleetContainer { path, page, preceding, since_ms, has_gap }) = self.fetched.pop_front()
+        let Some(v1::FleetContainer { path, page, preceding, since_ms, has_gap, is_disjoint }) =
+            self.fetched.pop_front()
         else {
             return Ok(None);
         };
@@ -106,6 +109,7 @@ impl Pages {
             since: since_ms.map(Timestamp),
             preceding: preceding.map(TryInto::try_into).transpose().map_err(undecodable)?,
             has_gap,
+            is_disjoint,
         }))
     }
 

@@ -41,7 +41,7 @@ enum Unread {
 impl Rows {
     pub(super) fn new(requester: Requester, selection: FleetSelection) -> Rows {
         let aggregate = match selection.rows {
-            RowSelection::All => Aggregate::None,
+            RowSelection::All | RowSelection::Live(_) => Aggregate::None,
             RowSelection::Newest { count, .. } => Aggregate::Newest(Newest::new(count, None)),
             RowSelection::Gauges { extremes_ms, .. } => {
                 Aggregate::Gauges { newest: Newest::new(1, extremes_ms), count: 0 }
@@ -60,7 +60,10 @@ impl Rows {
     }
 
     /// Starts the next container.
-    pub(super) fn open(&mut self, Container { path, page, since, preceding, has_gap }: Container) {
+    pub(super) fn open(
+        &mut self,
+        Container { path, page, since, preceding, has_gap, is_disjoint }: Container,
+    ) {
         let unread = if let Aggregate::Arrived(window) = &self.aggregate {
             let end = page.instances.first().map_or(window.end, |first| first.creation_time);
             Unread::Arrived {
@@ -79,7 +82,9 @@ impl Rows {
             };
             let is_reverse = matches!(self.aggregate, Aggregate::Newest(_) | Aggregate::Gauges { .. });
             let bases = preceding.map(|page| Bases::new(series(None, since, true, page)));
-            Unread::Measured(Box::new((series(since, self.selection.until, is_reverse, page), bases)))
+            let mut series = series(since, self.selection.until, is_reverse, page);
+            series.is_disjoint = is_disjoint;
+            Unread::Measured(Box::new((series, bases)))
         };
         self.open = Some((fleet::label(&self.requester.scl, &path), unread));
     }

@@ -4,13 +4,13 @@ use super::{
     super::{Source, selected::Selected},
     Requester,
 };
-use banyan_codec::readings::{Reading, Value};
+use banyan_codec::readings::Reading;
 use banyan_http::handler::{Lines, Selection};
 use banyan_model::{
     Method, Path, RequestPrimitive, ResponsePrimitive,
     readings::{READINGS, ReadingsPage},
 };
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, mem, sync::Arc};
 
 /// Number of readings before a period among which the base of each increase is searched.
 const PRECEDING_MAX: usize = 10_000;
@@ -18,6 +18,8 @@ const PRECEDING_MAX: usize = 10_000;
 pub(super) struct Series {
     source: Source,
     first_page: Option<ReadingsPage>,
+    /// True if no instance after the first page overlaps its last one.
+    pub(super) is_disjoint: bool,
 }
 
 /// Finds the last value of each counter before a period. It reads only as far back as the period's quantities require.
@@ -47,7 +49,7 @@ impl Series {
             timeout: requester.timeout,
             selected: Selected::new(selection),
         };
-        Series { source, first_page: Some(page) }
+        Series { source, first_page: Some(page), is_disjoint: false }
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -64,7 +66,7 @@ impl Series {
                 ResponsePrimitive { info, ..response }
             })?,
         };
-        Ok(match self.source.selected.add(page) {
+        Ok(match self.source.selected.add_page(page, mem::take(&mut self.is_disjoint)) {
             Lines::Readings(readings) => readings,
             Lines::Summaries(_) => unreachable!("the selection has no interval"),
         })
@@ -78,7 +80,7 @@ impl Bases {
 
     /// Returns the preceding readings of the quantities that occur for the first time.
     pub(super) async fn of(&mut self, readings: &[Reading]) -> Result<Vec<Reading>, ResponsePrimitive> {
-        let is_number = |reading: &Reading| matches!(reading.value, Value::Number(_));
+        let is_number = |reading: &Reading| reading.value.number().is_some();
         let mut bases = Vec::new();
         for run in readings.chunk_by(|one, other| (&one.name, &one.unit) == (&other.name, &other.unit)) {
             let Some(reading) = run.iter().find(|reading| is_number(reading)) else { continue };

@@ -1,0 +1,45 @@
+//! Imports a [regular](crate::readings::regular) table without the search for its layout, with the same result.
+
+use super::{Context, points::Repeats, time_columns::PERIODS_MIN, timeline, words};
+use crate::readings::{Reading, regular::Regular};
+use banyan_model::Refusal;
+
+/// Returns false, and imports nothing, unless the content is a regular table that leaves nothing to interpret.
+pub(super) fn read(bytes: &[u8], context: &mut Context<'_>) -> Result<bool, Refusal> {
+    let options = context.options;
+    let is_allowed = !options.describes_table() && options.encoding.is_none();
+    let Some(table) = is_allowed.then(|| Regular::read(bytes)).flatten() else { return Ok(false) };
+    let is_valid = |last: &Reading| timeline::check(last.time, context).is_ok();
+    if !(table.is_list() || is_unambiguous(&table)) || !table.readings.last().is_some_and(is_valid) {
+        return Ok(false);
+    }
+    for (property, value) in [("format", "CSV"), ("separator", ","), ("header", "line 1"), ("time", "time")] {
+        context.understood(property, value);
+    }
+    let points = &mut context.points;
+    points.repeats = Repeats::Keep;
+    let mut previous = None;
+    for Reading { time, name, value, unit } in table.readings {
+        let (series, unit_id) = match &previous {
+            Some((known_name, known_unit, ids)) if (known_name, known_unit) == (&name, &unit) => *ids,
+            _ => {
+                let text = name.as_deref().unwrap_or_default();
+                let ids =
+                    (points.series_id(text, text)?, points.unit_id(unit.as_deref().unwrap_or_default())?);
+                previous = Some((name, unit, ids));
+                ids
+            }
+        };
+        points.add(0, time, series, value, unit_id)?;
+    }
+    Ok(true)
+}
+
+/// Returns true if each column is one series, and no value can be repeated or be a time.
+fn is_unambiguous(table: &Regular<'_>) -> bool {
+    let names: Vec<&str> = table.columns().take(PERIODS_MIN).collect();
+    let is_series = |(index, name): (usize, &&str)| {
+        !name.contains(':') && !words::is_time(name) && !names[..index].contains(name)
+    };
+    !table.has_equal_times && names.len() < PERIODS_MIN && names.iter().enumerate().all(is_series)
+}
