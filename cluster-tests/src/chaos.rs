@@ -10,6 +10,7 @@ mod fault;
 mod feeds;
 mod group;
 mod instances;
+mod meters;
 mod mqtt_clients;
 mod mqtt_subscriber;
 mod registers;
@@ -44,6 +45,7 @@ use feeds::Feeds;
 pub use feeds::{CORRUPTING_RELAY, undetected_corruptions};
 use group::Group;
 use instances::Instances;
+use meters::Meters;
 use mqtt_clients::ProtocolErrors;
 use registers::Registers;
 pub use registers::STEPS_MAX;
@@ -191,12 +193,21 @@ impl Run<'_> {
         let few = Instances::start(&context, &subscriber, "few", Some(FEW)).await;
         let group = Group::start(&context).await;
         let rights = Rights::start(&context).await;
+        let meters = Meters::start(&context).await;
         let wills = Wills::start(&context).await;
         let streams = Streams::start(&context).await;
         let feeds = Feeds::start(&context, &subscriber, &host, self.has_relays).await;
-        let paths =
-            ["register0", "register1", "all", "few", "keeper", streams::APPLICATION, wills::APPLICATION]
-                .map(|name| context.application(name));
+        let paths = [
+            "register0",
+            "register1",
+            "all",
+            "few",
+            "keeper",
+            meters::APPLICATIONS[0],
+            streams::APPLICATION,
+            wills::APPLICATION,
+        ]
+        .map(|name| context.application(name));
         let paths: Vec<String> = paths.into_iter().chain(feeds.applications()).collect();
 
         let until = Instant::now() + duration;
@@ -218,6 +229,7 @@ impl Run<'_> {
         // After the last split or merge, so that the final values cross the final shard map.
         feeds.end(self, &subscriber).await;
         streams.end(self).await;
+        meters.end(self).await;
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.
         wills.end(self).await;
         self.judge("mqtt protocol", mqtt_errors.check().map_err(shorten));
@@ -301,7 +313,11 @@ async fn remove(cluster: &Cluster, round: u64) {
             (0..count).map(move |number| (format!("{name}{number}"), owner.to_owned()))
         });
     let own = ["register0", "register1", "register2", "register3", "all", "few", "owner", "keeper"];
-    let own = own.into_iter().chain(feeds::names()).chain([streams::APPLICATION, wills::APPLICATION]);
+    let own = own
+        .into_iter()
+        .chain(meters::APPLICATIONS)
+        .chain(feeds::names())
+        .chain([streams::APPLICATION, wills::APPLICATION]);
     for (name, owner) in owned.chain(own.map(|name| (name.to_owned(), name.to_owned()))) {
         let mut device = cluster.device(&path_of(&owner));
         let path = path_of(&name);

@@ -114,7 +114,8 @@ impl Client {
         }
     }
 
-    /// Stores a value. TR-069 and OMA DM start a session with the value in its first message; a bootstrap ignores it.
+    /// Stores a value. TR-069 and OMA DM start a session with the value in its first message; a bootstrap, a
+    /// deletion and a fleet query ignore it.
     pub(crate) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         match &mut self.protocol {
             Protocol::Web(web) => within(web.write(target, value)).await,

@@ -27,6 +27,10 @@ pub(crate) enum Transport {
 pub(crate) enum AccessMethod {
     Http,
     Readings,
+    InfluxWrite,
+    Deletion,
+    Fleet,
+    FleetEvents,
     Events,
     LongPoll,
     OneM2m,
@@ -48,6 +52,9 @@ pub(crate) enum AccessMethod {
 }
 
 const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll];
+/// The further routes of readings share the code of the other listeners, so only one listener has columns for them.
+const PLAIN_WEB: &[AccessMethod] =
+    &[Http, Readings, InfluxWrite, Deletion, Fleet, FleetEvents, Events, LongPoll, OneM2m, OneM2mPoll];
 const ETSI: &[AccessMethod] = &[Http, Readings, Events, LongPoll];
 const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe];
 const COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
@@ -55,7 +62,7 @@ const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
 
 /// All listeners, by setting name. A test compares this table with the settings that the binaries print.
 pub(crate) const LISTENERS: &[(Role, &str, Transport, &[AccessMethod])] = &[
-    (Role::Edge, "listen", Tcp, WEB),
+    (Role::Edge, "listen", Tcp, PLAIN_WEB),
     (Role::Edge, "listen_tls", Tls, WEB),
     (Role::Edge, "mqtt.listen", Tcp, MQTT),
     (Role::Edge, "mqtt.listen_tls", Tls, MQTT),
@@ -126,7 +133,10 @@ impl Column {
 
     pub(crate) fn subscribes(self) -> bool {
         self.is_poll()
-            || matches!(self.way, Events | MqttSubscribe | MqttShare | WebSocketSubscribe | CoapObserve)
+            || matches!(
+                self.way,
+                Events | FleetEvents | MqttSubscribe | MqttShare | WebSocketSubscribe | CoapObserve
+            )
     }
 
     /// Returns true if a client can request the latest value of a container.

@@ -52,6 +52,18 @@ impl Web {
                 let media_type = if is_header { &value.media_type } else { "application/octet-stream" };
                 Request::post(target.path() + "/readings", media_type, value.bytes.clone())
             }
+            AccessMethod::InfluxWrite => {
+                let line = format!("guard text={}", json!(String::from_utf8_lossy(&value.bytes)));
+                Request::post(
+                    format!("/api/v2/write?bucket={}/{}", target.owner_name(), target.name),
+                    "text/plain",
+                    line,
+                )
+            }
+            AccessMethod::Deletion => {
+                Request { method: "DELETE", ..Request::get(target.path() + "/readings?name=old") }
+            }
+            AccessMethod::Fleet => Request::get(format!("{}/readings?newest=1", target.owner)),
             AccessMethod::OneM2m => {
                 Request::post(onem2m::address(target), "application/json;ty=4", onem2m::instance(value))
             }
@@ -121,8 +133,14 @@ impl Web {
         self.poll_path = match self.endpoint.column.way {
             AccessMethod::LongPoll => format!("{}/notificationChannels/{channel}/poll", target.owner),
             AccessMethod::OneM2mPoll => format!("/cse-in/{}/{channel}/pcu", target.owner_name()),
-            _ => {
-                let (events, is_readable) = self.http().events(target.path() + "/contentInstances").await?;
+            way => {
+                let is_fleet = way == AccessMethod::FleetEvents;
+                let path = if is_fleet {
+                    format!("{}/readings", target.owner)
+                } else {
+                    target.path() + "/contentInstances"
+                };
+                let (events, is_readable) = self.http().events(path).await?;
                 self.events = Some(events);
                 self.is_readable_by_page = is_readable;
                 return Ok(());
@@ -140,6 +158,9 @@ impl Web {
             return match event.name.as_deref() {
                 // The first event has only an id.
                 None if data.is_empty() => continue,
+                None if self.endpoint.column.way == AccessMethod::FleetEvents => {
+                    etsi::parse(data.as_bytes()).map(|row| row["value"].as_str().unwrap_or_default().into())
+                }
                 None => etsi::content_of_event(&data),
                 Some("end") => Err(Failure::new(Reason::Closed, format!("event: end, {data}"))),
                 Some(name) => Err(Failure::new(Reason::Other, format!("event: {name}, {data}"))),

@@ -12,6 +12,7 @@ const LABELS_MAX: usize = 100;
 
 /// A value with too many readings must be rejected. It must not be acknowledged and then be missing from `readings`.
 pub(super) async fn readings(site: &Site, column: Column) -> Cell {
+    exempt(column.way == AccessMethod::InfluxWrite, "an import is split into batches")?;
     exempt(!column.stores(), "the client stores no value in a container")?;
     let is_instance = matches!(column.way, AccessMethod::Http | AccessMethod::Coap) || column.is_onem2m();
     exempt(is_instance, "contentInstances accepts any content, with or without readings (docs/readings.md)")?;

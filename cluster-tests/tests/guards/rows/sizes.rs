@@ -21,7 +21,9 @@ pub(super) async fn start_edge(site: &Site) -> Server {
 }
 
 pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell {
-    exempt(column.subscribes() || column.way == AccessMethod::Bootstrap, "the client sends no value")?;
+    let has_no_body =
+        matches!(column.way, AccessMethod::Bootstrap | AccessMethod::Deletion | AccessMethod::Fleet);
+    exempt(column.subscribes() || has_no_body, "the client sends no value")?;
     let server = if column.is_gateway() { site.server(column) } else { edge };
     let limit = match column.way {
         AccessMethod::OmaDm => OMA_DM_BYTES_MAX,
@@ -33,7 +35,10 @@ pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell 
 
 /// ETSI M2M has no status code for an oversized value, so it reports a bad request.
 pub(super) async fn content(site: &Site, column: Column) -> Cell {
-    exempt(!column.stores(), "the client stores no value in a container")?;
+    exempt(
+        !column.stores() && column.way != AccessMethod::InfluxWrite,
+        "the client stores no value in a container",
+    )?;
     let expected: &[Reason] = if column.is_mqtt() {
         &[Reason::Invalid, Reason::TooLarge, Reason::Busy]
     } else {

@@ -77,6 +77,8 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
     let mut rng = StdRng::seed_from_u64(seed);
     let shared = Target { owner: "/m2m/applications/Cshared".to_owned(), name: "shared".to_owned() };
     let mut members = for_all_columns(async |column| {
+        let has_only_readings = matches!(column.way, AccessMethod::InfluxWrite | AccessMethod::FleetEvents);
+        exempt(has_only_readings, "the client handles readings, not their content")?;
         exempt(!column.stores() && !column.subscribes(), "the client neither stores nor receives values")?;
         join(site, column, &shared).await
     })

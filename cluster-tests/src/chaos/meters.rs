@@ -1,0 +1,205 @@
+//! Meters whose readings are imported, written through InfluxDB's API and deleted, while a client queries all of them in one
+//! request. Each response must have every acknowledged reading, and none that was deleted or never sent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use banyan_model::Timestamp;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::task::JoinHandle;
+
+use super::Run;
+use super::report::Tally;
+use super::round_context::{RoundContext, create, is_running, until_success};
+use crate::body;
+use crate::device::Device;
+use crate::oracle::{Answer, judge};
+
+pub(super) const APPLICATIONS: [&str; 2] = ["meter0", "meter1"];
+const WRITE_DELAY: Duration = Duration::from_millis(200);
+const QUERY_DELAY: Duration = Duration::from_millis(700);
+/// 2026-01-05T00:00:00Z. The reading with the value `n` is `n` seconds later.
+const START_MS: i64 = 1_767_571_200_000;
+/// The operations of a writer, in turn. A deletion removes the first of the two readings of the write before it.
+const OPERATIONS: [&str; 3] = ["CSV import", "InfluxDB write", "deletion of readings"];
+
+/// The container and the value of a reading.
+type Key = (String, i64);
+
+/// What a reading's writer knows. An operation with an unknown outcome may take effect at any time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Stored,
+    Deleted,
+    Unknown,
+}
+
+type Ledger = Arc<Mutex<BTreeMap<Key, State>>>;
+
+pub(super) struct Meters {
+    ledger: Ledger,
+    writers: Vec<JoinHandle<[Tally; OPERATIONS.len()]>>,
+    reader: JoinHandle<(Tally, Result<usize, String>)>,
+}
+
+impl Meters {
+    pub(super) async fn start(context: &RoundContext<'_>) -> Meters {
+        let ledger = Ledger::default();
+        let mut writers = Vec::new();
+        for name in APPLICATIONS {
+            let application = context.register(name, None, None).await;
+            let containers = format!("{application}/containers");
+            create(
+                &mut context.cluster.device(&application),
+                &containers,
+                &body::container("meter", None, None),
+            )
+            .await;
+            let device = context.device(&application);
+            writers.push(tokio::spawn(write(device, Arc::clone(&ledger), Arc::clone(&context.stop))));
+        }
+        let reader =
+            tokio::spawn(read(context.device("/m2m"), Arc::clone(&ledger), Arc::clone(&context.stop)));
+        Meters { ledger, writers, reader }
+    }
+
+    pub(super) async fn end(self, run: &mut Run<'_>) {
+        for writer in self.writers {
+            let tallies = writer.await.expect("a writer does not panic");
+            OPERATIONS.into_iter().zip(tallies).for_each(|(kind, tally)| run.report.count(kind, tally));
+        }
+        let (tally, verdict) = self.reader.await.expect("the reader does not panic");
+        run.report.count("fleet query", tally);
+        let mut device = run.cluster.device("/m2m");
+        let query = async || query(&mut device, &self.ledger).await.map_err(|answer| format!("{answer:?}"));
+        let last = until_success("a fleet query", query).await;
+        if let Some(count) = run.judge("fleet queries", verdict.and_then(|earlier| Ok(earlier + last?))) {
+            run.report.count_checked("readings in fleet queries", count);
+        }
+    }
+}
+
+async fn write(mut device: Device, ledger: Ledger, stop: Arc<AtomicBool>) -> [Tally; OPERATIONS.len()] {
+    let readings = format!("{}/containers/meter/readings", device.from());
+    let container = format!("{}/meter", device.from().rsplit('/').next().unwrap_or_default());
+    let time = |value: i64| Timestamp(START_MS + 1_000 * value);
+    let note = |values: &[i64], state: State| {
+        ledger.lock().extend(values.iter().map(|value| ((container.clone(), *value), state)));
+    };
+    let mut tallies = <[Tally; OPERATIONS.len()]>::default();
+    let mut is_previous_stored = false;
+    for (operation, first) in
+        (0..OPERATIONS.len()).cycle().zip((0..).step_by(2)).take_while(|_| is_running(&stop))
+    {
+        let pair = [first, first + 1];
+        let (method, path, body, values, state) = match operation {
+            0 => {
+                let rows = pair.map(|value| format!("{};{value},0\r\n", time(value))).concat();
+                ("POST", readings.clone(), format!("Zeit;kWh\r\n{rows}"), &pair[..], State::Stored)
+            }
+            1 => {
+                let lines = pair.map(|value| format!("energy kWh={value} {}\n", time(value).0)).concat();
+                ("POST", format!("/write?db={container}&precision=ms"), lines, &pair[..], State::Stored)
+            }
+            // A write with an unknown outcome could follow its deletion.
+            _ if !is_previous_stored => continue,
+            _ => {
+                let path = format!("{readings}?since={}&until={}", time(first - 2), time(first - 1));
+                ("DELETE", path, String::new(), &[first - 2][..], State::Deleted)
+            }
+        };
+        note(values, State::Unknown);
+        let answer =
+            judge(&device.request(method, &path, &[("content-type", "text/csv")], body.as_bytes()).await);
+        tallies[operation].add(&answer);
+        is_previous_stored = answer == Answer::Acknowledged;
+        if is_previous_stored {
+            note(values, state);
+        } else {
+            device.switch_edge();
+        }
+        tokio::time::sleep(WRITE_DELAY).await;
+    }
+    tallies
+}
+
+/// Queries until `stop` is set. Returns the number of checked readings, or the first violation.
+async fn read(mut device: Device, ledger: Ledger, stop: Arc<AtomicBool>) -> (Tally, Result<usize, String>) {
+    let mut tally = Tally::default();
+    let mut checked = Ok(0);
+    while is_running(&stop) {
+        let next = Instant::now() + QUERY_DELAY;
+        match query(&mut device, &ledger).await {
+            Ok(verdict) => {
+                tally.add(&Answer::Acknowledged);
+                checked = checked.and_then(|earlier| Ok(earlier + verdict?));
+            }
+            Err(answer) => tally.add(&answer),
+        }
+        tokio::time::sleep_until(next.into()).await;
+    }
+    (tally, checked)
+}
+
+/// Returns the verdict on one response, or the reason why there is none.
+async fn query(device: &mut Device, ledger: &Ledger) -> Result<Result<usize, String>, Answer> {
+    let before = ledger.lock().clone();
+    let reply = device.request("GET", "/m2m/readings?container=%2B/meter", &[], b"").await;
+    match (judge(&reply), reply) {
+        (Answer::Acknowledged, Ok(reply)) => {
+            Ok(parse(&reply.body).and_then(|rows| check(&rows, &before, &ledger.lock())))
+        }
+        (answer, _) => {
+            device.switch_edge();
+            Err(answer)
+        }
+    }
+}
+
+fn parse(body: &[u8]) -> Result<Vec<Key>, String> {
+    let rows: Vec<Value> =
+        serde_json::from_slice(body).map_err(|error| format!("invalid response: {error}"))?;
+    let key = |row: &Value| {
+        let value = row["value"].as_f64()? as i64;
+        let is_on_time = Timestamp::parse(row["time"].as_str()?)?.0 == START_MS + 1_000 * value;
+        is_on_time.then_some((row["container"].as_str()?.to_owned(), value))
+    };
+    rows.iter().map(|row| key(row).ok_or_else(|| format!("invalid reading: {row}"))).collect()
+}
+
+/// Compares the rows of a response with what the writers knew before the request and after the response.
+fn check(rows: &[Key], before: &BTreeMap<Key, State>, after: &BTreeMap<Key, State>) -> Result<usize, String> {
+    let mut missing: BTreeMap<&Key, State> = after.iter().map(|(key, state)| (key, *state)).collect();
+    for key in rows {
+        missing.remove(key).ok_or_else(|| format!("{key:?} is repeated, or was never sent"))?;
+        if before.get(key) == Some(&State::Deleted) {
+            return Err(format!("{key:?} was deleted"));
+        }
+    }
+    match missing.into_iter().find(|(key, state)| *state == State::Stored && before.get(*key) == Some(state))
+    {
+        Some((key, _)) => Err(format!("{key:?} was acknowledged, but is missing")),
+        None => Ok(rows.len()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_repeated_deleted_and_invented_readings_are_violations() {
+        let key = |value: i64| ("a/meter".to_owned(), value);
+        let ledger =
+            BTreeMap::from([(key(0), State::Stored), (key(1), State::Deleted), (key(2), State::Unknown)]);
+        let verdict =
+            |values: &[i64]| check(&values.iter().copied().map(key).collect::<Vec<_>>(), &ledger, &ledger);
+        assert_eq!([verdict(&[0]), verdict(&[2, 0])], [Ok(1), Ok(2)]);
+        for values in [&[2][..], &[0, 0], &[0, 1], &[0, 3]] {
+            assert!(verdict(values).is_err(), "{values:?}");
+        }
+    }
+}
