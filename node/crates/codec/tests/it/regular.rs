@@ -71,7 +71,8 @@ fn table() -> impl Strategy<Value = String> {
         0, 1, 500, -1_000, 1_000, 1_000, 900_000, 900_000, 900_000, 3_600_000, 86_400_000, 86_400_000,
     ]);
     let rows = vec((step, vec(cell, 2), select(vec!["", "a", "b c", "5"])), 1..6);
-    let start = select(vec![0, 1_767_571_200_000, 1_767_571_200_000, 1_772_322_300_000, NOW.0]);
+    let start =
+        select(vec![-30_199_651_200_000, 0, 1_767_571_200_000, 1_767_571_200_000, 1_772_322_300_000, NOW.0]);
     (select(HEADERS.to_vec()), start, rows, select(vec!["\n", "\r\n"])).prop_map(
         |(header, mut time, rows, end)| {
             let lines = rows.into_iter().map(|(step, cells, label)| {

@@ -9,8 +9,10 @@ pub(super) fn read(bytes: &[u8], context: &mut Context<'_>) -> Result<bool, Refu
     let options = context.options;
     let is_allowed = !options.describes_table() && options.encoding.is_none();
     let Some(table) = is_allowed.then(|| Regular::read(bytes)).flatten() else { return Ok(false) };
-    let is_valid = |last: &Reading| timeline::check(last.time, context).is_ok();
-    if !(table.is_list() || is_unambiguous(&table)) || !table.readings.last().is_some_and(is_valid) {
+    // The general importer decides which early years are plausible.
+    let is_valid = |end: &Reading| end.time.0 > 0 && timeline::check(end.time, context).is_ok();
+    let ends = [table.readings.first(), table.readings.last()];
+    if !(table.is_list() || is_unambiguous(&table)) || !ends.into_iter().flatten().all(is_valid) {
         return Ok(false);
     }
     for (property, value) in [("format", "CSV"), ("separator", ","), ("header", "line 1"), ("time", "time")] {
