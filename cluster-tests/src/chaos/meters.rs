@@ -74,7 +74,7 @@ impl Meters {
         let (tally, verdict) = self.reader.await.expect("the reader does not panic");
         run.report.count("fleet query", tally);
         let mut device = run.cluster.device("/m2m");
-        let query = async || query(&mut device, &self.ledger).await.map_err(|answer| format!("{answer:?}"));
+        let query = async || query(&mut device, &self.ledger).await.map_err(|outcome| format!("{outcome:?}"));
         let last = until_success("a fleet query", query).await;
         if let Some(count) = run.judge("fleet queries", verdict.and_then(|earlier| Ok(earlier + last?))) {
             run.report.count_checked("readings in fleet queries", count);
@@ -112,10 +112,10 @@ async fn write(mut device: Device, ledger: Ledger, stop: Arc<AtomicBool>) -> [Ta
             }
         };
         note(values, State::Unknown);
-        let answer =
+        let outcome =
             judge(&device.request(method, &path, &[("content-type", "text/csv")], body.as_bytes()).await);
-        tallies[operation].add(&answer);
-        is_previous_stored = answer == Answer::Acknowledged;
+        tallies[operation].add(&outcome);
+        is_previous_stored = outcome == Answer::Acknowledged;
         if is_previous_stored {
             note(values, state);
         } else {
@@ -137,7 +137,7 @@ async fn read(mut device: Device, ledger: Ledger, stop: Arc<AtomicBool>) -> (Tal
                 tally.add(&Answer::Acknowledged);
                 checked = checked.and_then(|earlier| Ok(earlier + verdict?));
             }
-            Err(answer) => tally.add(&answer),
+            Err(outcome) => tally.add(&outcome),
         }
         tokio::time::sleep_until(next.into()).await;
     }
@@ -152,9 +152,9 @@ async fn query(device: &mut Device, ledger: &Ledger) -> Result<Result<usize, Str
         (Answer::Acknowledged, Ok(reply)) => {
             Ok(parse(&reply.body).and_then(|rows| check(&rows, &before, &ledger.lock())))
         }
-        (answer, _) => {
+        (outcome, _) => {
             device.switch_edge();
-            Err(answer)
+            Err(outcome)
         }
     }
 }

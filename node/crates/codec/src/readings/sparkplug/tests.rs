@@ -207,7 +207,10 @@ fn a_missing_or_unset_timestamp_falls_back_to_the_payload_and_then_to_the_arriva
     let dated = [metrics, varint(1, NOON.0 as u64 - 1_000)].concat();
     check(&[], &dated, &["11:59:55 a=true", "11:59:59 b=true"]);
     let refusal = read(MEDIA_TYPE, &flag(&[bytes(1, "a"), at(-1)])).unwrap_err();
-    assert_eq!(refusal.info, format!("a: {}", crate::readings::builder::TOO_NEW));
+    assert_eq!(
+        refusal.info,
+        "a: more than a day ahead of the server clock; send prices or forecasts over HTTP with enough time, as in ?ahead=7d"
+    );
 }
 
 #[test]

@@ -134,7 +134,7 @@ impl Selected {
         let mut summaries = Vec::new();
         for instance in page.instances {
             self.merge.add(instance);
-            // Summarizing each instance at once keeps few readings in memory.
+            // Summarizing each instance immediately keeps few readings in memory.
             if let Some(summarizer) = &mut self.summarizer {
                 summaries.extend(summarizer.add_all(&self.merge.take_ready()));
             }
