@@ -16,6 +16,7 @@ export function usePaused(): boolean {
   useEffect(() => {
     const changed = () => setOn(pause.on);
     pause.addEventListener("change", changed);
+    changed();
     return () => pause.removeEventListener("change", changed);
   }, []);
   return on;

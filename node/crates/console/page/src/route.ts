@@ -32,9 +32,12 @@ export function go(address: string, replace = false) {
 
 export function useRoute(): Route {
   const [route, setRoute] = useState(here);
+  const rendered = location.hash;
   useEffect(() => {
     const changed = () => setRoute(here());
     addEventListener("hashchange", changed);
+    // Effects run after the first paint, so the address may have changed since it was read.
+    if (location.hash !== rendered) changed();
     return () => removeEventListener("hashchange", changed);
   }, []);
   return route;

@@ -76,3 +76,14 @@ test("who is signed out has to sign in again, and comes back to the same view", 
   await page.getByRole("button", { name: "Sign out" }).click();
   await expect(page.getByRole("button", { name: "Sign in" })).toBeVisible();
 });
+
+test("the view follows an address that changes while the page starts", async ({ page }) => {
+  await page.addInitScript(() =>
+    addEventListener("DOMContentLoaded", () => {
+      history.replaceState(null, "", "#/stored");
+      dispatchEvent(new HashChangeEvent("hashchange"));
+    }),
+  );
+  await page.reload();
+  await expect(page.getByRole("heading", { name: "Store and forward" })).toBeVisible();
+});
