@@ -106,3 +106,30 @@ fn a_container_that_keeps_its_newest_instances_leaves_no_empty_leaves() {
     }
     assert!((10..40).contains(&most), "{most} leaves for {KEPT} instances");
 }
+
+#[test]
+fn the_file_shrinks_after_a_large_deletion_and_is_then_left_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = SledState::open(dir.path(), &crate::Config::default()).unwrap();
+    let change = |numbers: std::ops::Range<u32>, value: Option<Bytes>| {
+        for start in numbers.step_by(1_000) {
+            let keys = (start..start + 1_000).map(|key| key.to_be_bytes().to_vec());
+            write(&state, &keys.map(|key| (key, value.clone())).collect());
+            state.sync().unwrap();
+        }
+    };
+    let file = || std::fs::metadata(dir.path().join("db")).unwrap();
+    change(0..32_000, Some(vec![7; 1_000].into()));
+    let full_bytes = file().len();
+    change(0..27_000, None);
+    // sled frees a segment once later ones are complete.
+    change(32_000..34_000, Some(vec![8; 1_000].into()));
+    // sled starts to shrink the file after two seconds without a write.
+    let is_settled = |_| {
+        let before = file().modified().unwrap();
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        file().modified().unwrap() == before && file().len() < full_bytes / 2
+    };
+    assert!((0..15).any(is_settled), "{} of {full_bytes} bytes", file().len());
+    assert_eq!(rows(&state, false).len(), 7_000);
+}
