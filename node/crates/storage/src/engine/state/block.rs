@@ -68,6 +68,32 @@ pub(super) fn last_key(block: &[u8]) -> Vec<u8> {
     row_key(block, block[block.len() - 1] | (ROWS - 1))
 }
 
+/// Returns false if a few values show that their block would be too large, as with encrypted content. It estimates the size of
+/// the last value from the bytes that repeat nothing, which is much cheaper than compressing the block.
+pub(super) fn may_fit(sample: &[&[u8]]) -> bool {
+    let Some((last, earlier)) = sample.split_last() else { return false };
+    let mut known: Vec<u32> = earlier.iter().flat_map(|value| words(value)).collect();
+    known.sort_unstable();
+    let mut new_bytes = Vec::new();
+    let mut repeated_until = 0;
+    for (index, word) in words(last).enumerate() {
+        if known.binary_search(&word).is_ok() {
+            repeated_until = index + size_of::<u32>();
+        } else if index >= repeated_until {
+            new_bytes.push(last[index]);
+        }
+    }
+    let count = new_bytes.len();
+    new_bytes.sort_unstable();
+    new_bytes.dedup();
+    let bits = count * new_bytes.len().max(1).ilog2() as usize;
+    bits / 8 * usize::from(ROWS) <= BYTES_MAX
+}
+
+fn words(value: &[u8]) -> impl Iterator<Item = u32> {
+    value.array_windows().map(|bytes| u32::from_le_bytes(*bytes))
+}
+
 /// Returns the packed form, unless the rows are too few or compress too little.
 ///
 /// The form is a width (u16) and compressed entries. An entry is the last byte of a key, the length of the value (u16), the

@@ -184,3 +184,25 @@ fn readings_take_few_bytes_in_a_batch_and_in_a_block() {
         assert!(packed.len() < 14 * 64, "{}", packed.len());
     }
 }
+
+#[test]
+fn the_estimate_of_a_block_agrees_with_packing_it() {
+    let mut random = StdRng::seed_from_u64(5);
+    let mut text = |letters: &[u8], count: usize| -> String {
+        (0..count).map(|_| char::from(letters[random.random_range(0..letters.len())])).collect()
+    };
+    let base64 = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let kinds = [(); 3].map(|()| text(base64, 400));
+    let mut rows = [(); 4].map(|()| block::Rows::new());
+    for row in 0..64 {
+        let members: String =
+            (0..30).map(|number| format!("\"phase_{number}\":{},", text(b"0123456789", 3))).collect();
+        let values =
+            [members, kinds[usize::from(row) % 3].clone(), text(b"0123456789abcdef", 120), text(base64, 256)];
+        rows.iter_mut().zip(values).for_each(|(rows, value)| drop(rows.insert(row, value.into())));
+    }
+    for (rows, fits) in rows.iter().zip([true, true, true, false]) {
+        let sample: Vec<&[u8]> = rows.values().take(4).map(AsRef::as_ref).collect();
+        assert_eq!((block::may_fit(&sample), block::pack(rows).is_some()), (fits, fits));
+    }
+}

@@ -11,6 +11,8 @@ const HAS_TILES: u32 = 1 << 31;
 
 /// Size of the sample that shows whether a large value is worth compressing.
 const SAMPLE_BYTES: usize = 4 << 10;
+/// zlib decodes much more slowly once its output has no room for the longest match.
+const SPARE_BYTES: usize = 320;
 
 thread_local! {
     // Creating these costs more than compressing a day of readings.
@@ -50,7 +52,7 @@ pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, EngineError> {
     let (length, stream) = compressed.split_first_chunk().ok_or("a compressed value has no length")?;
     let header = u32::from_be_bytes(*length);
     let length = usize::try_from(header & !HAS_TILES)?;
-    let mut value = Vec::with_capacity(length);
+    let mut value = Vec::with_capacity(length + SPARE_BYTES);
     let status = DECOMPRESSOR.with_borrow_mut(|decompressor| {
         decompressor.reset(false);
         decompressor.decompress_vec(stream, &mut value, FlushDecompress::Finish)

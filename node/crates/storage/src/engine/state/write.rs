@@ -13,6 +13,8 @@ use super::{
 
 /// Instances up to this size are packed, and larger ones are compressed separately.
 const SMALL_BYTES_MAX: usize = 512;
+/// Number of rows that show whether a block is worth reading and compressing.
+const SAMPLE_ROWS: usize = 4;
 
 pub(super) struct BatchBuilder<'a> {
     state: &'a SledState,
@@ -79,9 +81,17 @@ impl<'a> BatchBuilder<'a> {
     /// Replaces the rows of a block, including the changes, with their packed form. Returns false if that does not pay.
     fn pack(&mut self, key: &[u8], changes: &[Change<'_>]) -> Result<bool, EngineError> {
         let last_byte = |key: &[u8]| key[key.len() - 1];
+        let mut heads = self.state.db.range(head_key(key)..=head_key(&block::last_key(key)));
+        let first: Vec<_> = heads.by_ref().take(SAMPLE_ROWS).collect::<Result<_, _>>()?;
+        let values = first.iter().filter_map(|(_, head)| head.get(1..));
+        let values = values.chain(changes.iter().filter_map(|change| Some(change.value?.as_ref())));
+        let sample: Vec<&[u8]> = values.take(SAMPLE_ROWS).collect();
+        if sample.iter().any(|value| value.len() > SMALL_BYTES_MAX) || !block::may_fit(&sample) {
+            return Ok(false);
+        }
         let mut rows = Rows::new();
         let mut stored = Vec::new();
-        for row in self.state.db.range(head_key(key)..=head_key(&block::last_key(key))) {
+        for row in first.into_iter().map(Ok).chain(heads) {
             let (row_key, head) = row?;
             match head.split_first() {
                 Some((&WHOLE, value)) if row_key.len() == 1 + key.len() => {
