@@ -20,10 +20,12 @@ const DAYS: u32 = 7;
 /// The sensor has a value every ten seconds, and sends them in the parts of an import.
 const SENSOR_STEP_MS: i64 = 10_000;
 const SENSOR_BATCH: u32 = 10_000;
-/// Number of times that each query is repeated; the table shows the median.
+/// Number of times that each query is measured; the table shows the median.
 const TURNS: usize = 5;
-/// Time in which a server writes its buffers to disk.
-const SETTLE: Duration = Duration::from_secs(4);
+/// A measurement repeats its query for this much CPU time, because the kernel reports that in steps of 10 ms.
+const TURN_CPU_MIN: Duration = Duration::from_millis(500);
+/// Time in which a server writes its buffers to disk and compacts its files.
+const SETTLE: Duration = Duration::from_secs(6);
 
 /// Runs the comparison and prints its table.
 ///
@@ -73,10 +75,8 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
         let mut times = [Vec::new(), Vec::new()];
         for _ in 0..TURNS {
             for (server, times) in servers.iter().zip(&mut times) {
-                let before = server.cpu()?;
-                let rows = server.ask(question).await?;
-                times.push((server.cpu()? - before).as_secs_f64() * 1e3);
-                check(&rows, &expected).map_err(|why| format!("{}, {label}: {why}", server.name()))?;
+                let time = measure_query(server, question, &expected).await;
+                times.push(time.map_err(|why| format!("{}, {label}: {why}", server.name()))?);
             }
         }
         row(label, &times.map(median));
@@ -105,6 +105,24 @@ pub(super) async fn run(dir: &Path, meters: u32, shards: u64) -> Result<(), Stri
     }
     row("bytes on disk per value, sent alone", &sizes);
     Ok(())
+}
+
+/// Returns the CPU time of a query in milliseconds.
+async fn measure_query(
+    server: &Server,
+    question: Question,
+    expected: &BTreeMap<String, f64>,
+) -> Result<f64, String> {
+    let before = server.cpu()?;
+    let mut count = 0.0;
+    loop {
+        check(&server.ask(question).await?, expected)?;
+        count += 1.0;
+        let used = server.cpu()? - before;
+        if used >= TURN_CPU_MIN {
+            return Ok(used.as_secs_f64() * 1e3 / count);
+        }
+    }
 }
 
 /// Returns the CPU time and the disk space that the batches have taken.

@@ -64,6 +64,11 @@ pub fn readings(bytes: &[u8]) {
         assert_eq!(readings.first().map(|reading| reading.time), Some(span.first));
         assert_eq!(readings.last().map(|reading| reading.time), Some(span.last));
     }
+    if let Some(samples) = readings::Samples::stored(Some(&batch.media_type), content, batch.span) {
+        let mut sorted = readings.clone();
+        sorted.sort_by_key(|reading| (reading.time, reading.name.clone(), reading.unit.clone()));
+        assert_eq!(samples.readings(), sorted);
+    }
     // Some formats cannot represent earlier times.
     if readings.first().is_none_or(|oldest| oldest.time < Timestamp(300_000_000_000)) {
         return;

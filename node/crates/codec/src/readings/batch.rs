@@ -2,7 +2,7 @@
 
 use super::{
     Reading,
-    builder::{AHEAD_MAX, Arrival, Builder, TOO_NEW},
+    builder::{AHEAD_MAX, Arrival, Builder},
     regular::Regular,
     shape::{self, Shape},
 };
@@ -41,7 +41,7 @@ impl NewBatch {
     ) -> Result<NewBatch, Refusal> {
         let mut builder = Builder { ahead_ms, ..Builder::new(arrival.at, Some(arrival)) };
         if arrival.time.is_some_and(|time| builder.is_too_new(time)) {
-            return Err(Refusal::attribute("time", TOO_NEW));
+            return Err(Refusal::attribute("time", builder.too_new()));
         }
         let media_type = match shape::read(media_type, bytes, &mut builder) {
             Ok(media_type) => media_type,

@@ -58,7 +58,10 @@ impl From<Refusal> for StopReason {
     }
 }
 
-pub(super) const TOO_NEW: &str = "more than a day ahead of the server clock; send prices or forecasts over HTTP with enough time, as in ?ahead=7d";
+/// Describes how far ahead of the server clock a reading may be.
+pub(super) fn ahead_limit(ahead_ms: i64) -> String {
+    if ahead_ms == AHEAD_MAX { "a day".to_owned() } else { format!("{} hours", ahead_ms / 3_600_000) }
+}
 
 pub(super) const NO_ZONE: &str =
     "has no time zone; add one, as in 12:00:00+01:00, or set a default with ?zone=+01:00";
@@ -97,6 +100,14 @@ impl Builder {
 
     pub(super) fn is_too_new(&self, time: Timestamp) -> bool {
         time.0 > self.now.0.saturating_add(self.ahead_ms)
+    }
+
+    /// Returns the reason for rejecting a time that [is too new](Builder::is_too_new).
+    pub(super) fn too_new(&self) -> String {
+        format!(
+            "more than {} ahead of the server clock; send prices or forecasts over HTTP with enough time, as in ?ahead=7d",
+            ahead_limit(self.ahead_ms)
+        )
     }
 
     pub(super) fn len(&self) -> usize {
@@ -173,8 +184,10 @@ impl Builder {
     /// Rejects times that would put a new reading at the wrong position in the series.
     fn check(&self, place: &ErrorLocation<'_>, time: MeasurementTime) -> Result<(), Refusal> {
         match time {
-            MeasurementTime::At(time) if self.is_too_new(time) => Err(place.reject(TOO_NEW)),
-            MeasurementTime::AfterArrival(delay) if delay > self.ahead_ms => Err(place.reject(TOO_NEW)),
+            MeasurementTime::At(time) if self.is_too_new(time) => Err(place.reject(self.too_new())),
+            MeasurementTime::AfterArrival(delay) if delay > self.ahead_ms => {
+                Err(place.reject(self.too_new()))
+            }
             // A single local time without a zone is replaced by the arrival time. Several different ones would become
             // indistinguishable.
             MeasurementTime::Local(clock)

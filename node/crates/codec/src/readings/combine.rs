@@ -1,6 +1,10 @@
 //! Combines the summaries of many containers into one row per interval and quantity.
 
-use super::{Interval, Number, Reading, decimal::Decimal, reading::is_same};
+use super::{
+    Interval, Number, Reading, Samples,
+    decimal::Decimal,
+    reading::{Quantity, is_same},
+};
 use banyan_model::Timestamp;
 use std::{
     collections::{BTreeMap, HashMap, btree_map::Entry},
@@ -44,9 +48,6 @@ pub struct Combiner {
     recent: usize,
     rows: usize,
 }
-
-/// Name and unit.
-type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
 
 struct Series {
     quantity: Quantity,
@@ -120,39 +121,28 @@ impl Combiner {
     /// Sets the base of the current container's first increase of a quantity.
     pub fn precede(&mut self, reading: &Reading) {
         let Some(number) = &reading.value.number() else { return };
-        let index = self.open(reading);
+        let index = self.open(&reading.name, &reading.unit);
         self.series[index].previous = Some(Decimal::of(number));
     }
 
     /// Adds the next reading of the current container.
     pub fn add(&mut self, reading: &Reading) {
         let Some(number) = &reading.value.number() else { return };
-        let (value, start) = (Decimal::of(number), self.interval.begin(reading.time));
-        let index = self.open(reading);
-        let series = &mut self.series[index];
-        if series.current.as_ref().is_some_and(|own| own.start != start) {
-            self.rows += series.close_interval(self.combination);
-        }
-        let growth = value.growth_from(series.previous.replace(value).unwrap_or(value));
-        let own = series.current.get_or_insert(OwnSummary {
-            start,
-            min: value,
-            max: value,
-            first: value,
-            last: value,
-            sum: Decimal::ZERO,
-            increase: Decimal::ZERO,
-            count: 0,
-            resets: 0,
-        });
-        own.min = Combination::Min.add(own.min, value);
-        own.max = Combination::Max.add(own.max, value);
-        own.last = value;
-        own.sum = own.sum.plus(value);
-        own.count += 1;
-        match growth {
-            Some(growth) => own.increase = own.increase.plus(growth),
-            None => own.resets += 1,
+        let index = self.open(&reading.name, &reading.unit);
+        let start = self.interval.begin(reading.time);
+        self.rows += self.series[index].add(self.combination, start, [Decimal::of(number)].into_iter());
+    }
+
+    /// Adds the next readings of the current container.
+    pub fn add_samples(&mut self, samples: &Samples) {
+        for ((name, unit), samples) in samples.series.iter().filter(|(_, samples)| !samples.is_empty()) {
+            let index = self.open(name, unit);
+            let mut rest = &samples[..];
+            while let Some(first) = rest.first() {
+                let start = self.interval.begin(first.time);
+                let values = self.interval.take(start, &mut rest).iter().map(|sample| sample.value());
+                self.rows += self.series[index].add(self.combination, start, values);
+            }
         }
     }
 
@@ -186,8 +176,8 @@ impl Combiner {
         combined
     }
 
-    /// Returns the index of a reading's series, and notes that the current container has it.
-    fn open(&mut self, Reading { name, unit, .. }: &Reading) -> usize {
+    /// Returns the index of a quantity's series, and notes that the current container has it.
+    fn open(&mut self, name: &Option<Arc<str>>, unit: &Option<Arc<str>>) -> usize {
         if self
             .series
             .get(self.recent)
@@ -211,6 +201,42 @@ impl Combiner {
 }
 
 impl Series {
+    /// Adds values of the interval from `start` to the current container's summary. Returns the number of new rows.
+    #[inline]
+    fn add(
+        &mut self,
+        combination: Combination,
+        start: Timestamp,
+        values: impl Iterator<Item = Decimal>,
+    ) -> usize {
+        let is_later = self.current.as_ref().is_some_and(|own| own.start != start);
+        let new_rows = if is_later { self.close_interval(combination) } else { 0 };
+        for value in values {
+            let growth = value.growth_from(self.previous.replace(value).unwrap_or(value));
+            let own = self.current.get_or_insert(OwnSummary {
+                start,
+                min: value,
+                max: value,
+                first: value,
+                last: value,
+                sum: Decimal::ZERO,
+                increase: Decimal::ZERO,
+                count: 0,
+                resets: 0,
+            });
+            own.min = Combination::Min.add(own.min, value);
+            own.max = Combination::Max.add(own.max, value);
+            own.last = value;
+            own.sum = own.sum.plus(value);
+            own.count += 1;
+            match growth {
+                Some(growth) => own.increase = own.increase.plus(growth),
+                None => own.resets += 1,
+            }
+        }
+        new_rows
+    }
+
     /// Adds the current container's summary to its row. Returns the number of new rows.
     fn close_interval(&mut self, combination: Combination) -> usize {
         let Some(OwnSummary { start, min, max, first, last, sum, increase, count, resets }) =

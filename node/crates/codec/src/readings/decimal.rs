@@ -23,11 +23,15 @@ impl Decimal {
     #[inline]
     pub(super) fn of(number: &Number) -> Decimal {
         match number.short_digits() {
-            Some((digits, decimals)) => {
-                Decimal::Exact { units: i128::from(digits) * step(decimals), decimals }
-            }
+            Some((digits, decimals)) => Decimal::of_short(digits, decimals),
             None => Decimal::of_long(number).unwrap_or_else(|| Decimal::Rounded(number.to_f64())),
         }
+    }
+
+    /// Takes the result of [`Number::short_digits`].
+    #[inline]
+    pub(super) fn of_short(digits: i64, decimals: u32) -> Decimal {
+        Decimal::Exact { units: i128::from(digits) * step(decimals), decimals }
     }
 
     fn of_long(number: &Number) -> Option<Decimal> {
@@ -77,14 +81,11 @@ impl Decimal {
     /// Returns `None` if the number has overflowed.
     pub(super) fn to_number(self) -> Option<Number> {
         let Decimal::Exact { units, decimals } = self else { return Number::from_f64(self.to_f64()) };
-        let text = format!("{:01$}", (units / step(decimals)).unsigned_abs(), decimals as usize + 1);
-        let (whole, fraction) = text.split_at(text.len() - decimals as usize);
-        let [sign, point] = [if units < 0 { "-" } else { "" }, if decimals > 0 { "." } else { "" }];
-        Number::from_json(&[sign, whole, point, fraction].concat())
+        Some(Number::from_digits(units / step(decimals), decimals))
     }
 
     #[inline]
-    fn to_f64(self) -> f64 {
+    pub(super) fn to_f64(self) -> f64 {
         match self {
             Decimal::Exact { units, .. } => units as f64 / step(0) as f64,
             Decimal::Rounded(number) => number,

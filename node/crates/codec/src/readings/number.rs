@@ -1,6 +1,6 @@
 //! Numbers that preserve their digits: 21.50 stays 21.50.
 
-use compact_str::CompactString;
+use compact_str::{CompactString, format_compact};
 use std::fmt;
 
 /// A finite number with its original digits, in JSON syntax.
@@ -82,6 +82,18 @@ impl Number {
             }
         }
         Some((if unsigned.len() < text.len() { -digits } else { digits }, decimals as u32))
+    }
+
+    /// Returns the number whose last `decimals` digits follow the point.
+    pub(super) fn from_digits(digits: i128, decimals: u32) -> Number {
+        let mut text = format_compact!("{:01$}", digits.unsigned_abs(), decimals as usize + 1);
+        if decimals > 0 {
+            text.insert(text.len() - decimals as usize, '.');
+        }
+        if digits < 0 {
+            text.insert(0, '-');
+        }
+        Number(text)
     }
 
     /// Returns milliseconds as seconds.

@@ -17,6 +17,9 @@ pub struct Reading {
     pub unit: Option<Arc<str>>,
 }
 
+/// The name and the unit of readings.
+pub(super) type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
+
 /// Value of a reading.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs)]

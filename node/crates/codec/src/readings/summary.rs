@@ -2,7 +2,12 @@
 //!
 //! A summary holds only aggregates, so a year of values takes as much memory as an hour.
 
-use super::{Number, Reading, TimeZone, Value, decimal::Decimal, reading::is_same};
+use super::{
+    Number, Reading, Samples, TimeZone, Value,
+    decimal::Decimal,
+    reading::{Quantity, is_same},
+    samples::Sample,
+};
 use banyan_model::{
     Timestamp,
     time::{XsdDuration, civil},
@@ -48,9 +53,6 @@ pub struct Summarizer {
     /// Sorted by name and unit.
     groups: Vec<(Quantity, Group)>,
 }
-
-/// Name and unit.
-type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
 
 struct Group {
     min: Option<(f64, Number)>,
@@ -103,6 +105,18 @@ impl Interval {
             }
         }
     }
+
+    /// Removes and returns the leading samples that are in the interval from `start`. None may be before that interval.
+    #[inline]
+    pub(super) fn take<'s>(self, start: Timestamp, samples: &mut &'s [Sample]) -> &'s [Sample] {
+        let count = match self.length {
+            Length::Millis(length) if self.zone.is_fixed() => {
+                samples.iter().take_while(|sample| sample.time.0 - start.0 < length).count()
+            }
+            _ => samples.iter().take_while(|sample| self.begin(sample.time) == start).count(),
+        };
+        samples.split_off(..count).unwrap_or_default()
+    }
 }
 
 impl Summarizer {
@@ -122,22 +136,58 @@ impl Summarizer {
         let mut complete = Vec::new();
         let mut index = 0;
         for Reading { time, name, value, unit } in readings {
-            let span = self.interval.begin(*time);
-            if span != self.span {
-                complete.extend(self.end());
-                self.span = span;
-            }
+            self.enter(*time, &mut complete);
             if self.groups.get(index).is_none_or(|(own, _)| !is_same(&own.0, name) || !is_same(&own.1, unit))
             {
-                let found = self.groups.binary_search_by(|(own, _)| (&own.0, &own.1).cmp(&(name, unit)));
-                index = found.unwrap_or_else(|index| {
-                    self.groups.insert(index, ((name.clone(), unit.clone()), Group::new(*time, value)));
-                    index
-                });
+                index = self.group(name, unit, *time, value);
             }
             self.groups[index].1.add(*time, value);
         }
         complete
+    }
+
+    /// Like [`Summarizer::add_all`]. The samples must be newer than all readings so far.
+    pub fn add_samples(&mut self, samples: &Samples) -> Vec<Summary> {
+        let mut complete = Vec::new();
+        let mut unread: Vec<_> =
+            samples.series.iter().map(|(quantity, rest)| (quantity, &rest[..])).collect();
+        while let Some(time) = unread.iter().filter_map(|(_, rest)| Some(rest.first()?.time)).min() {
+            self.enter(time, &mut complete);
+            for ((name, unit), rest) in &mut unread {
+                let run = self.interval.take(self.span, rest);
+                let Some(last) = run.last() else { continue };
+                let value = Value::Number(last.number());
+                let index = self.group(name, unit, last.time, &value);
+                self.groups[index].1.add_run(run);
+                self.groups[index].1.last = (last.time, value);
+            }
+        }
+        complete
+    }
+
+    /// Closes the current interval unless it contains `time`.
+    #[inline]
+    fn enter(&mut self, time: Timestamp, complete: &mut Vec<Summary>) {
+        let span = self.interval.begin(time);
+        if span != self.span {
+            complete.extend(self.end());
+            self.span = span;
+        }
+    }
+
+    /// Returns the index of a reading's group, and adds the group if it is new.
+    fn group(
+        &mut self,
+        name: &Option<Arc<str>>,
+        unit: &Option<Arc<str>>,
+        time: Timestamp,
+        value: &Value,
+    ) -> usize {
+        let found = self.groups.binary_search_by(|(own, _)| (&own.0, &own.1).cmp(&(name, unit)));
+        found.unwrap_or_else(|index| {
+            self.groups.insert(index, ((name.clone(), unit.clone()), Group::new(time, value)));
+            index
+        })
     }
 
     /// Closes the current interval and returns its summaries, sorted by name.
@@ -156,28 +206,59 @@ impl Group {
         self.count += 1;
         if let Some(number) = value.number().as_deref() {
             let size = number.to_f64();
-            // Numbers with more than 15 digits may differ although they round to the same `f64`.
-            let is_beyond = |extreme: &Option<(f64, Number)>, side: Ordering| {
-                extreme.as_ref().is_none_or(|(rounded, digits)| match size.partial_cmp(rounded) {
-                    Some(Ordering::Equal) if number.as_str().len() > 15 => {
-                        Decimal::of(number).compare(Decimal::of(digits)) == side
-                    }
-                    order => order == Some(side),
-                })
-            };
-            if is_beyond(&self.min, Ordering::Less) {
-                self.min = Some((size, number.clone()));
-            }
-            if is_beyond(&self.max, Ordering::Greater) {
-                self.max = Some((size, number.clone()));
-            }
-            // Use a running mean, because a sum could overflow.
-            self.numbers += 1.0;
-            self.mean += size / self.numbers - self.mean / self.numbers;
+            self.extend_range(size, number);
+            self.add_to_mean(size, 1.0);
         }
         if time >= self.last.0 {
             self.last = (time, value.clone());
         }
+    }
+
+    /// Adds samples to everything but the last value.
+    fn add_run(&mut self, run: &[Sample]) {
+        let Some(&first) = run.first() else { return };
+        let (mut min, mut max) = (first, first);
+        let mut sum = Decimal::ZERO;
+        for &sample in run {
+            let value = sample.value();
+            if value.compare(min.value()).is_lt() {
+                min = sample;
+            } else if value.compare(max.value()).is_gt() {
+                max = sample;
+            }
+            sum = sum.plus(value);
+        }
+        for number in [min.number(), max.number()] {
+            self.extend_range(number.to_f64(), &number);
+        }
+        self.count += run.len() as u64;
+        self.add_to_mean(sum.to_f64(), run.len() as f64);
+    }
+
+    #[inline]
+    fn extend_range(&mut self, size: f64, number: &Number) {
+        // Numbers with more than 15 digits may differ although they round to the same `f64`.
+        let is_beyond = |extreme: &Option<(f64, Number)>, side: Ordering| {
+            extreme.as_ref().is_none_or(|(rounded, digits)| match size.partial_cmp(rounded) {
+                Some(Ordering::Equal) if number.as_str().len() > 15 => {
+                    Decimal::of(number).compare(Decimal::of(digits)) == side
+                }
+                order => order == Some(side),
+            })
+        };
+        if is_beyond(&self.min, Ordering::Less) {
+            self.min = Some((size, number.clone()));
+        }
+        if is_beyond(&self.max, Ordering::Greater) {
+            self.max = Some((size, number.clone()));
+        }
+    }
+
+    /// Updates a running mean, because the sum of all numbers could overflow.
+    #[inline]
+    fn add_to_mean(&mut self, sum: f64, count: f64) {
+        self.numbers += count;
+        self.mean += sum / self.numbers - self.mean / self.numbers * count;
     }
 
     fn summary(self, time: Timestamp, name: Option<Arc<str>>, unit: Option<Arc<str>>) -> Summary {

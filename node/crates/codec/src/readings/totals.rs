@@ -1,8 +1,8 @@
 //! Adds the first value, the sum and a counter's increase to the summaries of readings.
 
-use super::{Interval, Number, Reading, Summarizer, Summary, Value, decimal::Decimal};
+use super::{Interval, Number, Reading, Summarizer, Summary, Value, decimal::Decimal, reading::Quantity};
 use banyan_model::Timestamp;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// A column that a query can add to its summaries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,9 +40,6 @@ pub struct Totalizer {
     /// The newest number of each quantity, with its time.
     previous: BTreeMap<Quantity, (Timestamp, Decimal)>,
 }
-
-/// Name and unit.
-type Quantity = (Option<Arc<str>>, Option<Arc<str>>);
 
 struct Group {
     first: Value,

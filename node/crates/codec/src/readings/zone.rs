@@ -52,6 +52,10 @@ impl TimeZone {
         TimeZone(Rules::Fixed(ahead_ms))
     }
 
+    pub(super) fn is_fixed(self) -> bool {
+        matches!(self.0, Rules::Fixed(_))
+    }
+
     /// Returns the UTC offset at a point in time.
     pub fn offset_at(self, time: Timestamp) -> Zone {
         Zone::ahead_by(self.local(time) - time.0)

@@ -162,6 +162,7 @@ impl<V: TreeView> Search<'_, V> {
         while from < to {
             let mut late_run = 0;
             let mut last_late = None;
+            let mut too_old = None;
             let mut corrupt = None;
             let range = Range::instances(self.container, from, to);
             self.tree.view.scan(&range, self.is_reverse(), &mut |key, record| {
@@ -169,6 +170,10 @@ impl<V: TreeView> Search<'_, V> {
                     corrupt = Some(self.tree.view.corrupt(key));
                     return ControlFlow::Break(());
                 };
+                if let Some(start) = self.start().filter(|start| instance.newest_reading() < *start) {
+                    too_old = Some((instance.sequence, start));
+                    return ControlFlow::Break(());
+                }
                 if let Some(behind) = instance.behind {
                     late_run += 1;
                     if late_run <= LATE_RUN {
@@ -200,6 +205,10 @@ impl<V: TreeView> Search<'_, V> {
             if let Some(corrupt) = corrupt {
                 return Err(corrupt);
             }
+            if let Some((sequence, start)) = too_old {
+                from = self.first_not((sequence + 1, to), |newest| newest < start)?;
+                continue;
+            }
             let Some((sequence, behind)) = last_late else { break };
             // A late instance does not advance `newest_reading`, so a binary search for the next change of that value
             // finds the next on-time instance.
@@ -214,6 +223,11 @@ impl<V: TreeView> Search<'_, V> {
             }
         }
         Ok(OnTime { instances, end, is_cut: is_cut && end.is_none() })
+    }
+
+    /// Returns the time that the readings of a page must reach, if the oldest come first.
+    fn start(&self) -> Option<Timestamp> {
+        self.query.since.max(self.query.after.map(|after| after.time)).filter(|_| !self.is_reverse())
     }
 
     /// Returns the range of sequence numbers in which on-time instances can match.
@@ -231,14 +245,8 @@ impl<V: TreeView> Search<'_, V> {
         }
         let after = after.map(|after| after.time);
         Ok(match order {
-            ReadingsOrder::OldestFirst => match since.max(after) {
-                // Most queries with a start either cover the whole container or need a search anyway.
-                Some(from) if self.first_not((oldest, oldest + 1), |newest| newest < from)? == oldest => {
-                    (oldest, next)
-                }
-                Some(from) => (self.first_not((oldest, next), |newest| newest < from)?, next),
-                None => (oldest, next),
-            },
+            // Many queries cover the whole container, so the search for their start waits until an instance is too old.
+            ReadingsOrder::OldestFirst => (oldest, next),
             ReadingsOrder::NewestFirst => match (after, until) {
                 (Some(after), _) => (oldest, self.first_not((oldest, next), |newest| newest <= after)?),
                 // The first instance whose readings reach `until` may start before that time, so include it.

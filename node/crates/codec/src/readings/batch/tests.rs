@@ -281,3 +281,11 @@ fn parsing_stops_early_for_deep_or_wide_documents() {
         "readings: more than 20000 values",
     );
 }
+
+#[test]
+fn the_error_for_a_time_beyond_a_forecast_states_the_limit_of_the_request() {
+    let arrival = Arrival { at: Timestamp::parse("2026-01-01T00:00:00Z").unwrap(), time: None, zone: None };
+    let message = br#"{"time": "2026-01-05T00:00:00Z", "price": 0.31}"#;
+    let refusal = NewBatch::read_ahead(None, message, arrival, 2 * AHEAD_MAX).unwrap_err();
+    assert!(refusal.info.starts_with("time: more than 48 hours ahead"), "{}", refusal.info);
+}

@@ -5,7 +5,7 @@ use super::{
     Context, Options, quoted,
     stamp::{DAY, Date, Stamp, days},
 };
-use crate::readings::{TimeZone, time::is_unset, zone::Occurrence};
+use crate::readings::{TimeZone, builder::ahead_limit, time::is_unset, zone::Occurrence};
 use banyan_model::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +97,7 @@ impl Problem {
             ),
             Problem::Future => format!(
                 "more than {} ahead of the server clock: {text}; for prices or forecasts, allow enough time, as in {}",
-                options.ahead_ms.map_or("a day".to_owned(), |millis| format!("{} hours", millis / 3_600_000)),
+                ahead_limit(options.ahead_ms()),
                 options.spelled("ahead", "7d"),
             ),
             Problem::Unset => {

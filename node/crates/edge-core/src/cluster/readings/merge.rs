@@ -5,7 +5,7 @@
 //! are dropped, and the current pass over the instances stops before them. The next pass fetches the instances again
 //! and starts there.
 
-use banyan_codec::readings::{Deletion, Reading, stored_for_writer};
+use banyan_codec::readings::{Deletion, Reading, Samples, stored_for_writer};
 use banyan_http::handler::Selection;
 use banyan_model::{
     Timestamp,
@@ -23,7 +23,9 @@ pub(super) struct Merge {
     /// The last instance, which is parsed once the start of the next one shows whether it overlaps any other.
     pending: Option<MeasuredInstance>,
     /// Readings in their final order, before all buffered ones.
-    ready: Vec<Reading>,
+    ready: Vec<Run>,
+    /// True if the readings will be aggregated, oldest first.
+    prefers_samples: bool,
     /// The deletions that may hide buffered or following readings, with their sequences.
     deletions: Vec<(u64, Deletion)>,
     /// Number of buffered readings.
@@ -36,6 +38,12 @@ pub(super) struct Merge {
     end: Option<SortKey>,
 }
 
+/// Consecutive readings.
+pub(super) enum Run {
+    Readings(Vec<Reading>),
+    Samples(Samples),
+}
+
 /// Sort key of a reading: its time, inverted for newest-first order so that keys always ascend, and its name.
 type SortKey = (i64, Option<Arc<str>>);
 
@@ -43,6 +51,20 @@ type SortKey = (i64, Option<Arc<str>>);
 struct Group {
     sequence: u64,
     readings: Vec<Reading>,
+}
+
+impl Run {
+    pub(super) fn concat(runs: Vec<Run>) -> Vec<Reading> {
+        let lists = runs.into_iter().map(|run| match run {
+            Run::Readings(readings) => readings,
+            Run::Samples(samples) => samples.readings(),
+        });
+        let join = |mut all: Vec<Reading>, mut next| {
+            all.append(&mut next);
+            all
+        };
+        lists.reduce(join).unwrap_or_default()
+    }
 }
 
 impl Merge {
@@ -55,6 +77,7 @@ impl Merge {
             held: BTreeMap::new(),
             pending: None,
             ready: Vec::new(),
+            prefers_samples: selection.every.is_some() && order == ReadingsOrder::OldestFirst,
             deletions: Vec::new(),
             count: 0,
             held_max,
@@ -98,8 +121,14 @@ impl Merge {
         if !is_alone {
             return self.buffer(&instance);
         }
-        let mut readings =
-            stored_for_writer(content.content_type.as_deref(), &content.bytes, *creation_time, *span);
+        let media_type = content.content_type.as_deref();
+        if self.prefers_samples
+            && let Some(mut samples) = Samples::stored(media_type, &content.bytes, *span)
+        {
+            samples.retain(self.since, self.until, |name| self.selects_name(name));
+            return self.ready.push(Run::Samples(samples));
+        }
+        let mut readings = stored_for_writer(media_type, &content.bytes, *creation_time, *span);
         let is_in_period = self.since.is_none_or(|since| instance.first() >= since)
             && self.until.is_none_or(|until| instance.last() < until);
         if !is_in_period || !self.names.is_empty() {
@@ -108,11 +137,7 @@ impl Merge {
         readings.sort_by(|one, other| {
             self.rank(one.time).cmp(&self.rank(other.time)).then_with(|| one.name.cmp(&other.name))
         });
-        if self.ready.is_empty() {
-            self.ready = readings;
-        } else {
-            self.ready.append(&mut readings);
-        }
+        self.ready.push(Run::Readings(readings));
     }
 
     /// Returns the times of an instance's first and last reading in sort order.
@@ -173,13 +198,13 @@ impl Merge {
 
     /// Removes and returns the readings that sort before `end`, or all readings if it is `None`. The pending instance must
     /// not start before `end`.
-    pub(super) fn take(&mut self, end: Option<Timestamp>) -> Vec<Reading> {
+    pub(super) fn take(&mut self, end: Option<Timestamp>) -> Vec<Run> {
         self.release(end);
         self.take_ready()
     }
 
     /// Removes and returns the readings whose order is already final.
-    pub(super) fn take_ready(&mut self) -> Vec<Reading> {
+    pub(super) fn take_ready(&mut self) -> Vec<Run> {
         mem::take(&mut self.ready)
     }
 
@@ -189,11 +214,15 @@ impl Merge {
             Some(end) => self.held.split_off(&(self.rank(end), None)),
             None => BTreeMap::new(),
         };
+        let mut readings = Vec::new();
         for group in mem::replace(&mut self.held, rest).into_values() {
             self.count -= group.readings.len();
             if !self.is_deleted(&group) {
-                self.ready.extend(group.readings);
+                readings.extend(group.readings);
             }
+        }
+        if !readings.is_empty() {
+            self.ready.push(Run::Readings(readings));
         }
         let order = self.order;
         self.deletions.retain(|(_, deletion)| match (end, order) {
@@ -217,10 +246,13 @@ impl Merge {
     }
 
     fn selects(&self, reading: &Reading) -> bool {
-        let name = reading.name.as_deref().unwrap_or_default();
         self.since.is_none_or(|since| reading.time >= since)
             && self.until.is_none_or(|until| reading.time < until)
-            && (self.names.is_empty() || self.names.iter().any(|known| known == name))
+            && self.selects_name(reading.name.as_deref())
+    }
+
+    fn selects_name(&self, name: Option<&str>) -> bool {
+        self.names.is_empty() || self.names.iter().any(|known| known == name.unwrap_or_default())
     }
 
     fn rank(&self, time: Timestamp) -> i64 {

@@ -1,7 +1,7 @@
 //! Produces the lines of a readings response, where a line is a reading or a summary of readings. Skips the lines that
 //! earlier responses contained, and stops at the client's limit.
 
-use super::merge::Merge;
+use super::merge::{Merge, Run};
 use banyan_codec::readings::{Reading, Summarizer, Summary};
 use banyan_http::handler::{Lines, NextLines, Selection};
 use banyan_model::{
@@ -64,6 +64,8 @@ pub(super) struct Selected {
     /// Position of the next page.
     after: Option<ReadingsPlace>,
     page_size: PageSize,
+    /// True after the last page.
+    is_read: bool,
     window: Window,
 }
 
@@ -97,6 +99,7 @@ impl Selected {
             summarizer: selection.every.map(Summarizer::new),
             after: None,
             page_size: PageSize::first(&selection),
+            is_read: false,
             window: Window {
                 skip: selection.skip,
                 room: selection.limit.unwrap_or(u64::MAX),
@@ -126,18 +129,31 @@ impl Selected {
 
     /// Returns the lines that the next page completes.
     pub(super) fn add(&mut self, page: ReadingsPage) -> Lines {
-        self.add_page(page, false)
+        let Some(mut summarizer) = self.summarizer.take() else {
+            let mut runs = Vec::new();
+            self.add_page(page, false, |run| runs.push(run));
+            return Lines::Readings(self.window.select(Run::concat(runs), |reading: &Reading| reading.time));
+        };
+        let mut summaries = Vec::new();
+        self.add_page(page, false, |run| {
+            summaries.extend(match run {
+                Run::Readings(readings) => summarizer.add_all(&readings),
+                Run::Samples(samples) => summarizer.add_samples(&samples),
+            });
+        });
+        if self.is_read {
+            summaries.extend(summarizer.end());
+        }
+        self.summarizer = Some(summarizer);
+        Lines::Summaries(self.window.select(summaries, |summary: &Summary| summary.time))
     }
 
-    /// Like [`Selected::add`]. If `is_disjoint`, no later instance overlaps the page's last one, so that is complete too.
-    pub(super) fn add_page(&mut self, page: ReadingsPage, is_disjoint: bool) -> Lines {
-        let mut summaries = Vec::new();
+    /// Passes on the readings that the next page completes, instance by instance, which keeps few of them in memory. If
+    /// `is_disjoint`, no later instance overlaps the page's last one, so that is complete too.
+    pub(super) fn add_page(&mut self, page: ReadingsPage, is_disjoint: bool, mut consume: impl FnMut(Run)) {
         for instance in page.instances {
             self.merge.add(instance);
-            // Summarizing each instance immediately keeps few readings in memory.
-            if let Some(summarizer) = &mut self.summarizer {
-                summaries.extend(summarizer.add_all(&self.merge.take_ready()));
-            }
+            self.merge.take_ready().into_iter().for_each(&mut consume);
         }
         self.after = page.next.filter(|place| !self.merge.is_after_pass(place.time));
         if is_disjoint {
@@ -147,25 +163,13 @@ impl Selected {
             self.merge.settle(page.next.map(|place| place.time));
         }
         self.page_size.grow();
-        let readings = self.merge.take(self.after.map(|place| place.time));
-        let is_last = self.after.is_none() && !self.merge.start_next_pass();
-        let lines = match &mut self.summarizer {
-            None => Lines::Readings(self.window.select(readings, |reading: &Reading| reading.time)),
-            Some(summarizer) => {
-                summaries.extend(summarizer.add_all(&readings));
-                if is_last {
-                    summaries.extend(summarizer.end());
-                }
-                Lines::Summaries(self.window.select(summaries, |summary: &Summary| summary.time))
-            }
-        };
-        self.window.is_complete |= is_last;
-        lines
+        self.merge.take(self.after.map(|place| place.time)).into_iter().for_each(consume);
+        self.is_read = self.after.is_none() && !self.merge.start_next_pass();
     }
 
     /// Returns true if this response has no further lines.
     pub(super) fn is_complete(&self) -> bool {
-        self.window.is_complete
+        self.is_read || self.window.is_complete
     }
 
     /// Returns the selection for the lines after this response, if the response reached its limit.

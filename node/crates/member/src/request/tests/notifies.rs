@@ -106,6 +106,8 @@ async fn forwarded_readings_keep_their_times() {
     node.create_container("copy").await;
     node.shard_of(COPY).group().enable(Release::this().features).await.unwrap();
     assert_eq!(node.ask(&create_instance("copy", "0")).await.status, StatusCode::Created);
+    let next_week = Timestamp(banyan_program::clock::now_ms() + 7 * 86_400_000);
+    let forecast = format!("measured:{next_week}/{next_week}");
     for (text, search_strings, expected) in [
         ("1", &["kept", LABEL][..], 5_000),
         // Senders that do not report the time span of the readings.
@@ -114,6 +116,9 @@ async fn forwarded_readings_keep_their_times() {
         // Spans that do not match the content.
         (r#"{"time":"1969-12-31T23:59:58Z","v":4}"#, &[LABEL], -2_000),
         ("5", &["measured:1970-01-01T00:00:04Z/1970-01-01T00:00:05Z"], 9_000),
+        // A forecast, and a time that is too far ahead for one.
+        ("6", &[&forecast], next_week.0),
+        ("7", &["measured:2999-01-01T00:00:00Z/2999-01-01T00:00:00Z"], 9_000),
     ] {
         assert_eq!(node.ask(&forwarded(text, search_strings)).await.status, StatusCode::Ok);
         let readings = Some(ReadingsRequest::Read(ReadingsQuery::default()));

@@ -1,9 +1,9 @@
 //! A live stream of many containers: consecutive windows of the feed, each followed by the position after it.
 
-use super::{Forwarder, Query};
+use super::{Forwarder, Query, listing_error};
 use banyan_codec::readings::FleetRows;
 use banyan_http::{
-    handler::{FleetSelection, FleetStream, ListingError, RowSelection},
+    handler::{FleetSelection, FleetStream, RowSelection},
     request::readings::now,
 };
 use banyan_model::{Entity, Path, ResponsePrimitive, Timestamp};
@@ -56,8 +56,7 @@ pub(super) async fn follow(
     };
     let parts = stream::try_unfold(follower, |mut follower| async move {
         let part = follower.next_part().await;
-        let part =
-            part.map_err(|response| ListingError(format!("{:?}: {}", response.status, response.info)))?;
+        let part = part.map_err(|response| listing_error(&follower.scope, response))?;
         Ok(Some((part, follower)))
     });
     let start = stream::iter([Ok(vec![FleetRows::Position(since)])]);

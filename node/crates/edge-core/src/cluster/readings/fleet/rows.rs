@@ -1,6 +1,7 @@
 //! Turns the instances of one container after another into the rows of a response.
 
 use super::{
+    super::merge::Run,
     Requester,
     newest::Newest,
     pages::Container,
@@ -40,6 +41,11 @@ enum Unread {
 
 impl Rows {
     pub(super) fn new(requester: Requester, selection: FleetSelection) -> Rows {
+        // With an interval, a series prefers samples, which only the combiner adds without converting them.
+        let every = match selection.rows {
+            RowSelection::Combined { interval, .. } => Some(interval),
+            _ => None,
+        };
         let aggregate = match selection.rows {
             RowSelection::All | RowSelection::Live(_) => Aggregate::None,
             RowSelection::Newest { count, .. } => Aggregate::Newest(Newest::new(count, None)),
@@ -52,7 +58,7 @@ impl Rows {
             }
             RowSelection::Arrived(window) => Aggregate::Arrived(window),
         };
-        Rows { requester, selection: selection.readings, aggregate, open: None }
+        Rows { requester, selection: Selection { every, ..selection.readings }, aggregate, open: None }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -101,15 +107,15 @@ impl Rows {
             }
             Unread::Measured(measured) => {
                 let (series, bases) = &mut **measured;
-                let readings = series.next().await?;
+                let runs = series.next().await?;
                 let bases = match bases {
-                    Some(bases) => bases.of(&readings).await?,
+                    Some(bases) => bases.of(&runs).await?,
                     None => Vec::new(),
                 };
                 let added = self.aggregate.add(
                     container.clone(),
                     bases,
-                    readings,
+                    runs,
                     series.is_complete(),
                     &self.selection.names,
                 );
@@ -138,16 +144,16 @@ impl Aggregate {
         &mut self,
         container: String,
         bases: Vec<Reading>,
-        readings: Vec<Reading>,
+        runs: Vec<Run>,
         is_last: bool,
         names: &[String],
     ) -> (Option<FleetRows>, bool) {
         match self {
             Aggregate::None | Aggregate::Arrived(_) => {
-                (Some(FleetRows::Readings { container, readings }), is_last)
+                (Some(FleetRows::Readings { container, readings: Run::concat(runs) }), is_last)
             }
             Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => {
-                readings.into_iter().for_each(|reading| newest.add(reading));
+                Run::concat(runs).into_iter().for_each(|reading| newest.add(reading));
                 if !is_last && !newest.has_all(names) {
                     return (None, false);
                 }
@@ -162,7 +168,7 @@ impl Aggregate {
             Aggregate::Totals(totalizer) => {
                 bases.into_iter().for_each(|reading| totalizer.precede(reading));
                 let mut totals: Vec<_> =
-                    readings.into_iter().flat_map(|reading| totalizer.add(reading)).collect();
+                    Run::concat(runs).into_iter().flat_map(|reading| totalizer.add(reading)).collect();
                 if is_last {
                     totals.extend(totalizer.end_container());
                 }
@@ -170,7 +176,12 @@ impl Aggregate {
             }
             Aggregate::Combined(combiner) => {
                 bases.iter().for_each(|reading| combiner.precede(reading));
-                readings.iter().for_each(|reading| combiner.add(reading));
+                for run in &runs {
+                    match run {
+                        Run::Readings(readings) => readings.iter().for_each(|reading| combiner.add(reading)),
+                        Run::Samples(samples) => combiner.add_samples(samples),
+                    }
+                }
                 if is_last {
                     combiner.end_container();
                 }

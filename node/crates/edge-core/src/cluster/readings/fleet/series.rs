@@ -1,11 +1,11 @@
 //! The sorted readings of one container, starting with the page that a fleet query has returned.
 
 use super::{
-    super::{Source, selected::Selected},
+    super::{Source, merge::Run, selected::Selected},
     Requester,
 };
 use banyan_codec::readings::Reading;
-use banyan_http::handler::{Lines, Selection};
+use banyan_http::handler::Selection;
 use banyan_model::{
     Method, Path, RequestPrimitive, ResponsePrimitive,
     readings::{READINGS, ReadingsPage},
@@ -57,7 +57,7 @@ impl Series {
     }
 
     /// Returns the readings that the next page completes.
-    pub(super) async fn next(&mut self) -> Result<Vec<Reading>, ResponsePrimitive> {
+    pub(super) async fn next(&mut self) -> Result<Vec<Run>, ResponsePrimitive> {
         let page = match self.first_page.take() {
             Some(page) => page,
             None => self.source.next_page().await.map_err(|response| {
@@ -66,10 +66,9 @@ impl Series {
                 ResponsePrimitive { info, ..response }
             })?,
         };
-        Ok(match self.source.selected.add_page(page, mem::take(&mut self.is_disjoint)) {
-            Lines::Readings(readings) => readings,
-            Lines::Summaries(_) => unreachable!("the selection has no interval"),
-        })
+        let mut runs = Vec::new();
+        self.source.selected.add_page(page, mem::take(&mut self.is_disjoint), |run| runs.push(run));
+        Ok(runs)
     }
 }
 
@@ -79,17 +78,14 @@ impl Bases {
     }
 
     /// Returns the preceding readings of the quantities that occur for the first time.
-    pub(super) async fn of(&mut self, readings: &[Reading]) -> Result<Vec<Reading>, ResponsePrimitive> {
-        let is_number = |reading: &Reading| reading.value.number().is_some();
+    pub(super) async fn of(&mut self, runs: &[Run]) -> Result<Vec<Reading>, ResponsePrimitive> {
         let mut bases = Vec::new();
-        for run in readings.chunk_by(|one, other| (&one.name, &one.unit) == (&other.name, &other.unit)) {
-            let Some(reading) = run.iter().find(|reading| is_number(reading)) else { continue };
-            let quantity = (reading.name.clone(), reading.unit.clone());
+        for quantity in runs.iter().flat_map(numeric_quantities).collect::<Vec<_>>() {
             while !self.found.contains_key(&quantity)
                 && self.examined < PRECEDING_MAX
                 && !self.preceding.is_complete()
             {
-                let older = self.preceding.next().await?;
+                let older = Run::concat(self.preceding.next().await?);
                 let allowed = PRECEDING_MAX - self.examined;
                 self.examined += older.len();
                 for reading in older.into_iter().take(allowed).filter(is_number) {
@@ -100,4 +96,20 @@ impl Bases {
         }
         Ok(bases)
     }
+}
+
+/// Returns the quantities that have numbers, some of them repeatedly.
+fn numeric_quantities(run: &Run) -> Vec<Quantity> {
+    match run {
+        Run::Readings(readings) => readings
+            .chunk_by(|one, other| (&one.name, &one.unit) == (&other.name, &other.unit))
+            .filter_map(|readings| readings.iter().find(|reading| is_number(reading)))
+            .map(|reading| (reading.name.clone(), reading.unit.clone()))
+            .collect(),
+        Run::Samples(samples) => samples.firsts().map(|reading| (reading.name, reading.unit)).collect(),
+    }
+}
+
+fn is_number(reading: &Reading) -> bool {
+    reading.value.number().is_some()
 }
