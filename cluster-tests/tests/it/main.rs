@@ -19,6 +19,7 @@ mod check;
 mod conformance;
 mod cut_link;
 mod data_commands;
+mod discovery_pages;
 mod export;
 mod fleet;
 mod flow;

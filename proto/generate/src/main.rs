@@ -33,7 +33,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder = builder.boxed("banyan.v1.BrokerOperation.kind.connect").boxed("banyan.v1.BrokerResult.connected");
     builder = builder.boxed("banyan.v1.BrokerOperation.kind.publish").boxed("banyan.v1.MqttSave.progress");
     builder = builder.boxed("banyan.v1.MqttDisconnect.progress").boxed("banyan.v1.Internal.kind.fleet");
-    builder = builder.boxed("banyan.v1.Answer.what.fleet");
+    builder = builder.boxed("banyan.v1.Answer.what.fleet").boxed("banyan.v1.Answer.what.discovery_page");
+    builder = builder.boxed("banyan.v1.Internal.kind.paged_discovery");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);
     }

@@ -6,8 +6,9 @@ use banyan_model::{
     Body, Entity, Method, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, Timestamp, Value,
     filter::FilterCriteria,
     onem2m::filter::Filter,
+    path::Slot,
     primitive::{Correlation, ListPlace, Listing, ReferencePoint},
-    query::{Cursor, Search},
+    query::{Cursor, Position, Search},
     value::{Element, NamedReference, Struct},
 };
 
@@ -283,6 +284,22 @@ pub fn discovered_to_wire(uris: Vec<String>, next: Option<&Cursor>) -> v1::Disco
 /// Reads a shard's discovery results.
 pub fn discovered(found: v1::Discovered) -> (Vec<String>, Option<Cursor>) {
     (found.uris, found.next.map(cursor))
+}
+
+impl From<Position> for v1::FleetPlace {
+    fn from(position: Position) -> v1::FleetPlace {
+        let Position { slot, after, sequence, .. } = position;
+        v1::FleetPlace { slot: slot.0, container: after.as_ref().map(Into::into), sequence }
+    }
+}
+
+impl From<v1::FleetPlace> for Position {
+    fn from(place: v1::FleetPlace) -> Position {
+        match place.container {
+            Some(resource) => Position::after(resource.into(), place.sequence),
+            None => Position::start(Slot(place.slot)),
+        }
+    }
 }
 
 fn cursor_to_wire(cursor: &Cursor) -> v1::DiscoveryCursor {

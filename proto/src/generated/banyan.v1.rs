@@ -3467,7 +3467,7 @@ pub mod submission {
 pub struct Internal {
     #[prost(
         oneof = "internal::Kind",
-        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900"
+        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900, 901"
     )]
     pub kind: ::core::option::Option<internal::Kind>,
 }
@@ -3540,6 +3540,9 @@ pub mod internal {
         /// Edges may send it. Response: `fleet`.
         #[prost(message, tag = "900")]
         Fleet(::prost::alloc::boxed::Box<super::FleetQuery>),
+        /// Response: `discovery_page`.
+        #[prost(message, tag = "901")]
+        PagedDiscovery(::prost::alloc::boxed::Box<super::PagedDiscovery>),
     }
 }
 /// One query for several shards that a node leads, without waking them: `list_members`, `discover`, `route`, `linked` or
@@ -3652,6 +3655,24 @@ pub struct Discovered {
     #[prost(message, optional, tag = "2")]
     pub next: ::core::option::Option<DiscoveryCursor>,
 }
+/// A search in the order of slots and paths, which returns at most `query.limit` URIs. It goes to the owner of `from.slot`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PagedDiscovery {
+    #[prost(message, optional, tag = "1")]
+    pub query: ::core::option::Option<Discover>,
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<FleetPlace>,
+    #[prost(fixed64, tag = "3")]
+    pub last_slot: u64,
+}
+/// In a full page, `next` is the position after the last URI. It is absent if all slots are done.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscoveryPage {
+    #[prost(string, repeated, tag = "1")]
+    pub uris: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<FleetPlace>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Members {
     #[prost(message, repeated, tag = "1")]
@@ -3670,7 +3691,7 @@ pub struct Answer {
     pub correlation: u64,
     #[prost(
         oneof = "answer::What",
-        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600, 900"
+        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600, 900, 901"
     )]
     pub what: ::core::option::Option<answer::What>,
 }
@@ -3715,6 +3736,8 @@ pub mod answer {
         ShardAnswers(super::ShardAnswers),
         #[prost(message, tag = "900")]
         Fleet(::prost::alloc::boxed::Box<super::FleetPage>),
+        #[prost(message, tag = "901")]
+        DiscoveryPage(::prost::alloc::boxed::Box<super::DiscoveryPage>),
     }
 }
 /// A device's unfinished commands, its wake-up address, the data model objects that applications have requested, and the

@@ -202,6 +202,8 @@ const MESSAGES: &[(&str, Again)] = &[
     ("Discover", again::<v1::Discover>),
     ("DiscoveryCursor", again::<v1::DiscoveryCursor>),
     ("Discovered", again::<v1::Discovered>),
+    ("PagedDiscovery", again::<v1::PagedDiscovery>),
+    ("DiscoveryPage", again::<v1::DiscoveryPage>),
     ("Members", again::<v1::Members>),
     ("Member", again::<v1::Member>),
     ("Answer", again::<v1::Answer>),

@@ -13,7 +13,7 @@ mod without_body;
 use crate::{
     Handler, Response, Service,
     channel_message::channel_response,
-    events, gzip,
+    discovery, events, gzip,
     handler::{Exchange, LineStream, Pages},
     hold::HeldConnections,
     identity::Identity,
@@ -27,7 +27,7 @@ use crate::{
 use banyan_codec::{Edition, Limits, readings::Writer};
 use banyan_model::{
     Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
-    primitive::ReferencePoint,
+    primitive::{Listing, ReferencePoint},
 };
 use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates};
 use head::method_of;
@@ -207,6 +207,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                         let poll = self.handler.exchange(request, peer);
                         HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
                     }
+                    None if matches!(request.listing, Listing::From(_)) => {
+                        Box::pin(self.discovery_page(request, head, peer, context)).await
+                    }
                     None => HandlerOutcome::Ours(self.handler.exchange(request, peer).await),
                 };
                 match reply {
@@ -227,6 +230,22 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 }
             }
         }
+    }
+
+    async fn discovery_page(
+        &self,
+        request: RequestPrimitive,
+        head: &Parts,
+        peer: &Peer,
+        context: &ResponseContext,
+    ) -> HandlerOutcome {
+        let exchange = self.handler.exchange(request, peer).await;
+        if exchange.response.retarget.is_some() {
+            return HandlerOutcome::Ours(exchange);
+        }
+        let mut response = discovery::page_response(exchange.response, &head.uri, context);
+        gzip::apply(&head.headers, &mut response);
+        HandlerOutcome::Whole(response)
     }
 
     async fn handle_readings(

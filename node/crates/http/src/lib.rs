@@ -25,6 +25,7 @@ mod channel_request;
 mod claims;
 mod client;
 mod correlation;
+mod discovery;
 mod events;
 mod guard;
 mod gzip;

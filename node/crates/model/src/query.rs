@@ -35,7 +35,9 @@ pub use device::{
     DEVICE_INFO, DeviceAction, DeviceState, NewObject, OpenCommand, ParameterChange, REPORTS, WantedObject,
     device, device_action, mgmt_objs_of, parameter_changes,
 };
-pub use discover::{Candidate, Cursor, Match, Page, Search, discover, discover_visible};
+pub use discover::{
+    Candidate, Cursor, Match, Page, PagedStep, Position, Search, discover, discover_paged, discover_visible,
+};
 pub use listing::{LISTED_BYTES_MAX, LISTED_INSTANCES_MAX, VISITED_INSTANCES_MAX};
 pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX, has_disjoint_instances, readings_page};
 pub use references::resolve_references;

@@ -1,4 +1,4 @@
-//! Queries for the readings of many containers.
+//! Queries that visit one shard after another: the readings of many containers, and the pages of a discovery.
 
 use super::{Client, unexpected};
 use crate::{RequestError, target::RequestTarget};
@@ -19,6 +19,22 @@ impl Client {
         let target = RequestTarget::Slot(Slot(query.from.as_ref().map_or(0, |from| from.slot)));
         match self.internal(target, Kind::Fleet(Box::new(query)), deadline).await? {
             What::Fleet(page) => Ok(*page),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Returns the matches from the query's position on, from the shard that owns that position.
+    ///
+    /// # Errors
+    /// As for [`Client::fleet_page`].
+    pub async fn discovery_page(
+        &self,
+        query: v1::PagedDiscovery,
+        deadline: Instant,
+    ) -> Result<v1::DiscoveryPage, RequestError> {
+        let target = RequestTarget::Slot(Slot(query.from.as_ref().map_or(0, |from| from.slot)));
+        match self.internal(target, Kind::PagedDiscovery(Box::new(query)), deadline).await? {
+            What::DiscoveryPage(page) => Ok(*page),
             other => Err(unexpected(&other)),
         }
     }

@@ -235,6 +235,10 @@ impl Forwarder {
 
     /// Handles a RETRIEVE, which may return more than one page of members.
     async fn retrieve(&self, mut request: RequestPrimitive) -> Exchange {
+        // The client fetches the further pages of a discovery itself.
+        if let Listing::From(_) = request.listing {
+            return self.handle(request).await.into();
+        }
         request.listing = Listing::First;
         let response = self.handle(request.clone()).await;
         let Some(next) = response.next.clone() else { return response.into() };

@@ -4,7 +4,7 @@ use super::{Binding, head::RequestHead, refused};
 use crate::{
     Handler,
     correlation::{self, DeferralHeaders},
-    events,
+    discovery, events,
     handler::{LiveSelection, Selection},
     identity::Identity,
     names, readings,
@@ -22,7 +22,7 @@ use banyan_codec::{
 };
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
-    channel, group,
+    admit, channel, group,
     primitive::{Conditions, NotifyMedia},
     readings::ReadingsRequest,
 };
@@ -138,6 +138,12 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 criteria
             });
             conditions::clear_other_formats(&mut primitive.conditions.if_none_match, context.format);
+            if admit::is_discovery(&primitive.target)
+                && let Err(refusal) =
+                    discovery::select_page(&mut primitive, head.uri.query().unwrap_or_default())
+            {
+                primitive.filter = Err(refusal);
+            }
         }
         Ok(RequestWithoutBody::Local { primitive, is_acceptable })
     }

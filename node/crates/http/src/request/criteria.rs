@@ -144,7 +144,7 @@ pub(crate) fn write(criteria: &FilterCriteria) -> String {
 }
 
 /// Sets a value that may be given once.
-pub(super) fn once<T>(slot: &mut Option<T>, name: &str, value: T) -> Result<(), Refusal> {
+pub(crate) fn once<T>(slot: &mut Option<T>, name: &str, value: T) -> Result<(), Refusal> {
     match slot.replace(value) {
         Some(_) => Err(refuse(name, "given twice")),
         None => Ok(()),
@@ -170,7 +170,7 @@ fn boolean(name: &str, text: &str) -> Result<bool, Refusal> {
 }
 
 /// Returns the error for a parameter whose value cannot be parsed as `kind`.
-pub(super) fn invalid(name: &str, kind: &str, value: &str, expected: &str) -> Refusal {
+pub(crate) fn invalid(name: &str, kind: &str, value: &str, expected: &str) -> Refusal {
     // The value comes from the client and may be long.
     let value: String = value.chars().take(64).collect();
     refuse(name, &format!("invalid {kind} {value:?}; expected {expected}"))

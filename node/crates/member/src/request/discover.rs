@@ -4,12 +4,14 @@ use super::{RequestRouter, all_shards::unexpected_response};
 use banyan_client::{RequestError, ShardPlace};
 use banyan_model::{
     Entity, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
+    path::Slot,
     placement::Extent,
-    query::{self, Search},
+    primitive::{ListPlace, Listing},
+    query::{self, Position, Search},
 };
 use banyan_proto::{
     convert,
-    v1::{answer::What, internal::Kind},
+    v1::{self, answer::What, internal::Kind},
 };
 use std::{collections::HashSet, time::Instant};
 
@@ -39,6 +41,16 @@ impl RequestRouter {
         let size_max = criteria.max_size.and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX);
         let addresses_max = size_max.min(self.inner.config.discovered_max);
         let entity = &request.requesting_entity;
+        if let Listing::From(place) = &request.listing {
+            let page = self.discovery_page(entity, &search, place, addresses_max, deadline).await;
+            return page.unwrap_or_else(|error| match error {
+                RequestError::Refused(why) => {
+                    let info = format!("limit: a node has rejected the query ({why}); all nodes must run release 0.4.0 or later");
+                    Refusal::new(StatusCode::ServiceUnavailable, info).into()
+                }
+                error => error.response(),
+            });
+        }
         match self.of_all(|shards| self.discover(entity, &search, shards, addresses_max, deadline)).await {
             Ok(mut addresses) => {
                 let truncated = addresses.len() > addresses_max;
@@ -48,6 +60,41 @@ impl RequestRouter {
             }
             Err(error) => error.response(),
         }
+    }
+
+    /// Returns the page at a client's cursor. The shards are queried one after another, until the page is full.
+    async fn discovery_page(
+        &self,
+        entity: &Entity,
+        search: &Search,
+        place: &ListPlace,
+        size: usize,
+        deadline: Instant,
+    ) -> Result<ResponsePrimitive, RequestError> {
+        let (first, last) = match search.prefix.slot() {
+            _ if search.prefix.holds_subtrees() => (Slot(0), Slot(u64::MAX)),
+            slot => (slot, slot),
+        };
+        let mut next = place.after.as_deref().map_or(Some(Position::start(first)), Position::parse);
+        if next.as_ref().is_none_or(|from| !(first..=last).contains(&from.slot)) {
+            let why =
+                "does not belong to this search; use the address in the Link header of the previous page";
+            return Ok(Refusal::attribute("cursor", why).into());
+        }
+        let mut addresses = Vec::new();
+        while let Some(from) = next.take_if(|_| addresses.len() < size) {
+            let limit = u32::try_from(size - addresses.len()).unwrap_or(u32::MAX);
+            let query = Some(convert::discover_to_wire(entity, search, None, limit));
+            let query = v1::PagedDiscovery { query, from: Some(from.into()), last_slot: last.0 };
+            let page = self.inner.client.discovery_page(query, deadline.into()).await?;
+            addresses.extend(page.uris);
+            next = page.next.map(Position::from);
+        }
+        addresses.sort_unstable();
+        addresses.dedup();
+        let next = next.map(|next| ListPlace { after: next.cursor(), ..place.clone() });
+        let response = query::discovered(addresses, next.is_some());
+        Ok(ResponsePrimitive { next, ..response })
     }
 
     /// Executes a search with a oneM2M filter. The matches keep their order so that a client can page through them.

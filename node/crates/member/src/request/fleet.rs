@@ -1,9 +1,12 @@
-//! Routes a query for the readings of many containers to the shard at its current position.
+//! Routes a query that visits one shard after another to the shard at its current position.
 
 use super::{Kind, RequestRouter, ResponsibleShard, pending};
-use crate::subtree::ShardError;
-use banyan_model::{path::Slot, placement::ShardId};
-use banyan_proto::v1::{self, answer::What};
+use crate::subtree::{ShardError, ShardHandle};
+use banyan_model::{path::Slot, placement::ShardId, query::Position};
+use banyan_proto::{
+    convert,
+    v1::{self, answer::What},
+};
 use banyan_raft::ReadProof;
 use std::time::Instant;
 
@@ -16,6 +19,41 @@ impl RequestRouter {
         answer: pending::Answer,
     ) {
         let slot = Slot(query.from.as_ref().map_or(0, |from| from.slot));
+        self.read_at(slot, claimed, deadline, answer, move |shard| async move {
+            Ok(What::Fleet(Box::new(shard.fleet_page(query, deadline).await?)))
+        });
+    }
+
+    pub(super) fn paged_discovery(
+        &self,
+        v1::PagedDiscovery { query, from, last_slot }: v1::PagedDiscovery,
+        claimed: ShardId,
+        deadline: Instant,
+        answer: pending::Answer,
+    ) {
+        let query = query.unwrap_or_default();
+        let limit = query.limit as usize;
+        let (entity, search, _) = match convert::discover(query) {
+            Ok(query) => query,
+            Err(error) => return answer(What::Refused(error.to_string())),
+        };
+        let from = Position::from(from.unwrap_or_default());
+        self.read_at(from.slot, claimed, deadline, answer, move |shard| async move {
+            let (uris, next) =
+                shard.discover_page(&entity, &search, (from, Slot(last_slot)), limit, deadline).await?;
+            Ok(What::DiscoveryPage(Box::new(v1::DiscoveryPage { uris, next: next.map(Into::into) })))
+        });
+    }
+
+    /// Reads from the shard that owns a slot, if this node leads it.
+    fn read_at<F: Future<Output = Result<What, ShardError>> + Send>(
+        &self,
+        slot: Slot,
+        claimed: ShardId,
+        deadline: Instant,
+        answer: pending::Answer,
+        read: impl FnOnce(ShardHandle) -> F + Send + 'static,
+    ) {
         let responsible = self.inner.views.borrow().as_ref().and_then(|view| {
             Some(ResponsibleShard { shard: view.map.shards.shard_of(slot)?.id, epoch: view.map.shards.epoch })
         });
@@ -29,17 +67,11 @@ impl RequestRouter {
         let proof = if self.inner.config.majority_reads { ReadProof::Majority } else { ReadProof::Lease };
         let router = self.clone();
         crate::task::spawn(async move {
-            let page = async {
+            let response = async {
                 let shard = router.inner.shards.confirmed(vec![shard], proof).await.pop();
-                shard
-                    .unwrap_or(Err(ShardError::NotLeader { leader: None }))?
-                    .fleet_page(query, deadline)
-                    .await
+                read(shard.unwrap_or(Err(ShardError::NotLeader { leader: None }))?).await
             };
-            ticket.answer(match page.await {
-                Ok(page) => What::Fleet(Box::new(page)),
-                Err(error) => responsible.encode(Err(error)),
-            });
+            ticket.answer(response.await.unwrap_or_else(|error| responsible.encode(Err(error))));
         });
     }
 }

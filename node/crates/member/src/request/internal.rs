@@ -134,6 +134,9 @@ impl RequestRouter {
             }
             Some(internal::Kind::Broker(batch)) => self.broker(batch, claimed.shard, id, deadline, answer),
             Some(internal::Kind::Fleet(query)) => self.fleet(*query, claimed.shard, deadline, answer),
+            Some(internal::Kind::PagedDiscovery(query)) => {
+                self.paged_discovery(*query, claimed.shard, deadline, answer)
+            }
             Some(internal::Kind::Poll(poll)) => self.poll(poll, claimed.shard, answer),
             Some(internal::Kind::Taken(taken)) => {
                 self.confirm_message(taken, claimed.shard, deadline, answer)

@@ -11,8 +11,10 @@
 //! hidden resources against the criteria and reading the instances of hidden containers.
 
 mod onem2m;
+mod paged;
 
 pub use onem2m::Match;
+pub use paged::{PagedStep, Position, discover_paged};
 
 use crate::{
     Path, Refusal, Representation, ResourceType, Scl, StatusCode, Timestamp, TreeView, Value,
@@ -199,14 +201,7 @@ pub fn discover_visible<V: TreeView>(
     visits: usize,
     is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
 ) -> Result<Page, V::Error> {
-    let mut step = Step {
-        tree: Tree::new(view, scl),
-        search,
-        is_hidden,
-        last_verdict: None,
-        candidates: Vec::new(),
-        visits_left: visits.max(1),
-    };
+    let mut step = Step::new(Tree::new(view, scl), search, is_hidden, visits.max(1));
     let from = from.unwrap_or_default();
     let first = usize::try_from(from.stage).unwrap_or(usize::MAX);
     let mut place = Place { after: (!from.after.is_empty()).then_some(from.after), instance: from.instance };
@@ -246,10 +241,29 @@ struct Step<'a, V: TreeView> {
     /// Caches the last argument and result of `is_hidden`. Adjacent index entries usually share an accessRight.
     last_verdict: Option<(GoverningRight, bool)>,
     candidates: Vec<Candidate>,
+    /// The sequence numbers of the candidates that are instances, unless the search has a oneM2M filter.
+    sequences: Vec<u64>,
     visits_left: usize,
 }
 
-impl<V: TreeView> Step<'_, V> {
+impl<'a, V: TreeView> Step<'a, V> {
+    fn new(
+        tree: Tree<'a, V>,
+        search: &'a Search,
+        is_hidden: &'a mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+        visits_left: usize,
+    ) -> Step<'a, V> {
+        Step {
+            tree,
+            search,
+            is_hidden,
+            last_verdict: None,
+            candidates: Vec::new(),
+            sequences: Vec::new(),
+            visits_left,
+        }
+    }
+
     /// Returns `governing`, unless it hides its resources from the caller.
     fn unless_hidden(&mut self, governing: GoverningRight) -> Result<Option<GoverningRight>, V::Error> {
         let is_hidden = match &self.last_verdict {
@@ -451,6 +465,7 @@ impl<V: TreeView> Step<'_, V> {
         let path = container.child("contentInstances").child(instance.id.as_str());
         if path.is_below_or_at(&self.search.prefix) {
             self.candidates.push(Candidate { uri: self.tree.scl.address(&path), governing });
+            self.sequences.push(instance.sequence);
         }
         Ok(())
     }

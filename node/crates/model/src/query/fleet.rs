@@ -154,7 +154,7 @@ impl Scope {
 }
 
 /// Returns the paths of the first `count` entries in a range of the index.
-fn indexed<V: TreeView>(view: &V, range: &Range, count: usize) -> Result<Vec<Path>, V::Error> {
+pub(super) fn indexed<V: TreeView>(view: &V, range: &Range, count: usize) -> Result<Vec<Path>, V::Error> {
     let mut paths = Vec::new();
     let mut corrupt = None;
     if range.from < range.to {

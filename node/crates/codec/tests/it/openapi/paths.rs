@@ -46,9 +46,11 @@ const FAILURES: [(&str, &str, &str); 5] = [
 
 /// Number of leading entries of `CRITERIA` that apply to every resource.
 const CONDITIONAL: usize = 4;
+/// Number of leading entries of `CRITERIA` that a collection of instances accepts too.
+const UNPAGED: usize = 13;
 
 /// Query parameters for filterCriteria and discovery, as (name, schema type, description).
-const CRITERIA: [(&str, &str, &str); 13] = [
+const CRITERIA: [(&str, &str, &str); 15] = [
     ("ifModifiedSince", "date-time", "Matches if lastModifiedTime is strictly after this time."),
     ("ifUnmodifiedSince", "date-time", "Matches if lastModifiedTime is strictly before this time."),
     ("ifNoneMatch", "list", "Matches if the eTag differs from all of these values."),
@@ -66,6 +68,8 @@ const CRITERIA: [(&str, &str, &str); 13] = [
     ("metaDataOnly", "boolean", "Omits the content of each instance."),
     ("searchPrefix", "string", "Discovery only: the URI of the subtree to search."),
     ("maxSize", "integer", "Discovery only: the maximum number of URIs to return."),
+    ("limit", "integer", "The size of a page, instead of maxSize. The Link header points to the next page."),
+    ("cursor", "string", "The position of a page, from the Link header."),
 ];
 
 pub(super) fn all() -> Json {
@@ -264,10 +268,12 @@ fn operation(verb: &str, path: &str, types: &[&TypeDef]) -> Json {
         ),
     });
     if verb == "get" {
-        let listed = |def: &&TypeDef| {
-            matches!(def.resource_type, ResourceType::ContentInstances | ResourceType::Discovery)
+        let count = |def: &&TypeDef| match def.resource_type {
+            ResourceType::Discovery => CRITERIA.len(),
+            ResourceType::ContentInstances => UNPAGED,
+            _ => CONDITIONAL,
         };
-        let most = if types.iter().any(listed) { CRITERIA.len() } else { CONDITIONAL };
+        let most = types.iter().map(count).max().unwrap_or(CONDITIONAL);
         operation["parameters"] = CRITERIA[..most]
             .iter()
             .map(|(name, ..)| json!({"$ref": format!("#/components/parameters/{name}")}))

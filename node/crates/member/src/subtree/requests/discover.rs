@@ -4,11 +4,15 @@
 //! that a step needs from other shards are deduplicated and fetched concurrently.
 
 use super::authorise::{self, Leases, Visibility};
-use crate::subtree::{ShardError, ShardHandle, Source};
+use crate::subtree::{
+    ShardError, ShardHandle, Source,
+    state::view::{View, ViewError},
+};
 use banyan_model::{
     Entity,
     access::{Flag, GoverningRight},
-    query::{self, Candidate, Cursor, Search},
+    path::Slot,
+    query::{self, Candidate, Cursor, Position, Search},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::{collections::HashSet, time::Instant};
@@ -43,14 +47,11 @@ impl ShardHandle {
         for _ in 0..STEPS_MAX {
             let scl = &self.inner.scl;
             let page = self.read(|view| {
-                let mut is_hidden = |governing: &GoverningRight| {
-                    let sight =
-                        authorise::sight(&self.inner, view, governing, (entity, needed), &Leases::new());
-                    sight.map(|sight| matches!(sight, Visibility::Hidden))
-                };
+                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, (entity, needed));
                 query::discover_visible(view, scl, search, next.take(), VISITS_MAX, &mut is_hidden)
             })?;
-            uris.extend(self.visible((entity, needed), page.candidates, deadline).await?);
+            let candidates = page.candidates.into_iter().map(|Candidate { uri, governing }| (uri, governing));
+            uris.extend(self.visible((entity, needed), candidates.collect(), deadline).await?);
             next = page.next;
             if next.is_none() || uris.len() >= limit {
                 break;
@@ -60,26 +61,74 @@ impl ShardHandle {
         Ok((uris, next))
     }
 
-    /// Returns the candidates that the entity may see.
-    async fn visible(
+    /// Returns at most `limit` addresses from a position on and up to the slot `last`, and the position of the rest.
+    /// The position after a full page is that of its last match, so it reveals no hidden resource.
+    pub(crate) async fn discover_page(
+        &self,
+        entity: &Entity,
+        search: &Search,
+        (mut from, last): (Position, Slot),
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<String>, Option<Position>), ShardError> {
+        let own_last = self.slots().last.min(last);
+        let mut uris = Vec::new();
+        for _ in 0..STEPS_MAX {
+            let step = self.read_owned(from.slot, own_last, |view| {
+                let mut is_hidden = |governing: &_| self.is_hidden(view, governing, (entity, None));
+                query::discover_paged(view, &self.inner.scl, search, (&from, own_last), &mut is_hidden)
+            })?;
+            let candidates = step.matches.into_iter().enumerate();
+            let candidates =
+                candidates.map(|(index, (found, after))| ((index, found.uri, after), found.governing));
+            let mut matches = self.visible((entity, None), candidates.collect(), deadline).await?;
+            matches.sort_unstable_by_key(|(index, ..)| *index);
+            for (_, uri, after) in matches {
+                uris.push(uri);
+                if uris.len() >= limit {
+                    return Ok((uris, Some(after)));
+                }
+            }
+            let Some(next) = step.next else {
+                return Ok((uris, (own_last < last).then(|| Position::start(Slot(own_last.0 + 1)))));
+            };
+            from = next;
+            tokio::task::yield_now().await;
+        }
+        Ok((uris, Some(from)))
+    }
+
+    /// Returns true if this shard's own state shows that the entity may not see what an accessRight governs.
+    fn is_hidden(
+        &self,
+        view: &View<'_>,
+        governing: &GoverningRight,
+        requester: (&Entity, Option<Flag>),
+    ) -> Result<bool, ViewError> {
+        let sight = authorise::sight(&self.inner, view, governing, requester, &Leases::new())?;
+        Ok(matches!(sight, Visibility::Hidden))
+    }
+
+    /// Returns the candidates that the entity may see, in any order.
+    async fn visible<T>(
         &self,
         requester: (&Entity, Option<Flag>),
-        mut candidates: Vec<Candidate>,
+        mut candidates: Vec<(T, GoverningRight)>,
         deadline: Instant,
-    ) -> Result<Vec<String>, ShardError> {
-        let mut uris = Vec::new();
+    ) -> Result<Vec<T>, ShardError> {
+        let mut visible = Vec::new();
         let mut leases = Leases::new();
         while !candidates.is_empty() {
             let mut undecided = Vec::new();
             let mut missing = HashSet::<Source>::new();
             self.read(|view| {
-                for candidate in candidates.drain(..) {
-                    match authorise::sight(&self.inner, view, &candidate.governing, requester, &leases)? {
-                        Visibility::Visible => uris.push(candidate.uri),
+                for (candidate, governing) in candidates.drain(..) {
+                    match authorise::sight(&self.inner, view, &governing, requester, &leases)? {
+                        Visibility::Visible => visible.push(candidate),
                         Visibility::Hidden => {}
                         Visibility::Missing(source) => {
                             missing.insert(source);
-                            undecided.push(candidate);
+                            undecided.push((candidate, governing));
                         }
                     }
                 }
@@ -93,6 +142,6 @@ impl ShardHandle {
             leases.extend(fetched);
             candidates = undecided;
         }
-        Ok(uris)
+        Ok(visible)
     }
 }

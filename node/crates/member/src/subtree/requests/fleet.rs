@@ -59,6 +59,20 @@ impl ShardHandle {
         let next = reader.fill(&scope, container.map(Path::from), sequence).await?;
         Ok(v1::FleetPage { containers: reader.containers, next })
     }
+
+    /// Reads the state, unless a split or merge has taken some of the slots from `first` to `last`.
+    pub(super) fn read_owned<T>(
+        &self,
+        first: Slot,
+        last: Slot,
+        work: impl FnOnce(&View<'_>) -> Result<T, ViewError>,
+    ) -> Result<T, ShardError> {
+        let result = self.read(|view| {
+            let is_owner = view.answers_for(first) && view.answers_for(last);
+            is_owner.then(|| work(view)).transpose()
+        })?;
+        result.filter(|_| self.reaches(last)).ok_or(ShardError::NotLeader { leader: None })
+    }
 }
 
 impl PageReader<'_> {
@@ -166,12 +180,7 @@ impl PageReader<'_> {
         })
     }
 
-    /// Reads the state, unless a split or merge has taken some of the page's slots.
     fn read<T>(&self, work: impl FnOnce(&View<'_>) -> Result<T, ViewError>) -> Result<T, ShardError> {
-        let result = self.shard.read(|view| {
-            let is_owner = view.answers_for(self.first) && view.answers_for(self.last);
-            is_owner.then(|| work(view)).transpose()
-        })?;
-        result.filter(|_| self.shard.reaches(self.last)).ok_or(ShardError::NotLeader { leader: None })
+        self.shard.read_owned(self.first, self.last, work)
     }
 }

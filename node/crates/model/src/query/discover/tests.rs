@@ -3,6 +3,7 @@ use crate::{
     Command, Entity, Operation, RequestId, Timestamp, access, apply,
     fixture::{path, representation, scl, text},
     memory::Memory,
+    path::Slot,
     primitive::NotifyMedia,
     value::{Content, ContentForm},
 };
@@ -79,6 +80,24 @@ fn found(memory: &Memory, criteria: &FilterCriteria, visits: usize) -> Vec<Strin
     panic!("the search did not finish: {criteria:?}");
 }
 
+/// Returns the results of a search that resumes at a client's cursor after every `size` matches.
+fn paged(memory: &Memory, criteria: &FilterCriteria, size: usize) -> Vec<String> {
+    let search = Search::new(&scl(), criteria).expect("sound criteria");
+    let mut uris = Vec::new();
+    let mut next = Some(Position::start(Slot(0)));
+    while let Some(from) = next {
+        let step = discover_paged(memory, &scl(), &search, (&from, Slot(u64::MAX)), &mut |_| Ok(false));
+        let step = step.expect("memory reads");
+        let cursor =
+            step.matches.get(size - 1).map(|(_, after)| after.cursor().expect("a match has a cursor"));
+        next = cursor.map_or(step.next, |cursor| Some(Position::parse(&cursor).expect("a valid cursor")));
+        uris.extend(step.matches.into_iter().take(size).map(|(candidate, _)| candidate.uri));
+        assert!(uris.len() < 10_000, "the search does not finish: {criteria:?}");
+    }
+    uris.sort();
+    uris
+}
+
 /// `query` consists of `name=value` words.
 #[track_caller]
 fn check(query: &str, expected: &str) {
@@ -103,6 +122,9 @@ fn check(query: &str, expected: &str) {
     expected.sort_unstable();
     for visits in [1, 2, 3, 1_000] {
         assert_eq!(found(&tree(), &criteria, visits), expected, "{query}, {visits} at a time");
+    }
+    for size in [1, 2, 1_000] {
+        assert_eq!(paged(&tree(), &criteria, size), expected, "{query}, in pages of {size}");
     }
 }
 
@@ -206,4 +228,28 @@ fn the_instances_of_a_hidden_container_are_not_visited() {
     };
     assert_eq!(step(false), (9, true));
     assert_eq!(step(true), (0, false));
+}
+
+#[test]
+fn pages_have_each_match_once_although_it_takes_many_steps() {
+    let mut operations = Vec::new();
+    for number in 0..150 {
+        let application = format!("applications/m{number}");
+        operations.push(create(&application, ResourceType::Application, &[strings("x")]));
+        for name in ["c", "c-1", "c.d"] {
+            let container = format!("{application}/containers/{name}");
+            operations.push(create(&container, ResourceType::Container, &[strings("x")]));
+            let count = if (number, name) == (7, "c") { 600 } else { number % 3 };
+            operations.extend((0..count).map(|index| instance(&container, &format!("i{index}"), "1", "x")));
+        }
+    }
+    let memory = apply_all(operations);
+    for search_string in [vec![], vec!["x".to_owned()]] {
+        let criteria = FilterCriteria { search_string, meta_data_only: true, ..FilterCriteria::default() };
+        let expected = found(&memory, &criteria, 100);
+        assert_eq!(expected.len(), 1_649);
+        for size in [97, 1_000] {
+            assert_eq!(paged(&memory, &criteria, size), expected);
+        }
+    }
 }

@@ -1,0 +1,153 @@
+//! Discovery in an order that a client can resume: by slot, by path, and then by the sequence numbers of a container's instances.
+//!
+//! A [`Position`] in that order stays valid when shards are split or merged, so no resource is found twice or skipped.
+
+use super::{Candidate, Search, Stage, Step};
+use crate::{
+    Path, Scl, TreeView,
+    access::GoverningRight,
+    index::Term,
+    key::{Key, Range},
+    path::Slot,
+    query::fleet::indexed,
+    tree::Tree,
+};
+
+/// Maximum number of index entries, and of instances, that one step examines.
+const VISITS_MAX: usize = 256;
+
+/// The position at which a search continues.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Position {
+    /// All lower slots are done.
+    pub slot: Slot,
+    /// The last resource of this slot that is done.
+    pub after: Option<Path>,
+    /// The next instance of that resource; 0 if its instances are done too.
+    pub sequence: u64,
+}
+
+/// The result of one step.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct PagedStep {
+    /// The matches in order, each with the position after it.
+    pub matches: Vec<(Candidate, Position)>,
+    /// The position of the next step; `None` if the slots are done.
+    pub next: Option<Position>,
+}
+
+struct Walk<'a, V: TreeView> {
+    step: Step<'a, V>,
+    matches: Vec<(Candidate, Position)>,
+}
+
+impl Position {
+    /// Returns the position before the first resource of a slot.
+    pub fn start(slot: Slot) -> Position {
+        Position { slot, after: None, sequence: 0 }
+    }
+
+    /// Returns the position after a resource and before its instance `sequence`, or after all its instances if that is 0.
+    pub fn after(resource: Path, sequence: u64) -> Position {
+        Position { slot: resource.slot(), after: Some(resource), sequence }
+    }
+
+    /// Returns the text that a client gets for the position after a match.
+    pub fn cursor(&self) -> Option<String> {
+        self.after.as_ref().map(|after| format!("{}{after}", self.sequence))
+    }
+
+    /// Reverses [`Position::cursor`].
+    pub fn parse(cursor: &str) -> Option<Position> {
+        let (sequence, path) = cursor.split_once('/').unwrap_or((cursor, ""));
+        Some(Position::after(Path::parse(path)?, sequence.parse().ok()?))
+    }
+}
+
+/// Examines some resources from a position on and up to the slot `last`. `is_hidden` is as for
+/// [`discover_visible`](super::discover_visible).
+///
+/// # Errors
+/// This replica cannot read its own state.
+pub fn discover_paged<V: TreeView>(
+    view: &V,
+    scl: &Scl,
+    search: &Search,
+    (from, last): (&Position, Slot),
+    is_hidden: &mut dyn FnMut(&GoverningRight) -> Result<bool, V::Error>,
+) -> Result<PagedStep, V::Error> {
+    let step = Step::new(Tree::new(view, scl), search, is_hidden, VISITS_MAX);
+    let mut walk = Walk { step, matches: Vec::new() };
+    let next = walk.advance(&search.stages(), from, last)?;
+    Ok(PagedStep { matches: walk.matches, next })
+}
+
+impl<V: TreeView> Walk<'_, V> {
+    fn advance(
+        &mut self,
+        stages: &[Stage<'_>],
+        from: &Position,
+        last: Slot,
+    ) -> Result<Option<Position>, V::Error> {
+        let reads_containers = stages.iter().any(|stage| !matches!(stage, Stage::Index(_)));
+        if let Some(container) = from.after.as_ref().filter(|_| from.sequence > 0 && reads_containers)
+            && let Some(next) = self.instances(container, from.sequence)?
+        {
+            return Ok(Some(next));
+        }
+        let mut entries = Vec::new();
+        for stage in stages {
+            entries.extend(self.entries(stage, from, last)?.into_iter().map(|path| (path, stage)));
+        }
+        // The sort is stable, so a container comes before its instances.
+        entries.sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)));
+        // A stage may have unread entries after this one.
+        let end = entries.get(VISITS_MAX - 1).map(|(path, _)| path.clone());
+        entries.retain(|(path, _)| end.as_ref().is_none_or(|end| rank(path) <= rank(end)));
+        for (path, stage) in entries {
+            match stage {
+                Stage::Index(Term::InstanceSearchString(_)) => self.step.check_instance(&path)?,
+                Stage::Index(_) => self.step.check_resource(&path)?,
+                Stage::Instances(_) | Stage::InstancesOf(_) => {
+                    if let Some(next) = self.instances(&path, 1)? {
+                        return Ok(Some(next));
+                    }
+                }
+            }
+            self.step.sequences.clear();
+            self.matches.extend(self.step.candidates.pop().map(|found| (found, Position::after(path, 1))));
+        }
+        Ok(end.map(|end| Position::after(end, 0)))
+    }
+
+    /// Returns the first paths of a stage after a position.
+    fn entries(&self, stage: &Stage<'_>, from: &Position, last: Slot) -> Result<Vec<Path>, V::Error> {
+        let term = match stage {
+            Stage::Index(term) => *term,
+            Stage::InstancesOf(of) => Term::Type(*of),
+            Stage::Instances(container) => {
+                let is_ahead = (from.slot..=last).contains(&container.slot())
+                    && from.after.as_ref().is_none_or(|after| rank(after) < rank(container));
+                return Ok(is_ahead.then(|| container.clone()).into_iter().collect());
+            }
+        };
+        let after = from.after.as_ref().map(|after| Key::index(term, after).bytes);
+        let range = Range::index(term, &self.step.search.prefix, after.as_deref());
+        indexed(self.step.tree.view, &range.within_slots(term, from.slot, last), VISITS_MAX)
+    }
+
+    /// Examines a container's instances from a sequence number on. Returns the position of the rest.
+    fn instances(&mut self, container: &Path, sequence: u64) -> Result<Option<Position>, V::Error> {
+        let position = |sequence| Position::after(container.clone(), sequence);
+        let next = self.step.instances(container, sequence)?;
+        let positions = self.step.sequences.drain(..).map(|sequence| position(sequence + 1));
+        self.matches.extend(self.step.candidates.drain(..).zip(positions));
+        Ok(next.map(position))
+    }
+}
+
+fn rank(path: &Path) -> (Slot, &[String]) {
+    (path.slot(), path.segments())
+}
