@@ -53,7 +53,9 @@ fn compare_with_general_parser(content: &[u8]) {
         let batch = NewBatch::read(Some("text/csv"), bytes, Arrival { at: NOW, time: None, zone: None });
         (import, batch.map(|batch| stored(Some("text/csv"), bytes, NOW, batch.span)).ok())
     };
-    if std::str::from_utf8(content).is_ok() && !content.contains(&b'"') {
+    // A file is binary if 5% of its bytes are control characters, which the added line could change.
+    let controls = content.iter().filter(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()).count();
+    if std::str::from_utf8(content).is_ok() && !content.contains(&b'"') && controls * 25 < content.len() {
         assert_eq!(read(content), read(&[content, b"\n"].concat()), "{}", String::from_utf8_lossy(content));
     }
 }
