@@ -53,9 +53,9 @@ fn compare_with_general_parser(content: &[u8]) {
         let batch = NewBatch::read(Some("text/csv"), bytes, Arrival { at: NOW, time: None, zone: None });
         (import, batch.map(|batch| stored(Some("text/csv"), bytes, NOW, batch.span)).ok())
     };
-    // A file is binary if 5% of its bytes are control characters, which the added line could change.
-    let controls = content.iter().filter(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()).count();
-    if std::str::from_utf8(content).is_ok() && !content.contains(&b'"') && controls * 25 < content.len() {
+    // A file is binary if more than 5% of its bytes are control characters, and the added line can tip that.
+    let controls = content.iter().filter(|byte| matches!(byte, 0..=8 | 0x0e..=0x19 | 0x1c..=0x1f)).count();
+    if std::str::from_utf8(content).is_ok() && !content.contains(&b'"') && controls * 20 != content.len() + 1 {
         assert_eq!(read(content), read(&[content, b"\n"].concat()), "{}", String::from_utf8_lossy(content));
     }
 }
