@@ -139,10 +139,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             });
             conditions::clear_other_formats(&mut primitive.conditions.if_none_match, context.format);
             if admit::is_discovery(&primitive.target)
-                && let Err(refusal) =
+                && let Err(error) =
                     discovery::select_page(&mut primitive, head.uri.query().unwrap_or_default())
             {
-                primitive.filter = Err(refusal);
+                primitive.filter = Err(error);
             }
         }
         Ok(RequestWithoutBody::Local { primitive, is_acceptable })

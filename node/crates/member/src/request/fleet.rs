@@ -16,10 +16,10 @@ impl RequestRouter {
         query: v1::FleetQuery,
         claimed: ShardId,
         deadline: Instant,
-        answer: pending::Answer,
+        respond: pending::Answer,
     ) {
         let slot = Slot(query.from.as_ref().map_or(0, |from| from.slot));
-        self.read_at(slot, claimed, deadline, answer, move |shard| async move {
+        self.read_at(slot, claimed, deadline, respond, move |shard| async move {
             Ok(What::Fleet(Box::new(shard.fleet_page(query, deadline).await?)))
         });
     }
@@ -29,16 +29,16 @@ impl RequestRouter {
         v1::PagedDiscovery { query, from, last_slot }: v1::PagedDiscovery,
         claimed: ShardId,
         deadline: Instant,
-        answer: pending::Answer,
+        respond: pending::Answer,
     ) {
         let query = query.unwrap_or_default();
         let limit = query.limit as usize;
         let (entity, search, _) = match convert::discover(query) {
             Ok(query) => query,
-            Err(error) => return answer(What::Refused(error.to_string())),
+            Err(error) => return respond(What::Refused(error.to_string())),
         };
         let from = Position::from(from.unwrap_or_default());
-        self.read_at(from.slot, claimed, deadline, answer, move |shard| async move {
+        self.read_at(from.slot, claimed, deadline, respond, move |shard| async move {
             let (uris, next) =
                 shard.discover_page(&entity, &search, (from, Slot(last_slot)), limit, deadline).await?;
             Ok(What::DiscoveryPage(Box::new(v1::DiscoveryPage { uris, next: next.map(Into::into) })))
@@ -51,19 +51,19 @@ impl RequestRouter {
         slot: Slot,
         claimed: ShardId,
         deadline: Instant,
-        answer: pending::Answer,
+        respond: pending::Answer,
         read: impl FnOnce(ShardHandle) -> F + Send + 'static,
     ) {
         let responsible = self.inner.views.borrow().as_ref().and_then(|view| {
             Some(ResponsibleShard { shard: view.map.shards.shard_of(slot)?.id, epoch: view.map.shards.epoch })
         });
         let Some(responsible) = responsible else {
-            return answer(What::NotLeader(v1::NotLeader { shard: claimed.0, leader: 0, map_epoch: 0 }));
+            return respond(What::NotLeader(v1::NotLeader { shard: claimed.0, leader: 0, map_epoch: 0 }));
         };
         let Some(shard) = self.inner.shards.get(responsible.shard) else {
-            return answer(responsible.not_leader(None));
+            return respond(responsible.not_leader(None));
         };
-        let Some(ticket) = self.register(slot, deadline, Kind::Read, answer) else { return };
+        let Some(ticket) = self.register(slot, deadline, Kind::Read, respond) else { return };
         let proof = if self.inner.config.majority_reads { ReadProof::Majority } else { ReadProof::Lease };
         let router = self.clone();
         crate::task::spawn(async move {

@@ -286,6 +286,6 @@ fn parsing_stops_early_for_deep_or_wide_documents() {
 fn the_error_for_a_time_beyond_a_forecast_states_the_limit_of_the_request() {
     let arrival = Arrival { at: Timestamp::parse("2026-01-01T00:00:00Z").unwrap(), time: None, zone: None };
     let message = br#"{"time": "2026-01-05T00:00:00Z", "price": 0.31}"#;
-    let refusal = NewBatch::read_ahead(None, message, arrival, 2 * AHEAD_MAX).unwrap_err();
-    assert!(refusal.info.starts_with("time: more than 48 hours ahead"), "{}", refusal.info);
+    let error = NewBatch::read_ahead(None, message, arrival, 2 * AHEAD_MAX).unwrap_err();
+    assert!(error.info.starts_with("time: more than 48 hours ahead"), "{}", error.info);
 }
