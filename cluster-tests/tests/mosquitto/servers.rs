@@ -71,7 +71,7 @@ impl Server {
         // On a busy machine, another node than the preferred one may win the first election of a shard.
         let config = Config { mqtt: true, planted, leader_return_ms: 1_000, ..Config::default() };
         let cluster = Cluster::start(binaries::build(), config).await;
-        // A new cluster transfers leaderships, after which a shared subscription may repeat messages.
+        // After the transfer to the preferred node, a shared subscription may repeat messages.
         eventually(TIMEOUT, async || {
             has_final_leaders(&cluster).await.then_some(()).ok_or("leaders are moving")
         })

@@ -493,7 +493,7 @@ impl Directory {
             epoch: map.epoch,
             members: founders.values().cloned().collect(),
             shards: map.shards.iter().map(Into::into).collect(),
-            keys: Some(super::shards::keys_group(nodes.iter().take(factor))),
+            keys: Some(super::shards::keys_group_after(&map.shards, &nodes, factor)),
             settings: Some(settings(config, clock::now().0)),
             features: common(&founders.values().cloned().collect::<Vec<_>>()),
             ..Default::default()

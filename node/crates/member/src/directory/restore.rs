@@ -204,7 +204,7 @@ impl Directory {
         Some(v1::DirectoryState {
             cluster,
             shards: shards.iter().map(Into::into).collect(),
-            keys: Some(super::shards::keys_group(nodes.iter().take(factor))),
+            keys: Some(super::shards::keys_group_after(&shards, &nodes, factor)),
             // The backup's SCLs may be missing from the index of SCLs by `link`.
             features: features::common(&members)
                 .into_iter()

@@ -36,6 +36,12 @@ pub(super) fn keys_group<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> v1::
     v1::ShardInfo { shard: KEYS_GROUP, replicas, ..Default::default() }
 }
 
+/// Returns the key group of a new cluster. It continues the round-robin placement of the shards, because the planner would
+/// otherwise transfer a leadership as soon as the cluster is ready.
+pub(super) fn keys_group_after(shards: &[Shard], nodes: &[NodeId], factor: usize) -> v1::ShardInfo {
+    keys_group(nodes.iter().cycle().skip(shards.len()).take(factor.min(nodes.len())))
+}
+
 impl Directory {
     /// Starts newly assigned replicas and removes unassigned ones whenever the map changes.
     pub(super) async fn start_shards<S: Shards>(&self, shards: &S) -> Result<Infallible, DirectoryError> {
@@ -362,6 +368,22 @@ fn record_key(ShardId(shard): ShardId) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_cluster_has_its_preferred_leaders_spread_evenly() {
+        for (node_count, shard_count) in [(1, 4), (3, 1), (3, 4), (3, 16), (5, 3), (5, 16)] {
+            let nodes: Vec<NodeId> = (1..=node_count).map(NodeId).collect();
+            let mut groups = banyan_model::placement::ShardMap::found(shard_count, &nodes, 3).shards;
+            let keys = Shard::from(&keys_group_after(&groups, &nodes, 3));
+            assert_eq!(keys.replicas.len(), nodes.len().min(3));
+            groups.push(keys);
+            for node in &nodes {
+                let led = groups.iter().filter(|group| group.replicas[0] == *node).count();
+                let even = groups.len() / nodes.len()..=groups.len().div_ceil(nodes.len());
+                assert!(even.contains(&led), "{led} of {shard_count} shards on one of {node_count} nodes");
+            }
+        }
+    }
 
     #[test]
     fn an_unreadable_replica_record_is_an_error() {
