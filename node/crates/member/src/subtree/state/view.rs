@@ -107,6 +107,17 @@ pub(crate) fn physical(shard: ShardId, space: Space, bytes: &[u8]) -> Vec<u8> {
     [&prefix(shard, space), bytes].concat()
 }
 
+/// Calls `read` with the physical form of a key. Most lookups end in the cache, so a short key is built on the stack.
+fn with_physical<T>(shard: ShardId, key: &Key, read: impl FnOnce(&[u8]) -> T) -> T {
+    let mut buffer = [0; 160];
+    let Some(short) = buffer.get_mut(..PREFIX_BYTES + key.bytes.len()) else {
+        return read(&physical(shard, key.space, &key.bytes));
+    };
+    short[..PREFIX_BYTES].copy_from_slice(&prefix(shard, key.space));
+    short[PREFIX_BYTES..].copy_from_slice(&key.bytes);
+    read(short)
+}
+
 pub(crate) fn newest_key(shard: ShardId) -> Vec<u8> {
     physical(shard, Space::Shard, &[NEWEST])
 }
@@ -236,7 +247,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the record for a key whose physical form the caller has already computed.
-    fn get_at(&self, key: &Key, physical: Vec<u8>) -> Result<Option<Record>, ViewError> {
+    fn get_at(&self, key: &Key, physical: &[u8]) -> Result<Option<Record>, ViewError> {
         if !self.is_of_shard(key.space) {
             return Ok(None);
         }
@@ -247,17 +258,17 @@ impl<'a> View<'a> {
         }
         let is_hot = key.is_node();
         let key = physical;
-        if is_hot && let Some(record) = self.read_cache.get(&key) {
+        if is_hot && let Some(record) = self.read_cache.get(key) {
             return Ok(record.map(|record| Record::clone(&record)));
         }
-        let bytes = self.base.get(&key)?;
+        let bytes = self.base.get(key)?;
         let is_small = bytes.as_ref().is_none_or(|bytes| bytes.len() <= read_cache::RECORD_BYTES_MAX);
         let record = match bytes.map(convert::record_from_bytes).transpose() {
             Ok(record) => record,
-            Err(why) => return Err(ViewError::Unreadable { key, why }),
+            Err(why) => return Err(ViewError::Unreadable { key: key.to_vec(), why }),
         };
         if is_hot && is_small {
-            self.read_cache.learn(key, record.clone().map(Arc::new));
+            self.read_cache.learn(key.to_vec(), record.clone().map(Arc::new));
         }
         Ok(record)
     }
@@ -266,12 +277,12 @@ impl<'a> View<'a> {
     fn inspect_at<T>(
         &self,
         key: &Key,
-        physical: Vec<u8>,
+        physical: &[u8],
         read: impl FnOnce(Option<&Record>) -> T,
     ) -> Result<T, ViewError> {
         if key.is_node()
             && self.is_of_shard(key.space)
-            && let Some(record) = self.read_cache.get(&physical)
+            && let Some(record) = self.read_cache.get(physical)
         {
             return Ok(read(record.as_deref()));
         }
@@ -280,17 +291,17 @@ impl<'a> View<'a> {
 
     /// Returns an instance that a write reads, through the read-ahead cache, because it is probably the oldest of its
     /// container.
-    fn oldest_at(&self, key: &Key, physical: Vec<u8>) -> Result<Option<Record>, ViewError> {
-        if !self.is_of_shard(key.space) || self.base.is_in_memory(&physical) {
+    fn oldest_at(&self, key: &Key, physical: &[u8]) -> Result<Option<Record>, ViewError> {
+        if !self.is_of_shard(key.space) || self.base.is_in_memory(physical) {
             return self.get_at(key, physical);
         }
-        let count = match self.read_cache.oldest.get(&physical) {
+        let count = match self.read_cache.oldest.get(physical) {
             Lookup::Instance(bytes) => return read(physical, bytes).map(Some),
             Lookup::Unread(count) => count,
         };
         let container = &physical[..physical.len() - size_of::<u64>()];
         let mut instances = Vec::with_capacity(count);
-        self.base.scan(&physical, &[container, &[u8::MAX; 9]].concat(), false, &mut |key, bytes| {
+        self.base.scan(physical, &[container, &[u8::MAX; 9]].concat(), false, &mut |key, bytes| {
             instances.push((key.to_vec(), Bytes::copy_from_slice(bytes)));
             let is_enough = instances.len() == count || bytes.len() > read_cache::RECORD_BYTES_MAX;
             if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -310,22 +321,22 @@ impl<'a> View<'a> {
 }
 
 fn decode(key: &[u8], bytes: &[u8]) -> Result<Record, ViewError> {
-    read(key.to_vec(), Bytes::copy_from_slice(bytes))
+    read(key, Bytes::copy_from_slice(bytes))
 }
 
-fn read(key: Vec<u8>, bytes: Bytes) -> Result<Record, ViewError> {
-    convert::record_from_bytes(bytes).map_err(|why| ViewError::Unreadable { key, why })
+fn read(key: &[u8], bytes: Bytes) -> Result<Record, ViewError> {
+    convert::record_from_bytes(bytes).map_err(|why| ViewError::Unreadable { key: key.to_vec(), why })
 }
 
 impl TreeView for View<'_> {
     type Error = ViewError;
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
-        self.get_at(key, physical(self.shard, key.space, &key.bytes))
+        with_physical(self.shard, key, |physical| self.get_at(key, physical))
     }
 
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
-        self.inspect_at(key, physical(self.shard, key.space, &key.bytes), read)
+        with_physical(self.shard, key, |physical| self.inspect_at(key, physical, read))
     }
 
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
@@ -437,20 +448,18 @@ impl TreeView for StagedView<'_> {
     type Error = ViewError;
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
-        let physical = physical(self.below.shard, key.space, &key.bytes);
-        match self.changes.get(&physical) {
+        with_physical(self.below.shard, key, |physical| match self.changes.get(physical) {
             Some(change) => Ok(change.record.clone()),
             None if key.is_instance() => self.below.oldest_at(key, physical),
             None => self.below.get_at(key, physical),
-        }
+        })
     }
 
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
-        let physical = physical(self.below.shard, key.space, &key.bytes);
-        match self.changes.get(&physical) {
+        with_physical(self.below.shard, key, |physical| match self.changes.get(physical) {
             Some(change) => Ok(read(change.record.as_ref())),
             None => self.below.inspect_at(key, physical, read),
-        }
+        })
     }
 
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
