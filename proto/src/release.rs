@@ -125,6 +125,8 @@ pub enum LaterFeature {
     DeletedReadings,
     /// Compressed and packed instances in the state store.
     CompactStorage,
+    /// The names of an instance's readings in the log, their index, and the tombstones of containers that had an index.
+    NameIndex,
 }
 
 impl LaterFeature {
@@ -134,6 +136,7 @@ impl LaterFeature {
         LaterFeature::MqttBroker,
         LaterFeature::DeletedReadings,
         LaterFeature::CompactStorage,
+        LaterFeature::NameIndex,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -143,6 +146,7 @@ impl LaterFeature {
             LaterFeature::MqttBroker => "mqtt-broker",
             LaterFeature::DeletedReadings => "deleted-readings",
             LaterFeature::CompactStorage => "compact-storage",
+            LaterFeature::NameIndex => "name-index",
         }
     }
 
@@ -152,7 +156,8 @@ impl LaterFeature {
             LaterFeature::ForwardedTimes
             | LaterFeature::MqttBroker
             | LaterFeature::DeletedReadings
-            | LaterFeature::CompactStorage => "0.4.0",
+            | LaterFeature::CompactStorage
+            | LaterFeature::NameIndex => "0.4.0",
         }
     }
 

@@ -144,14 +144,20 @@ async fn read(mut device: Device, ledger: Ledger, stop: Arc<AtomicBool>) -> (Tal
     (tally, checked)
 }
 
-/// Returns the verdict on one response, or the reason why there is none.
+/// Returns the verdict on a query for all readings and one for the newest, or the reason why there is none.
 async fn query(device: &mut Device, ledger: &Ledger) -> Result<Result<usize, String>, Answer> {
     let before = ledger.lock().clone();
-    let reply = device.request("GET", "/m2m/readings?container=%2B/meter", &[], b"").await;
+    let all = fetch(device, "").await?;
+    let newest = fetch(device, "&newest=1").await?;
+    let after = ledger.lock();
+    Ok(all.and_then(|all| Ok(check(&all, &before, &after)? + check_newest(&newest?, before, &after)?)))
+}
+
+async fn fetch(device: &mut Device, parameters: &str) -> Result<Result<Vec<Key>, String>, Answer> {
+    let reply =
+        device.request("GET", &format!("/m2m/readings?container=%2B/meter{parameters}"), &[], b"").await;
     match (judge(&reply), reply) {
-        (Answer::Acknowledged, Ok(reply)) => {
-            Ok(parse(&reply.body).and_then(|rows| check(&rows, &before, &ledger.lock())))
-        }
+        (Answer::Acknowledged, Ok(reply)) => Ok(parse(&reply.body)),
         (outcome, _) => {
             device.switch_edge();
             Err(outcome)
@@ -186,6 +192,22 @@ fn check(rows: &[Key], before: &BTreeMap<Key, State>, after: &BTreeMap<Key, Stat
     }
 }
 
+/// Like [`check`], but a reading may be missing if the response has a newer one with its name.
+fn check_newest(
+    rows: &[Key],
+    mut before: BTreeMap<Key, State>,
+    after: &BTreeMap<Key, State>,
+) -> Result<usize, String> {
+    // Each operation writes its own name.
+    let operation = |value: i64| value / 2 % OPERATIONS.len() as i64;
+    before.retain(|(container, value), _| {
+        !rows.iter().any(|(own, newest)| {
+            own == container && newest > value && operation(*newest) == operation(*value)
+        })
+    });
+    check(rows, &before, after)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -200,6 +222,16 @@ mod tests {
         assert_eq!([verdict(&[0]), verdict(&[2, 0])], [Ok(1), Ok(2)]);
         for values in [&[2][..], &[0, 0], &[0, 1], &[0, 3]] {
             assert!(verdict(values).is_err(), "{values:?}");
+        }
+    }
+
+    #[test]
+    fn an_outdated_reading_and_a_missing_name_are_violations() {
+        let key = |value: i64| ("a/meter".to_owned(), value);
+        let ledger = BTreeMap::from([1, 3, 7].map(|value| (key(value), State::Stored)));
+        assert_eq!(check_newest(&[key(3), key(7)], ledger.clone(), &ledger), Ok(2));
+        for rows in [&[key(1), key(3)][..], &[key(7)]] {
+            assert!(check_newest(rows, ledger.clone(), &ledger).is_err(), "{rows:?}");
         }
     }
 }

@@ -1,5 +1,8 @@
 //! The readings of many containers: selection, access rights, summaries, the feed, and the format for Prometheus.
 
+mod newest;
+mod tombstones;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -57,6 +60,12 @@ async fn lines(cluster: &Cluster, path: &str) -> Vec<String> {
         .collect();
     lines.sort();
     lines
+}
+
+/// Returns a time that is after all earlier requests and not after any later one.
+async fn boundary() -> Timestamp {
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    now()
 }
 
 async fn containers(cluster: &Cluster, from: &str, path: &str) -> String {
@@ -266,10 +275,6 @@ fn a_window_of_the_feed_has_corrections_deletions_and_gaps() {
         let store = async |value: u32| {
             ok(&cluster, "POST", &readings, &format!("time,kWh\n2026-01-05T10:00:00Z,{value}\n")).await
         };
-        let pause = async || {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            now()
-        };
         let window = async |since: Timestamp, until: Timestamp| {
             let text =
                 ok(&cluster, "GET", &format!("{readings}?arrivedSince={since}&arrivedUntil={until}"), "")
@@ -285,11 +290,11 @@ fn a_window_of_the_feed_has_corrections_deletions_and_gaps() {
         let start = now();
         store(1).await;
         store(2).await;
-        let middle = pause().await;
+        let middle = boundary().await;
         assert_eq!(window(start, middle).await, "1 2");
         ok(&cluster, "DELETE", &format!("{readings}?name=kWh"), "").await;
         store(3).await;
-        let end = pause().await;
+        let end = boundary().await;
         assert_eq!([window(start, middle).await, window(middle, end).await], ["1 2", r#""deleted" 3"#]);
         ok(
             &cluster,

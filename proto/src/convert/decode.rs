@@ -287,6 +287,11 @@ impl<'a> Decoder<'a> {
             let items = list.texts(v1::TextList::ITEMS)?;
             list.end()?;
             Value::List(items)
+        } else if let Some(mut binary) = self.message(v1::Value::BINARY)? {
+            let content_type = binary.text(v1::Binary::CONTENT_TYPE)?.map(str::to_owned);
+            let bytes = binary.shared_bytes(v1::Binary::BYTES)?;
+            binary.end()?;
+            Value::Binary { content_type, bytes }
         } else {
             Value::Content(self.message(v1::Value::CONTENT)??.content()?)
         };
@@ -310,13 +315,18 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    /// Reads bytes that are omitted if they are empty, without copying them.
+    fn shared_bytes(&mut self, field: u32) -> Option<Bytes> {
+        match self.octets(field)? {
+            Some([]) => None,
+            Some(bytes) => Some(self.whole.slice_ref(bytes)),
+            None => Some(Bytes::new()),
+        }
+    }
+
     fn content(mut self) -> Option<Content> {
         let content_type = self.text(v1::Content::CONTENT_TYPE)?.map(str::to_owned);
-        let bytes = match self.octets(v1::Content::BYTES)? {
-            Some([]) => return None,
-            Some(octets) => self.whole.slice_ref(octets),
-            None => Bytes::new(),
-        };
+        let bytes = self.shared_bytes(v1::Content::BYTES)?;
         let is_text = self.boolean(v1::Content::IS_TEXT)?;
         let form = if is_text { ContentForm::Text } else { ContentForm::Binary };
         self.end()?;

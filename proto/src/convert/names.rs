@@ -1,7 +1,7 @@
 //! Names from the model's tables: text on the wire, `&'static str` in the model.
 
 use super::ConversionError;
-use banyan_model::{ResourceType, forwarded, onem2m::extra, path::ROOT_COLLECTIONS, tables};
+use banyan_model::{ResourceType, forwarded, name_index, onem2m::extra, path::ROOT_COLLECTIONS, tables};
 use std::{collections::HashSet, sync::OnceLock};
 
 pub(super) fn resource_type(name: &str) -> Result<ResourceType, ConversionError> {
@@ -41,13 +41,18 @@ pub(super) fn root_collection(name: &str) -> Result<&'static str, ConversionErro
         .ok_or_else(|| ConversionError::unknown("root collection", name))
 }
 
-/// Looks up any known name: one from the tables, a oneM2M-only attribute, a marker of a forwarded instance, or `#text`.
+/// Looks up any known name: one from the tables, a oneM2M-only attribute, a marker in a log entry, or `#text`.
 pub(super) fn any(name: &str) -> Option<&'static str> {
     static NAMES: OnceLock<HashSet<&'static str>> = OnceLock::new();
     let names = NAMES.get_or_init(|| {
         let attributes = tables::TYPES.iter().flat_map(|t| t.attributes).map(|a| a.field.name);
         let fields = tables::STRUCTS.iter().flat_map(|s| s.fields).map(|f| f.name);
-        attributes.chain(fields).chain(extra::names()).chain(forwarded::MARKS).chain(["#text"]).collect()
+        attributes
+            .chain(fields)
+            .chain(extra::names())
+            .chain(forwarded::MARKS)
+            .chain([name_index::MARK, "#text"])
+            .collect()
     });
     names.get(name).copied()
 }

@@ -4,6 +4,7 @@ use super::{ConversionError, required};
 use crate::v1;
 use banyan_model::{
     Timestamp,
+    name_index::NameTimes,
     readings::{
         MeasuredInstance, MeasuredSpan, NewReadings, ReadingsOrder, ReadingsPage, ReadingsPlace,
         ReadingsQuery, ReadingsRequest,
@@ -152,5 +153,18 @@ impl TryFrom<v1::MeasuredInstance> for MeasuredInstance {
             span: instance.span.map(TryInto::try_into).transpose()?,
             content: required("content", instance.content)?.into(),
         })
+    }
+}
+
+impl From<NameTimes> for v1::NameTimes {
+    fn from(times: NameTimes) -> v1::NameTimes {
+        let names = times.into_iter().map(|(hash, time)| v1::NameTime { hash: hash.into(), time_ms: time.0 });
+        v1::NameTimes { names: names.collect() }
+    }
+}
+
+impl From<v1::NameTimes> for NameTimes {
+    fn from(times: v1::NameTimes) -> NameTimes {
+        times.names.into_iter().map(|name| (name.hash.into(), Timestamp(name.time_ms))).collect()
     }
 }

@@ -2533,6 +2533,9 @@ pub struct MqttPublish {
     /// If set, the leader first creates the missing containers. It is not logged.
     #[prost(message, optional, tag = "11")]
     pub creation: ::core::option::Option<MqttCreation>,
+    /// The `NameSet` of the readings, which the leader adds.
+    #[prost(bytes = "bytes", optional, tag = "12")]
+    pub names: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// Limits of new containers; 0 selects the SCL's default.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3467,7 +3470,7 @@ pub mod submission {
 pub struct Internal {
     #[prost(
         oneof = "internal::Kind",
-        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900, 901"
+        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900, 901, 902"
     )]
     pub kind: ::core::option::Option<internal::Kind>,
 }
@@ -3543,6 +3546,9 @@ pub mod internal {
         /// Response: `discovery_page`.
         #[prost(message, tag = "901")]
         PagedDiscovery(::prost::alloc::boxed::Box<super::PagedDiscovery>),
+        /// A container. Edges may send it. Response: `name_times`.
+        #[prost(message, tag = "902")]
+        NameTimes(super::Path),
     }
 }
 /// One query for several shards that a node leads, without waking them: `list_members`, `discover`, `route`, `linked` or
@@ -3691,7 +3697,7 @@ pub struct Answer {
     pub correlation: u64,
     #[prost(
         oneof = "answer::What",
-        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600, 900, 901"
+        tags = "2, 3, 4, 5, 6, 7, 40, 45, 35, 60, 85, 190, 270, 380, 400, 600, 900, 901, 902"
     )]
     pub what: ::core::option::Option<answer::What>,
 }
@@ -3738,6 +3744,8 @@ pub mod answer {
         Fleet(::prost::alloc::boxed::Box<super::FleetPage>),
         #[prost(message, tag = "901")]
         DiscoveryPage(::prost::alloc::boxed::Box<super::DiscoveryPage>),
+        #[prost(message, tag = "902")]
+        NameTimes(super::NameTimes),
     }
 }
 /// A device's unfinished commands, its wake-up address, the data model objects that applications have requested, and the
@@ -4078,6 +4086,9 @@ pub struct FleetQuery {
     /// Selects instances by their arrival, instead of `measured`.
     #[prost(message, optional, tag = "10")]
     pub arrived: ::core::option::Option<ArrivalWindow>,
+    /// If not 0, the edge wants about this many of the newest readings of each name, and `FleetContainer.name_times`.
+    #[prost(uint32, tag = "11")]
+    pub newest: u32,
 }
 /// The position after `container`, or before the first container of `slot`. With a `sequence`, the container continues
 /// at that instance.
@@ -4122,6 +4133,27 @@ pub struct FleetContainer {
     /// No instance after `page` overlaps its last one.
     #[prost(bool, tag = "6")]
     pub is_disjoint: bool,
+    #[prost(message, optional, tag = "7")]
+    pub name_times: ::core::option::Option<NameTimes>,
+    /// A deleted container at this path may have received instances in this part of the arrival window.
+    #[prost(message, optional, tag = "8")]
+    pub lost: ::core::option::Option<ArrivalWindow>,
+    /// A container at this path was deleted at this time of the arrival window.
+    #[prost(sint64, optional, tag = "9")]
+    pub removed_ms: ::core::option::Option<i64>,
+}
+/// As `name_index::NameTimes`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NameTimes {
+    #[prost(message, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<NameTime>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NameTime {
+    #[prost(fixed64, tag = "1")]
+    pub hash: u64,
+    #[prost(sint64, tag = "2")]
+    pub time_ms: i64,
 }
 /// Requests a page of a collection's lists; the first page if `from` is absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -237,6 +237,8 @@ const MESSAGES: &[(&str, Again)] = &[
     ("ArrivalWindow", again::<v1::ArrivalWindow>),
     ("FleetPage", again::<v1::FleetPage>),
     ("FleetContainer", again::<v1::FleetContainer>),
+    ("NameTimes", again::<v1::NameTimes>),
+    ("NameTime", again::<v1::NameTime>),
     ("Listing", again::<v1::Listing>),
     ("ListPlace", again::<v1::ListPlace>),
     ("Correlation", again::<v1::Correlation>),

@@ -82,7 +82,11 @@ fn postgresql_has_each_reading_once_with_its_corrections_and_deletions() {
         store(13, r#""kWh":4"#).await;
         ok(&cluster, "DELETE", &format!("{readings}?since=2026-01-05T11:00:00Z&name=kWh"), "").await;
         store(12, r#""kWh":5"#).await;
-        for position in ["first", "again"] {
+        // The sink keeps the readings of a deleted container.
+        for (position, deletes_container) in [("first", false), ("again", false), ("first", true)] {
+            if deletes_container {
+                ok(&cluster, "DELETE", "/applications/a", "").await;
+            }
             run(&cluster, position, &load).await;
             assert_eq!(
                 query("select container, extract(hour from time at time zone 'UTC'), name, number, to_json(text) from readings order by 2, 3").unwrap(),

@@ -186,6 +186,7 @@ impl RequestAttempts<'_> {
                 | answer::What::Device(_)
                 | answer::What::Links(_)
                 | answer::What::Fleet(_)
+                | answer::What::NameTimes(_)
                 | answer::What::DiscoveryPage(_)
                 | answer::What::ShardAnswers(_)
                 | answer::What::CheckProgress(_)

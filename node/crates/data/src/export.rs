@@ -220,7 +220,7 @@ fn report(window: &Range<Timestamp>, Counts { rows, gaps }: Counts) {
     }
     if gaps > 0 {
         note(format_args!(
-            "{gaps} containers may have evicted readings before they were exported; see the rows whose event is gap"
+            "{gaps} containers may have lost readings to eviction or deletion before the export; see the rows whose event is gap"
         ));
     }
 }

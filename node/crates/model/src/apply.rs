@@ -30,6 +30,7 @@ mod retained;
 mod staged;
 mod store_notify;
 mod subscription;
+mod tombstone;
 mod transaction;
 mod update;
 mod writer;

@@ -1,8 +1,8 @@
-//! Queries that visit one shard after another: the readings of many containers, and the pages of a discovery.
+//! Internal queries for the readings of many containers, the names of readings, and the pages of a discovery.
 
 use super::{Client, unexpected};
 use crate::{RequestError, target::RequestTarget};
-use banyan_model::path::Slot;
+use banyan_model::{Path, name_index::NameTimes, path::Slot};
 use banyan_proto::v1::{self, answer::What, internal::Kind};
 use tokio::time::Instant;
 
@@ -19,6 +19,18 @@ impl Client {
         let target = RequestTarget::Slot(Slot(query.from.as_ref().map_or(0, |from| from.slot)));
         match self.internal(target, Kind::Fleet(Box::new(query)), deadline).await? {
             What::Fleet(page) => Ok(*page),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Returns the times of the names in a container's readings, without checking permissions.
+    ///
+    /// # Errors
+    /// As for [`Client::fleet_page`].
+    pub async fn name_times(&self, container: &Path, deadline: Instant) -> Result<NameTimes, RequestError> {
+        let target = RequestTarget::Slot(container.slot());
+        match self.internal(target, Kind::NameTimes(container.into()), deadline).await? {
+            What::NameTimes(times) => Ok(times.into()),
             other => Err(unexpected(&other)),
         }
     }

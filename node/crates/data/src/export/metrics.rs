@@ -57,7 +57,7 @@ impl Metrics {
             (
                 "gaps_total",
                 "counter",
-                "Containers that may have evicted readings before their export.",
+                "Containers that may have lost readings to eviction or deletion before the export.",
                 count(&self.gaps),
             ),
             ("failures_total", "counter", "Failed attempts to export a window.", count(&self.failures)),

@@ -9,13 +9,14 @@ mod merge;
 mod selected;
 
 use super::Forwarder;
-use banyan_client::Client;
+use banyan_client::{Client, RequestError};
 use banyan_http::{
     Handler,
     handler::{LineStream, Lines, ListingError, SelectedLines, Selection},
 };
 use banyan_model::{
     Body, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
+    name_index::NameHash,
     readings::{ReadingsPage, ReadingsRequest},
 };
 use banyan_net::FairPermit;
@@ -41,6 +42,7 @@ pub(super) async fn read(
     selection: Selection,
 ) -> Result<SelectedLines, ResponsePrimitive> {
     let has_limit = selection.limit.is_some();
+    let newest_of = selection.newest.map_or_else(Vec::new, |_| hashes(&selection.names));
     let selected = Selected::new(selection);
     request.readings = Some(ReadingsRequest::Read(selected.query()));
     let mut response = forwarder.handle(request.clone()).await;
@@ -48,6 +50,9 @@ pub(super) async fn read(
     let mut source =
         Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
     let mut first = vec![source.selected.add(page)];
+    if !newest_of.is_empty() && !source.selected.is_complete() {
+        source.skip_other_names(&newest_of).await?;
+    }
     // A response header links to the following lines, so all lines must be fetched before it is sent.
     while has_limit && !source.selected.is_complete() {
         let page = source.next_page().await?;
@@ -79,7 +84,27 @@ fn listing_error(path: &Path, ResponsePrimitive { status, info, .. }: ResponsePr
     ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
 }
 
+fn hashes(names: &[String]) -> Vec<NameHash> {
+    names.iter().map(|name| NameHash::of(name)).collect()
+}
+
 impl Source {
+    /// Continues at the newest reading that may have one of these names. The first page has shown that the requester may
+    /// read the container.
+    async fn skip_other_names(&mut self, names: &[NameHash]) -> Result<(), ResponsePrimitive> {
+        let container = self.request.target.parent().unwrap_or_default();
+        match self.client.name_times(&container, Instant::now() + self.timeout).await {
+            Ok(times) => {
+                let selected = names.iter().chain([&NameHash::UNKNOWN]).filter_map(|name| times.get(name));
+                self.selected.skip_to(selected.max().copied());
+                Ok(())
+            }
+            // A node of an older release has no index, so all pages are read.
+            Err(RequestError::Refused(_)) => Ok(()),
+            Err(failure) => Err(failure.response()),
+        }
+    }
+
     async fn next_page(&mut self) -> Result<ReadingsPage, ResponsePrimitive> {
         self.request.readings = Some(ReadingsRequest::Read(self.selected.query()));
         let response = self.client.submit(self.request.clone(), Instant::now() + self.timeout).await;

@@ -1,8 +1,8 @@
-//! Routes a query that visits one shard after another to the shard at its current position.
+//! Routes the internal queries for readings and for pages of a discovery to the shard that owns their position.
 
 use super::{Kind, RequestRouter, ResponsibleShard, pending};
 use crate::subtree::{ShardError, ShardHandle};
-use banyan_model::{path::Slot, placement::ShardId, query::Position};
+use banyan_model::{Path, path::Slot, placement::ShardId, query::Position};
 use banyan_proto::{
     convert,
     v1::{self, answer::What},
@@ -21,6 +21,18 @@ impl RequestRouter {
         let slot = Slot(query.from.as_ref().map_or(0, |from| from.slot));
         self.read_at(slot, claimed, deadline, respond, move |shard| async move {
             Ok(What::Fleet(Box::new(shard.fleet_page(query, deadline).await?)))
+        });
+    }
+
+    pub(super) fn name_times(
+        &self,
+        container: Path,
+        claimed: ShardId,
+        deadline: Instant,
+        respond: pending::Answer,
+    ) {
+        self.read_at(container.slot(), claimed, deadline, respond, move |shard| async move {
+            Ok(What::NameTimes(shard.name_times(&container)?.into()))
         });
     }
 

@@ -33,7 +33,7 @@ pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
     match &question.kind {
         Some(Kind::Keys(question)) => Keys::is_for_edges(question),
         Some(Kind::Command(command)) => matches!(command.operation, Some(v1::command::Operation::Update(_))),
-        Some(Kind::Poll(_) | Kind::Taken(_) | Kind::Through(_) | Kind::Route(_)) => true,
+        Some(Kind::Poll(_) | Kind::Taken(_) | Kind::Through(_) | Kind::Route(_) | Kind::NameTimes(_)) => true,
         Some(Kind::Device(_) | Kind::ParametersChanged(_) | Kind::Broker(_) | Kind::Fleet(_)) => true,
         Some(Kind::NodeQuestion(question)) => question.question.as_deref().is_some_and(is_for_edges),
         _ => false,
@@ -134,6 +134,9 @@ impl RequestRouter {
             }
             Some(internal::Kind::Broker(batch)) => self.broker(batch, claimed.shard, id, deadline, answer),
             Some(internal::Kind::Fleet(query)) => self.fleet(*query, claimed.shard, deadline, answer),
+            Some(internal::Kind::NameTimes(container)) => {
+                self.name_times(container.into(), claimed.shard, deadline, answer)
+            }
             Some(internal::Kind::PagedDiscovery(query)) => {
                 self.paged_discovery(*query, claimed.shard, deadline, answer)
             }

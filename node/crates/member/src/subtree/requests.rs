@@ -13,6 +13,7 @@ mod aggregation;
 mod discover;
 mod explain;
 mod fleet;
+mod reading_names;
 mod readings;
 mod topics;
 

@@ -14,6 +14,7 @@ use crate::{
     envelope::Annotations,
     forwarded,
     key::Key,
+    name_index::{self, NameSet},
     onem2m::{event::EventKind, extra, view},
     readings::{MeasuredSpan, NewReadings},
     record::{Instance, InstancesState, Record, instance_id, instance_sequence},
@@ -116,7 +117,8 @@ pub(super) fn add<V: TreeView>(
     } else {
         (readings.and_then(|readings| readings.span), created)
     };
-    let is_extra = |name: &str| name != extra::TYPE && !forwarded::MARKS.contains(&name);
+    let is_extra =
+        |name: &str| name != extra::TYPE && name != name_index::MARK && !forwarded::MARKS.contains(&name);
     let instance = Instance {
         id,
         sequence,
@@ -139,7 +141,7 @@ pub(super) fn add<V: TreeView>(
     if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
         response.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
     }
-    target.insert(writer, instance, Annotations::default())?;
+    target.insert(writer, instance, Annotations::default(), NameSet::of_marked(representation))?;
     Ok(Ok(response))
 }
 
@@ -150,6 +152,8 @@ pub(super) struct Target<'a> {
     /// Number of subscriptions to the container itself.
     subscriptions: u32,
     pub(super) state: InstancesState,
+    /// The state as it is stored.
+    before: InstancesState,
 }
 
 impl<'a> Target<'a> {
@@ -161,7 +165,13 @@ impl<'a> Target<'a> {
         let terms = tree
             .inspect(container, |resource| (Limits::of(&resource.representation), resource.subscriptions))?;
         let found = terms.zip(tree.instances(container)?);
-        Ok(found.map(|((limits, subscriptions), state)| Target { container, limits, subscriptions, state }))
+        Ok(found.map(|((limits, subscriptions), state)| Target {
+            container,
+            limits,
+            subscriptions,
+            before: state.clone(),
+            state,
+        }))
     }
 
     /// Returns the size of a content, or rejects one that can never fit.
@@ -180,8 +190,9 @@ impl<'a> Target<'a> {
         writer: &mut CommandContext<'_, V>,
         mut instance: Instance,
         annotations: Annotations,
+        names: NameSet,
     ) -> Result<(), V::Error> {
-        let Target { container, limits, subscriptions, mut state } = self;
+        let Target { container, limits, subscriptions, mut state, before } = self;
         let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
         let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
         let order = writer.journal.next_order(writer.at);
@@ -190,6 +201,11 @@ impl<'a> Target<'a> {
             retained::before_insertion(writer, container, &state, instance.is_retained)?;
         }
         writer.journal.record(container, &instance);
+        if let Some((key, index)) =
+            name_index::with_instance(&writer.staged, container, &before, &instance, names)?
+        {
+            writer.staged.put(key, index);
+        }
 
         let due_before = instances::due(writer, container, &state, &limits)?;
         state.next = instance.sequence + 1;

@@ -5,6 +5,7 @@ use super::{
     instances::{self, Limits},
     online, retained,
     subscription::{self, ResourceChange, event},
+    tombstone,
     writer::{CommandContext, INSTANCES, expiry, instances_of},
 };
 use crate::{
@@ -138,6 +139,12 @@ pub(super) fn remove<V: TreeView>(
             let due = instances::due(writer, &below.path, &state, &Limits::of(&below.representation))?;
             instances::reschedule_expiry(writer, &below.path, due, None);
             writer.effect(Effect::ContainerDeleted(below.path.clone()));
+            let name_index = Key::name_index(&below.path);
+            // The index shows that all replicas support tombstones, because one feature gates both.
+            if writer.staged.has(&name_index)? {
+                tombstone::create(writer, below, &state)?;
+                keys.push(name_index);
+            }
         }
     }
     for below in &resources {

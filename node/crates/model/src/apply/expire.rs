@@ -6,6 +6,7 @@ use super::{
     instances::{self, Limits},
     reply, subscription,
     subscription::ResourceChange,
+    tombstone,
     writer::{CommandContext, SubscriptionTarget},
 };
 use crate::{
@@ -115,7 +116,7 @@ fn expire_one<V: TreeView>(
             if let Some((container, id)) = address::in_container(path) {
                 delete::delete_instance(writer, &container, id, &Conditions::default())?.ok();
             }
-            Ok(())
+            tombstone::expire(writer, path)
         }
     }
 }

@@ -5,6 +5,7 @@ use crate::{
     Content, Path, Refusal, RequestId, ResponsePrimitive, Scl, Timestamp, TreeView,
     envelope::{Annotations, order_at},
     key::Key,
+    name_index::NameSet,
     readings::MeasuredSpan,
     record::{Instance, Record, instance_id},
 };
@@ -26,12 +27,20 @@ pub struct NewMessage {
     pub is_retained: bool,
     /// The envelope, and the media type of the readings.
     pub annotations: Annotations,
+    /// The names of the readings.
+    pub names: NameSet,
 }
 
 impl NewMessage {
     /// Creates a message that is not retained, and has no timestamps and no annotations.
     pub fn new(content: Content) -> NewMessage {
-        NewMessage { content, span: None, is_retained: false, annotations: Annotations::default() }
+        NewMessage {
+            content,
+            span: None,
+            is_retained: false,
+            annotations: Annotations::default(),
+            names: NameSet::default(),
+        }
     }
 }
 
@@ -79,7 +88,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
         container: &Path,
         message: NewMessage,
     ) -> Result<Result<u64, Refusal>, V::Error> {
-        let NewMessage { content, span, is_retained, annotations } = message;
+        let NewMessage { content, span, is_retained, annotations, names } = message;
         let Some(mut target) = Target::find(&self.writer, container)? else {
             return Ok(Err(Refusal::not_found()));
         };
@@ -105,7 +114,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
             extras: Vec::new(),
         };
         let sequence = instance.sequence;
-        target.insert(&mut self.writer, instance, annotations)?;
+        target.insert(&mut self.writer, instance, annotations, names)?;
         Ok(Ok(sequence))
     }
 

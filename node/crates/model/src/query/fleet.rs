@@ -5,9 +5,12 @@
 
 use crate::{
     Path, ResourceType, Scl, TreeView, Value,
+    access::GoverningRight,
+    admit,
     index::Term,
     key::{Key, Range},
     path::Slot,
+    tombstone::{self, Tombstone},
     tree::Tree,
 };
 use std::{collections::HashSet, ops::ControlFlow};
@@ -23,6 +26,8 @@ pub struct Scope {
     prefixes: Vec<(Slot, Path)>,
     pattern: Option<String>,
     search_strings: Vec<String>,
+    /// True if the paths of deleted containers are visited too.
+    pub visits_tombstones: bool,
 }
 
 /// A position in the order of containers.
@@ -68,11 +73,12 @@ impl Scope {
             prefixes,
             pattern,
             search_strings,
+            visits_tombstones: false,
         }
     }
 
-    /// Returns some of the selected containers after `from` and up to the slot `last`. Also returns the position of the
-    /// next step, unless these are the last ones.
+    /// Returns some paths after `from` and up to the slot `last` that may have a selected container. Also returns the
+    /// position of the next step, unless these are the last ones.
     ///
     /// # Errors
     /// The state cannot be read.
@@ -89,25 +95,49 @@ impl Scope {
         let end = if self.prefixes.is_empty() && self.search_strings.is_empty() { last } else { slot };
         let after = from.after.as_ref().filter(|_| slot == from.slot);
         let mut found = Vec::new();
-        for resource_type in [ResourceType::Container, ResourceType::LocationContainer] {
-            let term = Term::Type(resource_type);
+        for term in
+            self.with_tombstones([ResourceType::Container, ResourceType::LocationContainer].map(Term::Type))
+        {
             let after = after.map(|after| Key::index(term, after).bytes);
             let range = Range::index(term, &prefix, after.as_deref()).within_slots(term, slot, end);
             found.extend(indexed(tree.view, &range, STEP_CONTAINERS)?);
         }
         found.sort_by(|one, other| (one.slot(), one.segments()).cmp(&(other.slot(), other.segments())));
+        found.dedup();
         found.truncate(STEP_CONTAINERS);
         let next = match found.get(STEP_CONTAINERS - 1) {
             Some(container) => Some(Place::after(container.clone())),
             None => (end < last).then(|| Place::start(Slot(end.0 + 1))),
         };
-        let mut selected = Vec::new();
-        for container in found {
-            if self.covers(tree.scl, &container) && self.has_search_strings(tree, &container)? {
-                selected.push(container);
-            }
-        }
-        Ok((selected, next))
+        found.retain(|container| self.covers(tree.scl, container));
+        Ok((found, next))
+    }
+
+    /// Returns true if the container at a path from [`Scope::step`] is selected.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn selects<V: TreeView>(&self, tree: &Tree<'_, V>, container: &Path) -> Result<bool, V::Error> {
+        Ok(self.search_strings.is_empty()
+            || self.has_search_strings(&tree.inherited_search_strings(container)?))
+    }
+
+    /// Returns the tombstone at a path from [`Scope::step`] if it is selected, with the right that governs it.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn tombstone<V: TreeView>(
+        &self,
+        tree: &Tree<'_, V>,
+        path: &Path,
+    ) -> Result<Option<(Tombstone, GoverningRight)>, V::Error> {
+        let Some(tombstone) = Tombstone::at(tree.view, path)? else { return Ok(None) };
+        let governing = admit::governing_of(tree, path, &tombstone.container)?;
+        let own = match tombstone.container.representation.get("searchStrings") {
+            Some(Value::List(own)) => own.as_slice(),
+            _ => &[],
+        };
+        Ok(self.has_search_strings(own).then_some((tombstone, governing)))
     }
 
     /// Returns the first slot from `from` on that may have a selected container, with a path above all of them.
@@ -116,9 +146,19 @@ impl Scope {
             return Ok(self.prefixes.get(self.prefixes.partition_point(|(slot, _)| *slot < from)).cloned());
         }
         let Some(text) = self.search_strings.first() else { return Ok(Some((from, Path::scl_base()))) };
-        let term = Term::SearchString(text);
-        let range = Range::index(term, &Path::scl_base(), None).within_slots(term, from, Slot(u64::MAX));
-        Ok(indexed(view, &range, 1)?.first().map(|path| (path.slot(), Path::scl_base())))
+        let mut firsts = Vec::new();
+        for term in self.with_tombstones([Term::SearchString(text)]) {
+            let range = Range::index(term, &Path::scl_base(), None).within_slots(term, from, Slot(u64::MAX));
+            firsts.extend(indexed(view, &range, 1)?);
+        }
+        Ok(firsts.iter().map(Path::slot).min().map(|slot| (slot, Path::scl_base())))
+    }
+
+    fn with_tombstones<'t>(
+        &self,
+        terms: impl IntoIterator<Item = Term<'t>>,
+    ) -> impl Iterator<Item = Term<'t>> {
+        terms.into_iter().chain(self.visits_tombstones.then_some(tombstone::TERM))
     }
 
     fn covers(&self, scl: &Scl, container: &Path) -> bool {
@@ -131,25 +171,8 @@ impl Scope {
             && self.pattern.as_ref().is_none_or(|pattern| matches(pattern, &label(scl, container)))
     }
 
-    fn has_search_strings<V: TreeView>(
-        &self,
-        tree: &Tree<'_, V>,
-        container: &Path,
-    ) -> Result<bool, V::Error> {
-        let mut missing: Vec<&String> = self.search_strings.iter().collect();
-        let mut next = Some(container.clone());
-        while !missing.is_empty()
-            && let Some(path) = next.filter(|path| !path.holds_subtrees())
-        {
-            tree.inspect(&path, |resource| {
-                if let Some(Value::List(own)) = resource.representation.get("searchStrings") {
-                    missing.retain(|text| !own.contains(text));
-                }
-            })?;
-            // Every second segment is a collection.
-            next = path.parent().and_then(|collection| collection.parent());
-        }
-        Ok(missing.is_empty())
+    fn has_search_strings(&self, own: &[String]) -> bool {
+        self.search_strings.iter().all(|text| own.contains(text))
     }
 }
 

@@ -53,6 +53,6 @@ pub(crate) fn is_marked(instance: &Representation) -> bool {
 }
 
 /// Returns the span that [`mark`] gave an instance.
-pub(crate) fn span(instance: &Representation) -> Option<MeasuredSpan> {
+pub fn span(instance: &Representation) -> Option<MeasuredSpan> {
     Some(MeasuredSpan { first: instance.datetime(FIRST)?, last: instance.datetime(LAST)? })
 }

@@ -79,6 +79,7 @@ const DEFERRED: u8 = b'v';
 const KEPT: u8 = b't';
 const LINK: u8 = b'j';
 const BROKER: u8 = b'y';
+const NAME_INDEX: u8 = b'N';
 
 const CLAIM: u8 = b'u';
 const DUE: u8 = b'd';
@@ -148,6 +149,11 @@ impl Key {
         let (rest, _digest) = rest.split_last_chunk::<8>()?;
         let (_, first) = rest.split_last_chunk::<8>()?;
         Some((time(*first), u64::from_be_bytes(*sequence)))
+    }
+
+    /// `Record::Reply`: the names of a container's readings (`name_index`).
+    pub(crate) fn name_index(container: &Path) -> Key {
+        of_subtree(container, path_bytes(NAME_INDEX, container))
     }
 
     /// `Record::Announced`: the announcements of a resource. Not part of `Range::subtree`, because it outlives the
@@ -348,7 +354,7 @@ impl Key {
     }
 
     /// Returns true for keys of `Record::Resource` and `Record::Instances`, which every request looks up on its way
-    /// down the tree, and for records of the MQTT broker, which every message looks up.
+    /// down the tree, and for name indexes and records of the MQTT broker, which every new instance looks up.
     pub fn is_node(&self) -> bool {
         is_node(&self.bytes)
     }
@@ -391,7 +397,7 @@ impl Key {
 
 /// Like [`Key::is_node`], for the bytes of a key.
 pub fn is_node(bytes: &[u8]) -> bool {
-    matches!(bytes.first(), Some(&(RESOURCE | INSTANCES | BROKER)))
+    matches!(bytes.first(), Some(&(RESOURCE | INSTANCES | BROKER | NAME_INDEX)))
 }
 
 /// Like [`Key::is_instance`], for the bytes of a key.

@@ -25,7 +25,7 @@ pub enum Record {
     Pointer(u64),
     /// An undelivered notification, or a message to another subtree.
     Outbox(OutboxEntry),
-    /// Bytes that are opaque to this crate: the encoded response to a request, or a record of the MQTT broker.
+    /// Bytes with their own encoding: the response to a request, a record of the MQTT broker, or a name index.
     Reply(Bytes),
     /// The state of a client session.
     Session {

@@ -81,6 +81,22 @@ impl<'a, V: TreeView> Tree<'a, V> {
         })?
     }
 
+    /// Returns the searchStrings of a resource and of those above it in its subtree.
+    pub(crate) fn inherited_search_strings(&self, path: &Path) -> Result<Vec<String>, V::Error> {
+        let mut all = Vec::new();
+        let mut next = Some(path.clone());
+        while let Some(path) = next.filter(|path| !path.holds_subtrees()) {
+            self.inspect(&path, |resource| {
+                if let Some(Value::List(own)) = resource.representation.get("searchStrings") {
+                    all.extend_from_slice(own);
+                }
+            })?;
+            // Every second segment is a collection.
+            next = path.parent().and_then(|collection| collection.parent());
+        }
+        Ok(all)
+    }
+
     /// Returns the state of a container's contentInstances.
     pub fn instances(&self, container: &Path) -> Result<Option<InstancesState>, V::Error> {
         let key = Key::instances(container);

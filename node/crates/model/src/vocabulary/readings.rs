@@ -1,8 +1,8 @@
 //! Readings are values with the time at which they were measured. One contentInstance can contain thousands.
 //!
 //! A container's readings have their own address, `<container>/readings`. The edge parses and serializes them. Nodes
-//! store each content unchanged and never parse it. They know only the times of its first and last reading, the
-//! [`MeasuredSpan`], which is enough to find the instances of a time range.
+//! store each content unchanged, with the times of its first and last reading. This [`MeasuredSpan`] is enough to find the
+//! instances of a time range.
 //!
 //! # Storing
 //!

@@ -14,6 +14,7 @@ mod kinds;
 mod member_cost;
 mod modes_by_table;
 mod naive;
+mod name_index;
 mod onem2m;
 mod readings;
 #[path = "../../../codec/tests/it/sample.rs"]

@@ -147,7 +147,7 @@ impl Server {
                 Question::HourlyMeans => {
                     ("/m2m/applications/sensor/containers/values/readings?every=1h", "mean")
                 }
-                Question::Newest => ("/m2m/readings?newest=1&name=energy&since=2026-01-01", "value"),
+                Question::Newest => ("/m2m/readings?newest=1&since=2026-01-01", "value"),
                 Question::HourlySums => {
                     ("/m2m/readings?since=2026-01-01&every=1h&columns=sum&combine=sum", "sum")
                 }

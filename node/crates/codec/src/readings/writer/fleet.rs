@@ -17,7 +17,7 @@ pub enum FleetLayout {
     Totals(Vec<Column>),
     /// [`FleetRows::Combined`], with these additional columns.
     Combined(Vec<Column>),
-    /// [`FleetRows::Arrived`] and [`FleetRows::Gap`].
+    /// [`FleetRows::Arrived`], [`FleetRows::Gap`] and [`FleetRows::Removed`].
     Feed,
     /// [`FleetRows::Gauges`], in the text format of Prometheus.
     Prometheus,
@@ -45,10 +45,15 @@ pub enum FleetRows {
         readings: Vec<Reading>,
         deletion: Option<Deletion>,
     },
-    /// Instances that arrived within this period may have been evicted.
+    /// Instances that arrived within this period may have been evicted, or deleted with their container.
     Gap {
         container: String,
         period: Range<Timestamp>,
+    },
+    /// The container was deleted.
+    Removed {
+        container: String,
+        time: Timestamp,
     },
     /// A live stream has sent everything that arrived before this time.
     Position(Timestamp),
@@ -76,7 +81,7 @@ impl FleetRows {
             FleetRows::Totals { totals, .. } => totals.len(),
             FleetRows::Combined(combined) => combined.len(),
             FleetRows::Arrived { readings, deletion, .. } => readings.len() + usize::from(deletion.is_some()),
-            FleetRows::Gap { .. } => 1,
+            FleetRows::Gap { .. } | FleetRows::Removed { .. } => 1,
             FleetRows::Position(_) => 0,
             FleetRows::Gauges { gauges, .. } => gauges.len(),
         }
@@ -179,12 +184,10 @@ fn add_rows<'a>(part: &'a FleetRows, added: &[&str], rows: &mut Vec<(Timestamp, 
             }
         }
         FleetRows::Gap { container, period } => {
-            let cells = [
-                &[Cell::Name(container)][..],
-                &[Cell::Missing; 5],
-                &[Cell::Name("gap"), Cell::Time(period.end)],
-            ];
-            rows.push((period.start, cells.concat()));
+            rows.push((period.start, event_cells(container, "gap", Cell::Time(period.end))));
+        }
+        FleetRows::Removed { container, time } => {
+            rows.push((*time, event_cells(container, "removed", Cell::Missing)))
         }
         FleetRows::Position(_) => {}
         FleetRows::Gauges { container, gauges } => {
@@ -193,6 +196,11 @@ fn add_rows<'a>(part: &'a FleetRows, added: &[&str], rows: &mut Vec<(Timestamp, 
             }));
         }
     }
+}
+
+/// Returns the cells of a row of the feed that belongs to no instance.
+fn event_cells<'a>(container: &'a str, event: &'a str, until: Cell<'a>) -> Vec<Cell<'a>> {
+    [&[Cell::Name(container)][..], &[Cell::Missing; 5], &[Cell::Name(event), until]].concat()
 }
 
 fn combined_cell<'a>(row: &'a Combined, column: &str) -> Cell<'a> {

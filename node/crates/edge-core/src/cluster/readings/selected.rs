@@ -41,7 +41,9 @@ impl PageSize {
     /// Returns the size of the first page. Later pages are larger.
     fn first(selection: &Selection) -> PageSize {
         let Selection { names, every, newest, limit, skip, .. } = selection;
-        let lines = newest.iter().chain(limit).min().filter(|_| names.is_empty() && every.is_none());
+        // A query for the newest readings skips to the instances that have its names.
+        let is_dense = names.is_empty() || newest.is_some();
+        let lines = newest.iter().chain(limit).min().filter(|_| is_dense && every.is_none());
         let lines = lines.and_then(|lines| u32::try_from(lines.saturating_add(*skip)).ok());
         lines.map_or(LONG, |lines| PageSize {
             instances: LONG.instances.min(SHORT.instances.saturating_add(lines)),
@@ -165,6 +167,28 @@ impl Selected {
         self.page_size.grow();
         self.merge.take(self.after.map(|place| place.time)).into_iter().for_each(consume);
         self.is_read = self.after.is_none() && !self.merge.start_next_pass();
+    }
+
+    /// Returns the time that the pages have reached. If the newest readings come first, all later ones were passed on.
+    pub(super) fn position(&self) -> Option<Timestamp> {
+        self.after.map(|place| place.time)
+    }
+
+    /// Skips the unread readings after `newest`, or all of them if it is `None`. The newest readings must come first.
+    pub(super) fn skip_to(&mut self, newest: Option<Timestamp>) {
+        let Some(newest) = newest.filter(|newest| Some(*newest) >= self.selection.since) else {
+            self.is_read = true;
+            return;
+        };
+        let end = Timestamp(newest.0.saturating_add(1));
+        // A long instance can keep the position after the end of the period, so each skip must also shorten the period.
+        let (_, until) = self.merge.times();
+        if self.position() >= Some(end) && until.is_none_or(|until| end < until) {
+            let rest = Selection { until: Some(end), ..self.selection.clone() };
+            self.merge = Merge::new(&rest, self.order, held_max(&rest));
+            self.after = None;
+            self.page_size = SHORT;
+        }
     }
 
     /// Returns true if this response has no further lines.

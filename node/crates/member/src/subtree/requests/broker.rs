@@ -2,6 +2,7 @@
 
 use super::{
     authorise::{self, Leases, Verdict},
+    reading_names,
     write::{Decision, Work},
 };
 use crate::subtree::{
@@ -124,6 +125,7 @@ pub(super) fn decide(
     for operation in &mut batch.operations {
         if let Some(Kind::Publish(publish)) = &mut operation.kind {
             publish.creation = None;
+            reading_names::mark_message(shard, publish, at);
         } else if let Some(Kind::Connect(connect)) = &mut operation.kind
             && must_wait(shard, view, connect, at)?
         {

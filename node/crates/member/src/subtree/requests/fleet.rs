@@ -1,22 +1,29 @@
 //! One shard's part of a query for the readings of many containers (docs/decisions/0092).
 
+use super::authorise::{self, Leases, Visibility};
 use crate::subtree::{
     ShardError, ShardHandle,
     state::view::{View, ViewError},
 };
 use banyan_model::{
     Entity, Path, Timestamp,
+    access::Flag,
+    name_index::{self, NameHash, NameTimes},
     path::Slot,
     query::{
         self,
         fleet::{Place, Scope},
     },
     readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
+    tombstone::Tombstone,
     tree::Tree,
 };
 use banyan_proto::{release::LaterFeature, v1};
 use prost::Message;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 /// Size in bytes at which a page is full.
 const PAGE_BYTES: usize = 512 << 10;
@@ -27,6 +34,7 @@ const PAGE_TIME: Duration = Duration::from_millis(200);
 struct PageReader<'a> {
     shard: &'a ShardHandle,
     query: v1::FleetQuery,
+    scope: Scope,
     entity: Entity,
     first: Slot,
     last: Slot,
@@ -44,9 +52,11 @@ impl ShardHandle {
     ) -> Result<v1::FleetPage, ShardError> {
         let v1::FleetPlace { slot, container, sequence } = query.from.take().unwrap_or_default();
         let roots = query.roots.drain(..).map(Path::from).collect();
-        let scope = Scope::new(roots, query.pattern.take(), std::mem::take(&mut query.search_strings));
+        let mut scope = Scope::new(roots, query.pattern.take(), std::mem::take(&mut query.search_strings));
+        scope.visits_tombstones = query.arrived.is_some();
         let mut reader = PageReader {
             shard: self,
+            scope,
             entity: Entity(std::mem::take(&mut query.entity)),
             first: Slot(slot),
             last: self.slots().last.min(Slot(query.last_slot)),
@@ -56,7 +66,7 @@ impl ShardHandle {
             bytes: 0,
         };
         reader.close_window().await?;
-        let next = reader.fill(&scope, container.map(Path::from), sequence).await?;
+        let next = reader.fill(container.map(Path::from), sequence).await?;
         Ok(v1::FleetPage { containers: reader.containers, next })
     }
 
@@ -95,7 +105,6 @@ impl PageReader<'_> {
     /// Reads containers until the page is full, and returns the position of the next page.
     async fn fill(
         &mut self,
-        scope: &Scope,
         container: Option<Path>,
         sequence: u64,
     ) -> Result<Option<v1::FleetPlace>, ShardError> {
@@ -113,7 +122,7 @@ impl PageReader<'_> {
         }
         loop {
             let (containers, next) =
-                self.read(|view| scope.step(&Tree::new(view, self.shard.scl()), &from, self.last))?;
+                self.read(|view| self.scope.step(&Tree::new(view, self.shard.scl()), &from, self.last))?;
             for container in containers {
                 let sequence = self.add(&container, 0).await?;
                 if sequence.is_some() || self.bytes >= PAGE_BYTES || started.elapsed() > PAGE_TIME {
@@ -132,12 +141,41 @@ impl PageReader<'_> {
         }
     }
 
-    /// Adds a container if the entity may read it. Returns the sequence number at which an arrival window continues.
+    /// Adds what the entity may read at a path. Returns the sequence number at which an arrival window continues.
     async fn add(&mut self, container: &Path, sequence: u64) -> Result<Option<u64>, ShardError> {
-        if !self.shard.may_receive(&self.entity, container, self.deadline).await? {
-            return Ok(None);
+        let (mut found, next) = self.instances(container, sequence).await?;
+        // The tombstone is read last, because the container can be deleted at any moment.
+        if let Some(window) = self.query.arrived
+            && let Some(Tombstone { arrivals, removed, .. }) = self.tombstone(container).await?
+            // The first page of a container has reported its predecessor.
+            && (sequence == 0 || removed.0 >= window.until_ms)
+        {
+            let since_ms = window.since_ms.max(arrivals.start.0);
+            let until_ms = window.until_ms.min(arrivals.end.0);
+            found.lost = (since_ms < until_ms).then_some(v1::ArrivalWindow { since_ms, until_ms });
+            found.removed_ms = Some(removed.0).filter(|at| (window.since_ms..window.until_ms).contains(at));
         }
-        let (mut found, next) = self.read(|view| {
+        let has_events = found.has_gap || found.lost.is_some() || found.removed_ms.is_some();
+        if has_events || found.page.as_ref().is_some_and(|page| !page.instances.is_empty()) {
+            found.path = Some(container.into());
+            self.bytes += found.encoded_len();
+            self.containers.push(found);
+        }
+        Ok(next)
+    }
+
+    /// Returns a page of a container if it is selected and the entity may read it, and where an arrival window continues.
+    async fn instances(
+        &self,
+        container: &Path,
+        sequence: u64,
+    ) -> Result<(v1::FleetContainer, Option<u64>), ShardError> {
+        if !self.read(|view| self.scope.selects(&Tree::new(view, self.shard.scl()), container))?
+            || !self.shard.may_receive(&self.entity, container, self.deadline).await?
+        {
+            return Ok(Default::default());
+        }
+        self.read(|view| {
             let tree = Tree::new(view, self.shard.scl());
             let Some(window) = self.query.arrived else {
                 return Ok((self.measured(&tree, container)?, None));
@@ -146,36 +184,56 @@ impl PageReader<'_> {
             let arrived = query::window(&tree, container, &period, sequence, self.shard.now())?;
             let page = Some(ReadingsPage { instances: arrived.instances, next: None }.into());
             Ok((v1::FleetContainer { page, has_gap: arrived.has_gap, ..Default::default() }, arrived.next))
-        })?;
-        if found.has_gap || found.page.as_ref().is_some_and(|page| !page.instances.is_empty()) {
-            found.path = Some(container.into());
-            self.bytes += found.encoded_len();
-            self.containers.push(found);
+        })
+    }
+
+    /// Returns the tombstone at a path if it is selected and the entity may read it.
+    async fn tombstone(&self, path: &Path) -> Result<Option<Tombstone>, ShardError> {
+        let found = self.read(|view| self.scope.tombstone(&Tree::new(view, self.shard.scl()), path))?;
+        let Some((tombstone, governing)) = found else { return Ok(None) };
+        let shard = &self.shard.inner;
+        let mut leases = Leases::new();
+        loop {
+            match self.read(|view| {
+                authorise::sight(shard, view, &governing, (&self.entity, Some(Flag::Read)), &leases)
+            })? {
+                Visibility::Visible => return Ok(Some(tombstone)),
+                Visibility::Hidden if authorise::is_unsure(shard, &governing, &leases) => {
+                    return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
+                }
+                Visibility::Hidden => return Ok(None),
+                Visibility::Missing(source) => self.shard.lease(source, &mut leases, self.deadline).await?,
+            }
         }
-        Ok(next)
     }
 
     fn measured(&self, tree: &Tree<'_, View<'_>>, container: &Path) -> Result<v1::FleetContainer, ViewError> {
         let read = |query: &ReadingsQuery| query::readings_page(tree, container, query);
         let mut selection = ReadingsQuery::from(self.query.measured.unwrap_or_default());
+        let read_newest = || read(&ReadingsQuery { instances_max: 1, ..selection.clone() });
+        let newest_page = self.query.within_ms.map(|_| read_newest()).transpose()?;
         if let Some(within) = self.query.within_ms
-            && let Some(newest) =
-                read(&ReadingsQuery { instances_max: 1, ..selection.clone() })?.instances.first()
+            && let Some(newest) = newest_page.as_ref().and_then(|page| page.instances.first())
         {
             let newest = selection.until.map_or(newest.last(), |until| until.min(newest.last()));
             selection.since = selection.since.max(Some(Timestamp(newest.0.saturating_sub_unsigned(within))));
+        }
+        let name_times = (self.query.newest > 0).then(|| name_index::times(tree, container)).transpose()?;
+        if let Some(times) = name_times.as_ref().filter(|_| selection.instances_max == 0) {
+            selection.instances_max = instances_for(times, selection.since, self.query.newest);
         }
         // The second-newest instance would only show that it does not overlap the newest.
         let is_disjoint = (selection.order, selection.instances_max) == (ReadingsOrder::NewestFirst, 2)
             && query::has_disjoint_instances(tree, container)?;
         selection.instances_max -= u32::from(is_disjoint);
-        let page = read(&selection)?;
+        let page = newest_page.filter(|_| is_disjoint).map_or_else(|| read(&selection), Ok)?;
         let preceding = self.query.preceding.filter(|_| !page.instances.is_empty());
         Ok(v1::FleetContainer {
             preceding: preceding.map(|query| read(&query.into())).transpose()?.map(Into::into),
             page: Some(page.into()),
             since_ms: selection.since.map(|since| since.0),
             is_disjoint,
+            name_times: name_times.map(Into::into),
             ..Default::default()
         })
     }
@@ -183,4 +241,16 @@ impl PageReader<'_> {
     fn read<T>(&self, work: impl FnOnce(&View<'_>) -> Result<T, ViewError>) -> Result<T, ShardError> {
         self.shard.read_owned(self.first, self.last, work)
     }
+}
+
+/// Estimates how many of the newest instances have `count` readings of each name. Returns 0, which selects a full page, if
+/// some names are unknown.
+fn instances_for(times: &NameTimes, since: Option<Timestamp>, count: u32) -> u32 {
+    let is_selected = |time: &&Timestamp| Some(**time) >= since;
+    if times.get(&NameHash::UNKNOWN).filter(is_selected).is_some() {
+        return 0;
+    }
+    // Names with the same time usually arrive together.
+    let distinct: BTreeSet<&Timestamp> = times.values().filter(is_selected).collect();
+    count.saturating_mul(distinct.len() as u32).saturating_add(1)
 }

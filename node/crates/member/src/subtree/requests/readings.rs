@@ -141,27 +141,31 @@ fn forwarded_span(
     claimed: Option<MeasuredSpan>,
     now: Timestamp,
 ) -> Option<MeasuredSpan> {
-    let Some(Value::Content(content)) = instance.get("content") else { return None };
-    let content_types = match instance.get("contentTypes") {
-        Some(Value::List(content_types)) => content_types.as_slice(),
-        _ => &[],
-    };
-    let media_type = media_type(content, content_types);
+    let (media_type, bytes) = typed_content(instance)?;
     let created = instance.datetime("creationTime").map(|created| created.min(now));
     let at = created.unwrap_or(now);
     let matches_content = |span: &MeasuredSpan| {
-        let readings = stored(media_type, &content.bytes, at, Some(*span));
+        let readings = stored(media_type, bytes, at, Some(*span));
         let ends = readings.first().zip(readings.last());
         ends.is_some_and(|(first, last)| (first.time, last.time) == (span.first, span.last))
     };
     let claimed = claimed.filter(|span| span.last.0 <= now.0.saturating_add(FORECAST_MAX_MS));
     claimed.filter(matches_content).or_else(|| {
-        let batch =
-            NewBatch::read(media_type, &content.bytes, Arrival { at, time: None, zone: None }).ok()?;
+        let batch = NewBatch::read(media_type, bytes, Arrival { at, time: None, zone: None }).ok()?;
         // This SCL may adjust the instance's creationTime, but readings without a time of their own keep the original
         // one.
         batch.span.or(created.filter(|_| batch.count > 0).map(MeasuredSpan::at))
     })
+}
+
+/// Returns the media type and the bytes of a new instance's content.
+pub(super) fn typed_content(instance: &Representation) -> Option<(Option<&str>, &[u8])> {
+    let Some(Value::Content(content)) = instance.get("content") else { return None };
+    let content_types = match instance.get("contentTypes") {
+        Some(Value::List(content_types)) => content_types.as_slice(),
+        _ => &[],
+    };
+    Some((media_type(content, content_types), &content.bytes))
 }
 
 fn media_type<'a>(content: &'a Content, content_types: &'a [String]) -> Option<&'a str> {

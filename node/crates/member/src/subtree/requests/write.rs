@@ -2,7 +2,7 @@
 
 use super::{
     authorise::{self, CheckOutcome, Leases, Verdict},
-    broker, readings,
+    broker, reading_names, readings,
 };
 use crate::subtree::{
     ShardError, Source,
@@ -152,6 +152,7 @@ impl WriteJob {
             Ok(Decision::Elsewhere) => reply.answer(Err(ShardError::NotLeader { leader: None })),
             Ok(Decision::Propose(mut command)) => {
                 readings::mark_forwarded(shard, &mut command);
+                reading_names::mark_instances(shard, &mut command);
                 let step = commit_step(trace, arrived);
                 command.trace = step.as_ref().map(Step::trace).or(trace);
                 let for_device = match &command.operation {

@@ -125,6 +125,7 @@ pub(super) fn operation(
         writer: None,
         packet_id: 0,
         creation: may_create.then_some(creation),
+        names: None,
     }))
 }
 

@@ -1,7 +1,15 @@
 //! Selects the newest readings of each name from a container's readings, which arrive newest first.
 
+use super::super::hashes;
 use banyan_codec::readings::{Number, Reading};
-use std::{collections::BTreeMap, sync::Arc};
+use banyan_model::{
+    Timestamp,
+    name_index::{NameHash, NameTimes},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub(super) struct Newest {
     /// Number of readings to keep of each name.
@@ -46,13 +54,28 @@ impl Newest {
         kept.is_complete = kept.readings.len() == self.count && !is_recent;
     }
 
-    /// Returns true if older readings cannot change the result for these names. No names stand for all names.
-    pub(super) fn has_all(&self, names: &[String]) -> bool {
-        let has = |name: &String| {
-            let name = Some(name.as_str()).filter(|name| !name.is_empty()).map(Arc::from);
-            self.names.get(&name).is_some_and(|kept| kept.is_complete)
+    /// Returns the time of the newest reading that may still change the result for these names, once all readings after
+    /// `position` were added. No names stand for all names.
+    pub(super) fn newest_missing(
+        &self,
+        names: &[String],
+        times: &NameTimes,
+        position: Option<Timestamp>,
+    ) -> Option<Timestamp> {
+        let has_extremes = |newest: &Reading| {
+            let start = newest.time.0.saturating_sub_unsigned(self.extremes_ms.unwrap_or(0));
+            position.is_some_and(|position| position.0 < start)
         };
-        !names.is_empty() && names.iter().all(has)
+        let is_complete = |kept: &Kept| {
+            kept.is_complete
+                || kept.readings.len() == self.count && kept.readings.first().is_some_and(has_extremes)
+        };
+        let complete = self.names.iter().filter(|(_, kept)| is_complete(kept));
+        let complete: BTreeSet<NameHash> =
+            complete.map(|(name, _)| NameHash::of(name.as_deref().unwrap_or_default())).collect();
+        let selected = if names.is_empty() { times.keys().copied().collect() } else { hashes(names) };
+        let missing = selected.iter().filter(|name| !complete.contains(name));
+        missing.filter_map(|name| times.get(name).max(times.get(&NameHash::UNKNOWN))).max().copied()
     }
 
     pub(super) fn len(&self) -> usize {

@@ -6,10 +6,11 @@ use banyan_codec::readings::Column;
 use banyan_http::handler::{FleetSelection, RowSelection};
 use banyan_model::{
     Path, Refusal, ResponsePrimitive, StatusCode, Timestamp,
+    name_index::NameTimes,
     readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
 };
 use banyan_proto::{convert::ConversionError, v1};
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 use tokio::time::Instant;
 
 /// Number of roots that one request carries. It also carries the further roots in the last one's slot.
@@ -28,6 +29,11 @@ pub(super) struct Container {
     pub(super) has_gap: bool,
     /// True if no instance after the page overlaps its last one.
     pub(super) is_disjoint: bool,
+    pub(super) name_times: NameTimes,
+    /// The part of an arrival window in which a deleted container at this path may have received instances.
+    pub(super) lost: Option<Range<Timestamp>>,
+    /// The time within an arrival window at which a container at this path was deleted.
+    pub(super) removed: Option<Timestamp>,
 }
 
 pub(super) struct Pages {
@@ -56,19 +62,20 @@ impl Pages {
             measured: Some((&oldest_first).into()),
             ..v1::FleetQuery::default()
         };
-        let newest_first = |count: Option<u64>| {
-            let count = count.filter(|_| !selection.readings.names.is_empty());
-            let instances_max = count.and_then(|count| u32::try_from(count + 1).ok()).unwrap_or(0);
-            Some((&ReadingsQuery { instances_max, ..newest_two.clone() }).into())
+        let mut select_newest = |count: u32, within_ms: Option<u64>| {
+            // Without names, the node chooses the size of the page from the container's names.
+            let instances_max = if selection.readings.names.is_empty() { 0 } else { count.saturating_add(1) };
+            query.measured = Some((&ReadingsQuery { instances_max, ..newest_two.clone() }).into());
+            query.newest = count;
+            query.within_ms = within_ms;
         };
         match &selection.rows {
             RowSelection::All | RowSelection::Live(_) => {}
             RowSelection::Newest { count, within_ms } => {
-                (query.measured, query.within_ms) = (newest_first(Some(*count)), *within_ms)
+                select_newest(u32::try_from(*count).unwrap_or(u32::MAX), *within_ms);
             }
             RowSelection::Gauges { extremes_ms, within_ms } => {
-                (query.measured, query.within_ms) =
-                    (newest_first(Some(if extremes_ms.is_some() { 16 } else { 1 })), *within_ms);
+                select_newest(if extremes_ms.is_some() { 16 } else { 1 }, *within_ms);
             }
             RowSelection::Summaries { columns, .. } | RowSelection::Combined { columns, .. } => {
                 let preceding = ReadingsQuery { since: None, until: since, ..newest_two };
@@ -97,8 +104,17 @@ impl Pages {
 
     pub(super) async fn next(&mut self) -> Result<Option<Container>, ResponsePrimitive> {
         self.has_next().await?;
-        let Some(v1::FleetContainer { path, page, preceding, since_ms, has_gap, is_disjoint }) =
-            self.fetched.pop_front()
+        let Some(v1::FleetContainer {
+            path,
+            page,
+            preceding,
+            since_ms,
+            has_gap,
+            is_disjoint,
+            name_times,
+            lost,
+            removed_ms,
+        }) = self.fetched.pop_front()
         else {
             return Ok(None);
         };
@@ -110,6 +126,9 @@ impl Pages {
             preceding: preceding.map(TryInto::try_into).transpose().map_err(undecodable)?,
             has_gap,
             is_disjoint,
+            name_times: name_times.unwrap_or_default().into(),
+            lost: lost.map(|period| Timestamp(period.since_ms)..Timestamp(period.until_ms)),
+            removed: removed_ms.map(Timestamp),
         }))
     }
 

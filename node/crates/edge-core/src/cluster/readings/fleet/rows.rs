@@ -36,7 +36,7 @@ enum Aggregate {
 
 enum Unread {
     Measured(Box<(Series, Option<Bases>)>),
-    Arrived { instances: vec::IntoIter<MeasuredInstance>, gap: Option<Range<Timestamp>> },
+    Arrived { events: vec::IntoIter<FleetRows>, instances: vec::IntoIter<MeasuredInstance> },
 }
 
 impl Rows {
@@ -68,12 +68,16 @@ impl Rows {
     /// Starts the next container.
     pub(super) fn open(
         &mut self,
-        Container { path, page, since, preceding, has_gap, is_disjoint }: Container,
+        Container { path, page, since, preceding, has_gap, is_disjoint, name_times, lost, removed }: Container,
     ) {
+        let label = fleet::label(&self.requester.scl, &path);
         let unread = if let Aggregate::Arrived(window) = &self.aggregate {
             let end = page.instances.first().map_or(window.end, |first| first.creation_time);
+            let gap = |period| FleetRows::Gap { container: label.clone(), period };
+            let removed = removed.map(|time| FleetRows::Removed { container: label.clone(), time });
+            let events = [lost.map(gap), removed, has_gap.then(|| gap(window.start..end))];
             Unread::Arrived {
-                gap: has_gap.then_some(window.start..end),
+                events: events.into_iter().flatten().collect::<Vec<_>>().into_iter(),
                 instances: page.instances.into_iter(),
             }
         } else {
@@ -90,20 +94,21 @@ impl Rows {
             let bases = preceding.map(|page| Bases::new(series(None, since, true, page)));
             let mut series = series(since, self.selection.until, is_reverse, page);
             series.is_disjoint = is_disjoint;
+            series.name_times = name_times;
             Unread::Measured(Box::new((series, bases)))
         };
-        self.open = Some((fleet::label(&self.requester.scl, &path), unread));
+        self.open = Some((label, unread));
     }
 
     /// Reads the next part of the current container. Returns the number of rows that it has added.
     pub(super) async fn advance(&mut self, part: &mut Vec<FleetRows>) -> Result<usize, ResponsePrimitive> {
         let Some((container, mut unread)) = self.open.take() else { return Ok(0) };
         let (rows, is_done) = match &mut unread {
-            Unread::Arrived { instances, gap } => {
-                let gap = gap.take().map(|period| FleetRows::Gap { container: container.clone(), period });
-                let rows = gap
+            Unread::Arrived { events, instances } => {
+                let rows = events
+                    .next()
                     .or_else(|| Some(arrived(container.clone(), instances.next()?, &self.selection.names)));
-                (rows, instances.len() == 0)
+                (rows, events.len() + instances.len() == 0)
             }
             Unread::Measured(measured) => {
                 let (series, bases) = &mut **measured;
@@ -112,13 +117,7 @@ impl Rows {
                     Some(bases) => bases.of(&runs).await?,
                     None => Vec::new(),
                 };
-                let added = self.aggregate.add(
-                    container.clone(),
-                    bases,
-                    runs,
-                    series.is_complete(),
-                    &self.selection.names,
-                );
+                let added = self.aggregate.add(container.clone(), bases, runs, series, &self.selection.names);
                 self.aggregate.check_size()?;
                 added
             }
@@ -145,16 +144,18 @@ impl Aggregate {
         container: String,
         bases: Vec<Reading>,
         runs: Vec<Run>,
-        is_last: bool,
+        series: &mut Series,
         names: &[String],
     ) -> (Option<FleetRows>, bool) {
+        let is_last = series.is_complete();
         match self {
             Aggregate::None | Aggregate::Arrived(_) => {
                 (Some(FleetRows::Readings { container, readings: Run::concat(runs) }), is_last)
             }
             Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => {
                 Run::concat(runs).into_iter().for_each(|reading| newest.add(reading));
-                if !is_last && !newest.has_all(names) {
+                series.skip_to_missing(newest, names);
+                if !series.is_complete() {
                     return (None, false);
                 }
                 let gauges: Vec<_> = newest.take().collect();

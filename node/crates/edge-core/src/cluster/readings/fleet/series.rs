@@ -3,11 +3,13 @@
 use super::{
     super::{Source, merge::Run, selected::Selected},
     Requester,
+    newest::Newest,
 };
 use banyan_codec::readings::Reading;
 use banyan_http::handler::Selection;
 use banyan_model::{
     Method, Path, RequestPrimitive, ResponsePrimitive,
+    name_index::NameTimes,
     readings::{READINGS, ReadingsPage},
 };
 use std::{collections::HashMap, mem, sync::Arc};
@@ -20,6 +22,8 @@ pub(super) struct Series {
     first_page: Option<ReadingsPage>,
     /// True if no instance after the first page overlaps its last one.
     pub(super) is_disjoint: bool,
+    /// The index of the container, if the query wants the newest readings.
+    pub(super) name_times: NameTimes,
 }
 
 /// Finds the last value of each counter before a period. It reads only as far back as the period's quantities require.
@@ -49,11 +53,17 @@ impl Series {
             timeout: requester.timeout,
             selected: Selected::new(selection),
         };
-        Series { source, first_page: Some(page), is_disjoint: false }
+        Series { source, first_page: Some(page), is_disjoint: false, name_times: NameTimes::new() }
     }
 
     pub(super) fn is_complete(&self) -> bool {
         self.source.selected.is_complete()
+    }
+
+    /// Skips the readings that cannot be among the newest of these names. No names stand for all names.
+    pub(super) fn skip_to_missing(&mut self, newest: &Newest, names: &[String]) {
+        let selected = &mut self.source.selected;
+        selected.skip_to(newest.newest_missing(names, &self.name_times, selected.position()));
     }
 
     /// Returns the readings that the next page completes.

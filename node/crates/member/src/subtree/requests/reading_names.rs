@@ -1,0 +1,48 @@
+//! Adds the names of new readings to their log entry, because `apply` never parses content (docs/decisions/0094).
+
+use super::readings::typed_content;
+use crate::subtree::{ShardError, ShardHandle, handle::Inner};
+use banyan_codec::readings::stored_names;
+use banyan_model::{
+    Command, Operation, Path, Timestamp, forwarded,
+    name_index::{self, NameSet, NameTimes},
+    tree::Tree,
+};
+use banyan_proto::{release::LaterFeature, v1};
+
+/// Marks the instances that a command stores.
+pub(super) fn mark_instances(shard: &Inner, command: &mut Command) {
+    let (instances, span) = match &mut command.operation {
+        Operation::CreateInstance { representation, readings, .. } => {
+            (std::slice::from_mut(representation), readings.and_then(|readings| readings.span))
+        }
+        Operation::StoreNotify { instances, .. } => (instances.as_mut_slice(), None),
+        _ => return,
+    };
+    if !shard.group.uses_later(LaterFeature::NameIndex) {
+        return;
+    }
+    for instance in instances {
+        let Some((media_type, bytes)) = typed_content(instance) else { continue };
+        let created = instance.datetime("creationTime").map_or(command.at, |sent| sent.min(command.at));
+        stored_names(media_type, bytes, created, span.or_else(|| forwarded::span(instance))).mark(instance);
+    }
+}
+
+/// Marks an MQTT message that arrives at this time.
+pub(super) fn mark_message(shard: &Inner, publish: &mut v1::MqttPublish, at: Timestamp) {
+    let span = publish.span.and_then(|span| span.try_into().ok());
+    let names = || match publish.readings_type.as_deref() {
+        Some("") => NameSet::from_iter([]),
+        media_type => stored_names(media_type.or(Some(&publish.content_type)), &publish.payload, at, span),
+    };
+    publish.names = shard.group.uses_later(LaterFeature::NameIndex).then(|| names().into());
+}
+
+impl ShardHandle {
+    /// Returns the times of a container's names. The caller has confirmed that this replica leads the shard.
+    pub(crate) fn name_times(&self, container: &Path) -> Result<NameTimes, ShardError> {
+        let slot = container.slot();
+        self.read_owned(slot, slot, |view| name_index::times(&Tree::new(view, self.scl()), container))
+    }
+}
