@@ -8,6 +8,7 @@ mod discover;
 pub mod fleet;
 mod listing;
 pub mod members;
+mod position;
 mod readings;
 mod references;
 mod root_members;
@@ -36,9 +37,10 @@ pub use device::{
     device, device_action, mgmt_objs_of, parameter_changes,
 };
 pub use discover::{
-    Candidate, Cursor, Match, Page, PagedStep, Position, Search, discover, discover_paged, discover_visible,
+    Candidate, Cursor, Match, Page, PagedStep, Search, discover, discover_paged, discover_visible,
 };
 pub use listing::{LISTED_BYTES_MAX, LISTED_INSTANCES_MAX, VISITED_INSTANCES_MAX};
+pub use position::Position;
 pub use readings::{READINGS_INSTANCES_MAX, READINGS_OCTETS_MAX, has_disjoint_instances, readings_page};
 pub use references::resolve_references;
 pub use root_members::{list_members, list_members_of_type};

@@ -14,7 +14,7 @@ mod onem2m;
 mod paged;
 
 pub use onem2m::Match;
-pub use paged::{PagedStep, Position, discover_paged};
+pub use paged::{PagedStep, discover_paged};
 
 use crate::{
     Path, Refusal, Representation, ResourceType, Scl, StatusCode, Timestamp, TreeView, Value,

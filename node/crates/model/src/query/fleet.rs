@@ -1,8 +1,9 @@
 //! Finds the containers of a query that covers many of them (docs/decisions/0092).
 //!
-//! Containers are visited in the order of their slots and paths. A [`Place`] in that order stays valid when shards are
+//! Containers are visited in the order of their slots and paths. A [`Position`] in that order stays valid when shards are
 //! split or merged, so no container is visited twice or skipped.
 
+use super::Position;
 use crate::{
     Path, ResourceType, Scl, TreeView, Value,
     access::GoverningRight,
@@ -28,28 +29,6 @@ pub struct Scope {
     search_strings: Vec<String>,
     /// True if the paths of deleted containers are visited too.
     pub visits_tombstones: bool,
-}
-
-/// A position in the order of containers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct Place {
-    /// All lower slots are done.
-    pub slot: Slot,
-    /// The last container of this slot that is done.
-    pub after: Option<Path>,
-}
-
-impl Place {
-    /// Returns the position before the first container of a slot.
-    pub fn start(slot: Slot) -> Place {
-        Place { slot, after: None }
-    }
-
-    /// Returns the position after a container.
-    pub fn after(container: Path) -> Place {
-        Place { slot: container.slot(), after: Some(container) }
-    }
 }
 
 impl Scope {
@@ -85,9 +64,9 @@ impl Scope {
     pub fn step<V: TreeView>(
         &self,
         tree: &Tree<'_, V>,
-        from: &Place,
+        from: &Position,
         last: Slot,
-    ) -> Result<(Vec<Path>, Option<Place>), V::Error> {
+    ) -> Result<(Vec<Path>, Option<Position>), V::Error> {
         let Some((slot, prefix)) = self.next_slot(tree.view, from.slot)?.filter(|(slot, _)| *slot <= last)
         else {
             return Ok((Vec::new(), None));
@@ -106,8 +85,8 @@ impl Scope {
         found.dedup();
         found.truncate(STEP_CONTAINERS);
         let next = match found.get(STEP_CONTAINERS - 1) {
-            Some(container) => Some(Place::after(container.clone())),
-            None => (end < last).then(|| Place::start(Slot(end.0 + 1))),
+            Some(container) => Some(Position::after(container.clone(), 0)),
+            None => (end < last).then(|| Position::start(Slot(end.0 + 1))),
         };
         found.retain(|container| self.covers(tree.scl, container));
         Ok((found, next))

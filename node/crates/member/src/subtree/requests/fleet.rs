@@ -10,10 +10,7 @@ use banyan_model::{
     access::Flag,
     name_index::{self, NameHash, NameTimes},
     path::Slot,
-    query::{
-        self,
-        fleet::{Place, Scope},
-    },
+    query::{self, Position, fleet::Scope},
     readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
     tombstone::Tombstone,
     tree::Tree,
@@ -50,7 +47,7 @@ impl ShardHandle {
         mut query: v1::FleetQuery,
         deadline: Instant,
     ) -> Result<v1::FleetPage, ShardError> {
-        let v1::FleetPlace { slot, container, sequence } = query.from.take().unwrap_or_default();
+        let from = Position::from(query.from.take().unwrap_or_default());
         let roots = query.roots.drain(..).map(Path::from).collect();
         let mut scope = Scope::new(roots, query.pattern.take(), std::mem::take(&mut query.search_strings));
         scope.visits_tombstones = query.arrived.is_some();
@@ -58,7 +55,7 @@ impl ShardHandle {
             shard: self,
             scope,
             entity: Entity(std::mem::take(&mut query.entity)),
-            first: Slot(slot),
+            first: from.slot,
             last: self.slots().last.min(Slot(query.last_slot)),
             query,
             deadline,
@@ -66,7 +63,7 @@ impl ShardHandle {
             bytes: 0,
         };
         reader.close_window().await?;
-        let next = reader.fill(container.map(Path::from), sequence).await?;
+        let next = reader.fill(from).await?.map(Into::into);
         Ok(v1::FleetPage { containers: reader.containers, next })
     }
 
@@ -103,22 +100,12 @@ impl PageReader<'_> {
     }
 
     /// Reads containers until the page is full, and returns the position of the next page.
-    async fn fill(
-        &mut self,
-        container: Option<Path>,
-        sequence: u64,
-    ) -> Result<Option<v1::FleetPlace>, ShardError> {
+    async fn fill(&mut self, mut from: Position) -> Result<Option<Position>, ShardError> {
         let started = Instant::now();
-        let place = |Place { slot, after, .. }: &Place, sequence| v1::FleetPlace {
-            slot: slot.0,
-            container: after.as_ref().map(Into::into),
-            sequence,
-        };
-        let mut from = container.map_or(Place::start(self.first), Place::after);
-        if let Some(container) = from.after.as_ref().filter(|_| sequence > 0)
-            && let Some(sequence) = self.add(container, sequence).await?
+        if let Some(container) = from.after.as_ref().filter(|_| from.sequence > 0)
+            && let Some(sequence) = self.add(container, from.sequence).await?
         {
-            return Ok(Some(place(&from, sequence)));
+            return Ok(Some(Position::after(container.clone(), sequence)));
         }
         loop {
             let (containers, next) =
@@ -126,15 +113,13 @@ impl PageReader<'_> {
             for container in containers {
                 let sequence = self.add(&container, 0).await?;
                 if sequence.is_some() || self.bytes >= PAGE_BYTES || started.elapsed() > PAGE_TIME {
-                    return Ok(Some(place(&Place::after(container), sequence.unwrap_or(0))));
+                    return Ok(Some(Position::after(container, sequence.unwrap_or(0))));
                 }
                 tokio::task::consume_budget().await;
             }
             match next {
-                None => {
-                    return Ok(self.last.0.checked_add(1).map(|slot| place(&Place::start(Slot(slot)), 0)));
-                }
-                Some(next) if started.elapsed() > PAGE_TIME => return Ok(Some(place(&next, 0))),
+                None => return Ok(self.last.0.checked_add(1).map(Slot).map(Position::start)),
+                Some(next) if started.elapsed() > PAGE_TIME => return Ok(Some(next)),
                 Some(next) => from = next,
             }
             tokio::task::yield_now().await;

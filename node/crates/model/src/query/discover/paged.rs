@@ -1,4 +1,4 @@
-//! Discovery in an order that a client can resume: by slot, by path, and then by the sequence numbers of a container's instances.
+//! Discovery in an order that a client can resume.
 //!
 //! A [`Position`] in that order stays valid when shards are split or merged, so no resource is found twice or skipped.
 
@@ -9,24 +9,12 @@ use crate::{
     index::Term,
     key::{Key, Range},
     path::Slot,
-    query::fleet::indexed,
+    query::{Position, fleet::indexed},
     tree::Tree,
 };
 
 /// Maximum number of index entries, and of instances, that one step examines.
 const VISITS_MAX: usize = 256;
-
-/// The position at which a search continues.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct Position {
-    /// All lower slots are done.
-    pub slot: Slot,
-    /// The last resource of this slot that is done.
-    pub after: Option<Path>,
-    /// The next instance of that resource; 0 if its instances are done too.
-    pub sequence: u64,
-}
 
 /// The result of one step.
 #[derive(Default)]
@@ -41,29 +29,6 @@ pub struct PagedStep {
 struct Walk<'a, V: TreeView> {
     step: Step<'a, V>,
     matches: Vec<(Candidate, Position)>,
-}
-
-impl Position {
-    /// Returns the position before the first resource of a slot.
-    pub fn start(slot: Slot) -> Position {
-        Position { slot, after: None, sequence: 0 }
-    }
-
-    /// Returns the position after a resource and before its instance `sequence`, or after all its instances if that is 0.
-    pub fn after(resource: Path, sequence: u64) -> Position {
-        Position { slot: resource.slot(), after: Some(resource), sequence }
-    }
-
-    /// Returns the text that a client gets for the position after a match.
-    pub fn cursor(&self) -> Option<String> {
-        self.after.as_ref().map(|after| format!("{}{after}", self.sequence))
-    }
-
-    /// Reverses [`Position::cursor`].
-    pub fn parse(cursor: &str) -> Option<Position> {
-        let (sequence, path) = cursor.split_once('/').unwrap_or((cursor, ""));
-        Some(Position::after(Path::parse(path)?, sequence.parse().ok()?))
-    }
 }
 
 /// Examines some resources from a position on and up to the slot `last`. `is_hidden` is as for

@@ -1,4 +1,5 @@
 use super::*;
+use crate::query::Position;
 use crate::{
     Command, Entity, Operation, RequestId, Timestamp, access, apply,
     fixture::{path, representation, scl, text},
