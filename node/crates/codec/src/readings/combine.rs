@@ -7,7 +7,7 @@ use super::{
 };
 use banyan_model::Timestamp;
 use std::{
-    collections::{BTreeMap, HashMap, btree_map::Entry},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
@@ -51,7 +51,11 @@ pub struct Combiner {
 
 struct Series {
     quantity: Quantity,
-    rows: BTreeMap<Timestamp, Row>,
+    /// The rows in the order of their creation, and their indexes by time.
+    rows: Vec<Row>,
+    indexes: BTreeMap<Timestamp, usize>,
+    /// The index after the row that was used last. Most containers have the same intervals, so the next one is there.
+    next: usize,
     /// The current container's newest value, and its summary of the current interval.
     previous: Option<Decimal>,
     current: Option<OwnSummary>,
@@ -70,6 +74,7 @@ struct OwnSummary {
 }
 
 struct Row {
+    time: Timestamp,
     values: [Decimal; COLUMNS.len()],
     count: u64,
     resets: u64,
@@ -159,7 +164,7 @@ impl Combiner {
         self.end_container();
         let mut combined = Vec::with_capacity(self.rows);
         for Series { quantity, rows, .. } in self.series {
-            for (time, Row { values, count, resets, containers }) in rows {
+            for Row { time, values, count, resets, containers } in rows {
                 let divisor = if self.combination == Combination::Mean { containers } else { 1 };
                 let values = values.map(|value| value.divided_by(divisor).to_number());
                 combined.push(Combined {
@@ -186,7 +191,9 @@ impl Combiner {
             self.recent = *self.indexes.entry((name.clone(), unit.clone())).or_insert_with_key(|quantity| {
                 self.series.push(Series {
                     quantity: quantity.clone(),
-                    rows: BTreeMap::new(),
+                    rows: Vec::new(),
+                    indexes: BTreeMap::new(),
+                    next: 0,
                     previous: None,
                     current: None,
                 });
@@ -245,12 +252,14 @@ impl Series {
             return 0;
         };
         let values = [min, max, sum.divided_by(count), last, first, sum, increase];
-        let row = match self.rows.entry(start) {
-            Entry::Vacant(vacant) => {
-                vacant.insert(Row { values, count, resets, containers: 1 });
-                return 1;
-            }
-            Entry::Occupied(row) => row.into_mut(),
+        let index = match self.rows.get(self.next) {
+            Some(row) if row.time == start => self.next,
+            _ => *self.indexes.entry(start).or_insert(self.rows.len()),
+        };
+        self.next = index + 1;
+        let Some(row) = self.rows.get_mut(index) else {
+            self.rows.push(Row { time: start, values, count, resets, containers: 1 });
+            return 1;
         };
         for (total, value) in row.values.iter_mut().zip(values) {
             *total = combination.add(*total, value);

@@ -132,7 +132,7 @@ impl<'t> Table<'t> {
     }
 
     /// Reads the first cell of a row. Most rows have the date of the previous one.
-    #[inline]
+    #[inline(always)]
     fn time(&mut self) -> Option<Timestamp> {
         let (date, rest) = self.text.as_bytes().split_first_chunk::<DATE_BYTES>()?;
         if let (Some((known, midnight)), Some(clock)) = (self.day, clock(rest))
@@ -144,6 +144,7 @@ impl<'t> Table<'t> {
         self.time_on_any_day(date, clock(rest))
     }
 
+    #[cold]
     fn time_on_any_day(&mut self, date: &[u8; DATE_BYTES], clock: Option<i64>) -> Option<Timestamp> {
         let (cell, text) = self.text.split_at(self.text.find(',')?);
         let [b'0'..=b'9', _, _, _, b'-', .., b'Z'] = cell.as_bytes() else { return None };

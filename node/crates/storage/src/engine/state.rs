@@ -25,6 +25,7 @@ mod deflate;
 mod mounted;
 mod read;
 mod segments;
+mod small_table;
 mod write;
 
 use std::collections::HashSet;

@@ -73,6 +73,10 @@ impl Points {
         }
     }
 
+    pub(super) fn reserve(&mut self, count: usize) {
+        self.points.reserve(count);
+    }
+
     /// Returns the series with this name, whose values come from `column`.
     pub(super) fn series_id(&mut self, name: &str, column: &str) -> Result<SeriesId, Refusal> {
         let name = checked(name)?;

@@ -20,6 +20,7 @@ pub(super) fn read(bytes: &[u8], context: &mut Context<'_>) -> Result<bool, Refu
     }
     let points = &mut context.points;
     points.repeats = Repeats::Keep;
+    points.reserve(table.readings.len());
     let mut previous = None;
     for Reading { time, name, value, unit } in table.readings {
         let (series, unit_id) = match &previous {

@@ -15,8 +15,9 @@ const SAMPLE_BYTES: usize = 2 << 10;
 /// Returns true if most bytes equal the byte above them, as in a table whose lines start with a timestamp.
 pub(super) fn has_similar_lines(value: &[u8]) -> bool {
     let sample = &value[value.len().saturating_sub(SAMPLE_BYTES)..];
-    let pairs = lines(sample).zip(lines(sample).skip(1));
-    pairs.map(|(above, line)| equal_bytes(above, line)).sum::<usize>() * 20 > sample.len() * 11
+    let mut above: &[u8] = &[];
+    lines(sample).map(|line| equal_bytes(std::mem::replace(&mut above, line), line)).sum::<usize>() * 20
+        > sample.len() * 11
 }
 
 pub(super) fn equal_bytes(one: &[u8], other: &[u8]) -> usize {
@@ -27,7 +28,8 @@ pub(super) fn equal_bytes(one: &[u8], other: &[u8]) -> usize {
 pub(super) fn to_tiles(value: &[u8]) -> Vec<u8> {
     let mut tiles = Vec::with_capacity(value.len() + value.len() / 8);
     let mut lines = lines(value).peekable();
-    let (mut tile, mut matrix) = (Vec::new(), Vec::new());
+    let mut tile = Vec::with_capacity(SIDE_MAX);
+    let mut matrix = Vec::new();
     while let Some(first) = lines.next() {
         let mut lengths = first.len()..first.len();
         tile.clear();
@@ -41,9 +43,9 @@ pub(super) fn to_tiles(value: &[u8]) -> Vec<u8> {
         tiles.push(tile.len() as u8);
         tiles.extend(tile.iter().map(|line| line.len() as u8));
         matrix.clear();
-        for line in &tile {
-            matrix.extend_from_slice(line);
-            matrix.resize(matrix.len() + lengths.end - line.len(), 0);
+        matrix.resize(tile.len() * lengths.end, 0);
+        for (padded, line) in matrix.chunks_exact_mut(lengths.end).zip(&tile) {
+            padded[..line.len()].copy_from_slice(line);
         }
         transpose(&matrix, lengths.end, &mut tiles);
     }
@@ -113,7 +115,7 @@ fn transposed_square(mut rows: [u64; 8]) -> [u64; 8] {
 fn lines(mut value: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let start = &value[..value.len().min(SIDE_MAX)];
-        let length = start.iter().position(|byte| *byte == b'\n').map_or(start.len(), |end| end + 1);
+        let length = memchr::memchr(b'\n', start).map_or(start.len(), |end| end + 1);
         value.split_off(..length).filter(|line| !line.is_empty())
     })
 }

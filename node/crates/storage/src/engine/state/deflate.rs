@@ -1,13 +1,18 @@
 //! Compresses stored values. The compressed form is the length before compression (u32, big-endian) and a raw deflate
-//! stream. The highest bit of the length is set if the value was rearranged into [tiles](columns::to_tiles) first.
+//! stream. The highest bit of the length is set if the value was rearranged into [tiles](columns::to_tiles) first. If
+//! the next bit is set too, the stream is a [small table](small_table) instead.
 
 use std::cell::RefCell;
 
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 
-use super::{EngineError, columns};
+use super::{EngineError, columns, small_table};
 
 const HAS_TILES: u32 = 1 << 31;
+const IS_SMALL_TABLE: u32 = 1 << 30;
+
+/// In larger tables, deflate finds repetitions between tiles, and its fixed cost matters little.
+const SMALL_TABLE_BYTES_MAX: usize = 8 << 10;
 
 /// Size of the sample that shows whether a large value is worth compressing.
 const SAMPLE_BYTES: usize = 4 << 10;
@@ -23,9 +28,21 @@ thread_local! {
 /// Like [`compress`], for a value that may be a table.
 pub(super) fn compress_value(value: &[u8]) -> Option<Vec<u8>> {
     if columns::has_similar_lines(value) {
-        return deflate(&columns::to_tiles(value), HAS_TILES, value.len());
+        let tiles = columns::to_tiles(value);
+        return as_small_table(&tiles, value.len()).or_else(|| deflate(&tiles, HAS_TILES, value.len()));
     }
     compress(value)
+}
+
+/// Returns `None` if the table is large or keeps more than a quarter of its size, because deflate then saves more.
+fn as_small_table(tiles: &[u8], original_bytes: usize) -> Option<Vec<u8>> {
+    if tiles.len() > SMALL_TABLE_BYTES_MAX {
+        return None;
+    }
+    let mut compressed = Vec::with_capacity(original_bytes / 4);
+    compressed.extend_from_slice(&(HAS_TILES | IS_SMALL_TABLE | tiles.len() as u32).to_be_bytes());
+    small_table::compress(tiles, &mut compressed);
+    (compressed.len() <= original_bytes / 4).then_some(compressed)
 }
 
 /// Returns the compressed form, unless it would save less than a quarter.
@@ -37,7 +54,7 @@ pub(super) fn compress(value: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn deflate(value: &[u8], flags: u32, original_bytes: usize) -> Option<Vec<u8>> {
-    let length = u32::try_from(value.len()).ok().filter(|length| *length < HAS_TILES)?;
+    let length = u32::try_from(value.len()).ok().filter(|length| *length < IS_SMALL_TABLE)?;
     let mut compressed = Vec::with_capacity(original_bytes / 4 * 3);
     compressed.extend_from_slice(&(flags | length).to_be_bytes());
     let status = COMPRESSOR.with_borrow_mut(|compressor| {
@@ -51,15 +68,24 @@ fn deflate(value: &[u8], flags: u32, original_bytes: usize) -> Option<Vec<u8>> {
 pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, EngineError> {
     let (length, stream) = compressed.split_first_chunk().ok_or("a compressed value has no length")?;
     let header = u32::from_be_bytes(*length);
-    let length = usize::try_from(header & !HAS_TILES)?;
+    let length = usize::try_from(header & !(HAS_TILES | IS_SMALL_TABLE))?;
     let mut value = Vec::with_capacity(length + SPARE_BYTES);
-    let status = DECOMPRESSOR.with_borrow_mut(|decompressor| {
-        decompressor.reset(false);
-        decompressor.decompress_vec(stream, &mut value, FlushDecompress::Finish)
-    })?;
-    if status == Status::StreamEnd && value.len() == length {
+    if header & IS_SMALL_TABLE == 0 {
+        inflate(stream, &mut value)?;
+    } else {
+        small_table::decompress(stream, &mut value)?;
+    }
+    if value.len() == length {
         if header & HAS_TILES == 0 { Ok(value) } else { columns::from_tiles(&value) }
     } else {
         Err("a compressed value has the wrong length".into())
     }
+}
+
+fn inflate(stream: &[u8], value: &mut Vec<u8>) -> Result<(), EngineError> {
+    let status = DECOMPRESSOR.with_borrow_mut(|decompressor| {
+        decompressor.reset(false);
+        decompressor.decompress_vec(stream, value, FlushDecompress::Finish)
+    })?;
+    if status == Status::StreamEnd { Ok(()) } else { Err("a compressed value does not end".into()) }
 }
