@@ -141,7 +141,8 @@ pub(super) fn add<V: TreeView>(
     if !instance.extras.is_empty() || representation.get(extra::TYPE).is_some() {
         response.body = Body::Representation(view::of_instance(writer.scl, container, &instance));
     }
-    target.insert(writer, instance, Annotations::default(), NameSet::of_marked(representation))?;
+    let annotations = Annotations::new(None, forwarded::readings_type(representation).map(str::to_owned));
+    target.insert(writer, instance, annotations, NameSet::of_marked(representation))?;
     Ok(Ok(response))
 }
 
@@ -194,7 +195,11 @@ impl<'a> Target<'a> {
     ) -> Result<(), V::Error> {
         let Target { container, limits, subscriptions, mut state, before } = self;
         let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
-        let notified_instance = (state.subscriptions > 0).then(|| instance.clone());
+        let notified_instance = (state.subscriptions > 0).then(|| {
+            let mut copy = instance.clone();
+            annotations.for_notification().append(None, &mut copy.extras);
+            copy
+        });
         let order = writer.journal.next_order(writer.at);
         annotations.append(order, &mut instance.extras);
         if order.is_some() {

@@ -24,7 +24,7 @@ use crate::{
     aggregation::is_aggregation,
     channel,
     command::QueueLimits,
-    conditions,
+    conditions, forwarded,
     group::{self, VerifiedMembers},
     holds::{self, Place},
     key::Key,
@@ -327,7 +327,11 @@ impl Write<'_> {
         let policy =
             Policy { search_strings_max: max.saturating_add(u32::from(max > 0)), ..self.policy.clone() };
         for instance in &mut instances {
+            let readings_type = forwarded::take_readings_type(instance);
             rules::content(&policy, self.stored.representation.as_ref(), instance)?;
+            if let Some(readings_type) = readings_type {
+                forwarded::mark_readings_type(instance, readings_type);
+            }
         }
         let container = collection.parent().unwrap_or_default();
         Ok(Operation::StoreNotify { container, instances })

@@ -122,7 +122,8 @@ fn present<V: TreeView>(
         };
         visited += 1;
         if criteria.selects(&instance) {
-            bytes = bytes.saturating_add(listing::cost(&instance, !criteria.meta_data_only));
+            let cost = listing::cost(&instance, !criteria.meta_data_only) + forwarded::added_bytes(&instance);
+            bytes = bytes.saturating_add(cost);
             if bytes > NOTIFY_BYTES_MAX && !newest.is_empty() {
                 return ControlFlow::Break(());
             }

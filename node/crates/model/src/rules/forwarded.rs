@@ -2,28 +2,74 @@
 //!
 //! The standard has no attribute for the times of an instance's readings, and the content does not always determine
 //! them. A notification to a container therefore carries them in a searchString, which any SCL accepts. The receiving
-//! leader replaces that searchString with marker attributes in its log entry.
+//! leader replaces that searchString with marker attributes in its log entry. The [readings type](envelope::readings_type)
+//! of an MQTT message travels in the same way, as the last of the contentTypes.
 
-use crate::{Representation, ResourceType, Timestamp, Value, readings::MeasuredSpan, record::Instance};
+use crate::{
+    Representation, ResourceType, Timestamp, Value, envelope, readings::MeasuredSpan, record::Instance,
+};
 
 /// Prefix of the searchString; the times of the first and last readings follow as an ISO 8601 interval.
 const LABEL: &str = "measured:";
+/// Prefix of the entry in contentTypes; the readings type follows.
+const TYPE_LABEL: &str = "readings:";
+/// Maximum length of that entry: more than the Sparkplug B definitions that one message can have.
+const TYPE_BYTES_MAX: usize = 384 << 10;
 
 const FORWARDED: &str = "forwarded";
 const FIRST: &str = "firstReading";
 const LAST: &str = "lastReading";
+const READINGS_TYPE: &str = "readingsType";
 
-/// Names of the attributes that [`mark`] sets. They appear only in log entries, and clients cannot set them.
-pub const MARKS: [&str; 3] = [FORWARDED, FIRST, LAST];
+/// Names of the marker attributes. They appear only in log entries, and clients cannot set them.
+pub const MARKS: [&str; 4] = [FORWARDED, FIRST, LAST, READINGS_TYPE];
 
-/// Returns an instance as it is sent to a contact: with the times of its readings if the contact is a container.
+/// Returns an instance as it is sent to a contact: with the times and the type of its readings if the contact is a container.
 pub(crate) fn for_contact(mut instance: Instance, contact: &str) -> Instance {
     let path = contact.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
-    let is_container = path.rsplit('/').next() == Some(ResourceType::ContentInstances.name());
-    if let Some(MeasuredSpan { first, last }) = instance.span.filter(|_| is_container) {
+    if path.rsplit('/').next() != Some(ResourceType::ContentInstances.name()) {
+        return instance;
+    }
+    if let Some(MeasuredSpan { first, last }) = instance.span {
         instance.search_strings.push(format!("{LABEL}{first}/{last}"));
     }
+    if let Some(label) = envelope::readings_type(&instance).map(|name| [TYPE_LABEL, name].concat()) {
+        instance.content_types.push(label);
+    }
     instance
+}
+
+/// Returns the size that [`for_contact`] may add to an instance, apart from a few bytes.
+pub(crate) fn added_bytes(instance: &Instance) -> u64 {
+    envelope::readings_type(instance).map_or(0, |name| name.len() as u64)
+}
+
+/// Removes the readings type from the contentTypes of a received instance, and returns it. An entry that no SCL can have
+/// sent stays, and is subject to the limits of a content type.
+pub(crate) fn take_readings_type(instance: &mut Representation) -> Option<String> {
+    let (_, value) = instance.attributes.iter_mut().find(|(name, _)| *name == "contentTypes")?;
+    let Value::List(types) = value else { return None };
+    let is_label = |entry: &mut String| {
+        entry.starts_with(TYPE_LABEL)
+            && entry.len() <= TYPE_BYTES_MAX
+            && entry.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+    };
+    Some(types.pop_if(is_label)?.split_off(TYPE_LABEL.len()))
+}
+
+/// Marks an instance so that it is stored with this readings type.
+pub(crate) fn mark_readings_type(instance: &mut Representation, readings_type: String) {
+    instance.set(READINGS_TYPE, Value::Text(readings_type));
+}
+
+/// Removes the readings type from an instance, for a log that does not use the feature `mqtt-broker`.
+pub fn unmark_readings_type(instance: &mut Representation) {
+    instance.remove(READINGS_TYPE);
+}
+
+/// Returns the readings type that a received instance had at its source.
+pub fn readings_type(instance: &Representation) -> Option<&str> {
+    instance.text(READINGS_TYPE)
 }
 
 /// Removes the searchString with the times of the readings from a received instance, and returns these times. They come from

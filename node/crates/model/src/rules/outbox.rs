@@ -60,7 +60,7 @@ impl Notification {
     pub(crate) fn by_reference(self) -> Notification {
         match self {
             Notification::Instance(one) | Notification::MetaData(one) => {
-                Notification::Stored { sequences: vec![one.sequence], octets: one.content_size }
+                Notification::Stored { sequences: vec![one.sequence], octets: sent_bytes(&one) }
             }
             other => other,
         }
@@ -179,10 +179,10 @@ pub fn next_notify(scl: &Scl, entries: &[OutboxEntry]) -> Option<Notify> {
             let container = head.queue.parent()?.parent()?.parent()?;
             let with_content = matches!(notification, Notification::Instance(_));
             let mut together = vec![first];
-            let mut bytes = first.content_size;
+            let mut bytes = sent_bytes(first);
             for entry in entries.iter().take(NOTIFY_INSTANCES_MAX).skip(1) {
                 let Some((instance, hops)) = instance_to(entry, contact, with_content) else { break };
-                bytes = bytes.saturating_add(instance.content_size);
+                bytes = bytes.saturating_add(sent_bytes(instance));
                 if bytes > NOTIFY_BYTES_MAX {
                     break;
                 }
@@ -250,6 +250,11 @@ pub fn delivery_id(queue: &Path, head: u64, up_to: u64) -> RequestId {
     session.update(b"notify");
     session.update(queue.to_string().as_bytes());
     RequestId { session: session.digest().max(1), sequence: up_to, acked_below: head }
+}
+
+/// Returns what an instance counts for in [`NOTIFY_BYTES_MAX`].
+fn sent_bytes(instance: &Instance) -> u64 {
+    instance.content_size.saturating_add(forwarded::added_bytes(instance))
 }
 
 /// Returns the instance of an entry that can be combined with others, and its number of hops.

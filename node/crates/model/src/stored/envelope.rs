@@ -13,7 +13,7 @@ const READINGS_TYPE: &str = "$readingsType";
 /// Number of low bits of an order that count the instances within one millisecond.
 const COUNTER_BITS: u32 = 16;
 
-/// The values that an instance has only if it was published over MQTT.
+/// The values that an instance has only if it was published over MQTT, or forwarded from there.
 #[derive(Clone, Debug, Default)]
 pub struct Annotations {
     envelope: Option<Bytes>,
@@ -24,6 +24,11 @@ impl Annotations {
     /// Creates the annotations. See [`of`] and [`readings_type`].
     pub fn new(envelope: Option<Bytes>, readings_type: Option<String>) -> Annotations {
         Annotations { envelope, readings_type }
+    }
+
+    /// Returns the annotations that the outbox keeps with its copy of the instance.
+    pub(crate) fn for_notification(&self) -> Annotations {
+        Annotations { envelope: None, readings_type: self.readings_type.clone() }
     }
 
     /// Appends the order and the annotations to the `extras` of an instance.

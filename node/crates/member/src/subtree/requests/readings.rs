@@ -10,7 +10,7 @@ use crate::subtree::{
 use banyan_codec::readings::{Arrival, Deletion, FORECAST_MAX_MS, NewBatch, Reading, stored};
 use banyan_model::{
     Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
-    StatusCode, Timestamp, Value, forwarded, query,
+    StatusCode, Timestamp, Value, envelope, forwarded, query,
     readings::{ANY_OVERLAP, MeasuredSpan, READINGS, ReadingsQuery, ReadingsRequest},
     record::Instance,
     repetition, represent,
@@ -71,9 +71,10 @@ fn is_replaced(original: &Instance, later: &[Instance]) -> bool {
 }
 
 fn by_time_and_name(instance: &Instance) -> BTreeMap<(Timestamp, Option<Arc<str>>), Vec<Reading>> {
-    let media_type = media_type(&instance.content, &instance.content_types);
+    let readings_type = envelope::readings_type(instance);
+    let (media_type, bytes) = decodable(&instance.content, &instance.content_types, readings_type);
     let mut groups: BTreeMap<_, Vec<Reading>> = BTreeMap::new();
-    for reading in stored(media_type, &instance.content.bytes, instance.creation_time, instance.span) {
+    for reading in stored(media_type, bytes, instance.creation_time, instance.span) {
         groups.entry((reading.time, reading.name.clone())).or_default().push(reading);
     }
     groups
@@ -124,7 +125,11 @@ pub(super) fn as_create(shard: &Inner, request: &mut RequestPrimitive) -> Result
 /// end subscriptions whose queues fill up.
 pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
     let Operation::StoreNotify { instances, .. } = &mut command.operation else { return };
-    if !LaterFeature::ForwardedTimes.is_in(&shard.group.features()) {
+    let has_times = shard.group.uses_later(LaterFeature::ForwardedTimes);
+    if !has_times || !shard.group.uses_later(LaterFeature::MqttBroker) {
+        instances.iter_mut().for_each(forwarded::unmark_readings_type);
+    }
+    if !has_times {
         return;
     }
     for instance in instances {
@@ -158,16 +163,24 @@ fn forwarded_span(
     })
 }
 
-/// Returns the media type and the bytes of a new instance's content.
+/// Returns the media type and the bytes from which the readings of a new instance are decoded.
 pub(super) fn typed_content(instance: &Representation) -> Option<(Option<&str>, &[u8])> {
     let Some(Value::Content(content)) = instance.get("content") else { return None };
     let content_types = match instance.get("contentTypes") {
         Some(Value::List(content_types)) => content_types.as_slice(),
         _ => &[],
     };
-    Some((media_type(content, content_types), &content.bytes))
+    Some(decodable(content, content_types, forwarded::readings_type(instance)))
 }
 
-fn media_type<'a>(content: &'a Content, content_types: &'a [String]) -> Option<&'a str> {
-    content.content_type.as_ref().or(content_types.first()).map(String::as_str)
+fn decodable<'a>(
+    content: &'a Content,
+    content_types: &'a [String],
+    readings_type: Option<&'a str>,
+) -> (Option<&'a str>, &'a [u8]) {
+    match readings_type {
+        Some("") => (None, &[]),
+        Some(_) => (readings_type, &content.bytes),
+        None => (content.content_type.as_ref().or(content_types.first()).map(String::as_str), &content.bytes),
+    }
 }

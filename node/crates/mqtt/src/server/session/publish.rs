@@ -168,9 +168,6 @@ impl Session {
             });
             written.map(|written| write = written).map_or_else(Outcome::Rejected, |()| Outcome::Ignored)
         };
-        if write.is_some() {
-            self.publish_certificate(&incoming.message);
-        }
         self.requests.responses.reserve_exact(usize::from(self.requests.responses.capacity() == 0));
         self.requests
             .responses
@@ -225,19 +222,16 @@ impl Session {
         self.requests.responses.push_back(Response { write, then: Then::Nothing(String::new()) });
     }
 
-    /// Publishes a Sparkplug birth message again as a retained message below `$sparkplug/certificates`.
-    fn publish_certificate(&mut self, birth: &Publication) {
-        let Some(topic) = certificate_topic(&birth.topic) else { return };
+    /// Publishes a stored Sparkplug birth message again as a retained message below `$sparkplug/certificates`. Returns
+    /// `None` for any other message.
+    fn publish_certificate(&mut self, birth: &Publication) -> Option<Response> {
+        let topic = certificate_topic(&birth.topic)?;
         let certificate = Publication { topic, is_retained: true, ..birth.clone() };
         let written = self.topics.place_unchecked(&certificate.topic).and_then(|destination| {
             destination.map(|destination| self.write(&certificate, destination, None)).transpose()
         });
-        match written {
-            Ok(write) => {
-                self.requests.responses.push_back(Response { write, then: Then::Nothing(certificate.topic) })
-            }
-            Err(refusal) => self.report(&certificate.topic, &refusal.why),
-        }
+        let write = written.inspect_err(|refusal| self.report(&certificate.topic, &refusal.why)).ok()?;
+        Some(Response { write, then: Then::Nothing(certificate.topic) })
     }
 
     /// Reads a Sparkplug birth message that another connection has published.
@@ -291,7 +285,17 @@ impl Session {
             let written = result.map(|result| self.outcome(result)).transpose()?;
             match (then, written) {
                 (Then::Acknowledge { incoming, is_own, outcome }, written) => {
-                    self.acknowledge(incoming, is_own, written.unwrap_or(outcome))?;
+                    let is_written = matches!(written, Some(Outcome::Stored | Outcome::Repeated));
+                    let outcome = written.unwrap_or(outcome);
+                    match is_written.then(|| self.publish_certificate(&incoming.message)).flatten() {
+                        None => self.acknowledge(incoming, is_own, outcome)?,
+                        Some(certificate) => {
+                            // The acknowledgement waits for the certificate.
+                            let then = Then::Acknowledge { incoming, is_own, outcome };
+                            self.requests.responses.push_front(Response { write: None, then });
+                            self.requests.responses.push_front(certificate);
+                        }
+                    }
                 }
                 (Then::Complete { id, is_known, .. }, _) => self.link.wire.pubcomp(id, is_known),
                 (Then::Nothing(topic), Some(Outcome::Rejected(refusal))) => {
