@@ -18,6 +18,7 @@ mod options;
 mod points;
 mod records;
 mod regular;
+mod sources;
 mod stamp;
 mod summaries;
 mod table;

@@ -92,6 +92,22 @@ fn the_time_is_read_in_the_spellings_of_common_software() {
         "20250314T150900Z",
         "202503141609",
         "20250314160900",
+        "20250314:1609",
+        "20250314 160900",
+        "14. 3. 2025 16:09",
+        "2025.03.14. 16:09",
+        "2025. 3. 14. 16:09",
+        "2025年3月14日 16時09分",
+        "2025年03月14日16:09:00",
+        "2025년 3월 14일 16시 9분",
+        "3/14/25 4:09p",
+        "14/Mar/2025:16:09:00 +0100",
+        "Fri Mar 14 16:09:00 2025",
+        "Fri Mar 14 15:09:00 UTC 2025",
+        "2025-03-14_16-09-00",
+        "/Date(1741964940000+0100)/",
+        "2025-03-14 16:09-16:24",
+        "2025-03-14 16:09–16:24",
         "1741964940",
         "1741964940000",
         "1741964940000000000",
@@ -116,6 +132,149 @@ fn the_time_is_read_in_the_spellings_of_common_software() {
     );
     let columns = "zone=UTC&time-column=Y&time-column=M&time-column=D&time-format=%Y %m %d";
     check(columns, "Y,M,D,mm\n2025,3,14,1\n", "2025-03-14T00:00 mm=1");
+}
+
+#[test]
+fn a_time_may_have_a_column_for_each_number() {
+    check("zone=UTC", "Year,Month,Day,mm\n2025,03,14,1.5\n", "2025-03-14T00:00 mm=1.5");
+    check("zone=UTC", "Day,Month,Year,Hour,Minute,W\n14,3,2025,10,30,5\n", "2025-03-14T10:30 W=5");
+    check("zone=UTC", "Year,Month,Day,Time,W\n2025,3,14,10:30,5\n", "2025-03-14T10:30 W=5");
+    check(
+        "zone=UTC",
+        "YEAR,MO,DY,HR,Min,Max\n2025,3,14,10,5,7\n",
+        "2025-03-14T10:00 Min=5, 2025-03-14T10:00 Max=7",
+    );
+    check("zone=UTC", "#YY  MM DD hh mm WSPD\n2025 03 14 10 50  5.0\n", "2025-03-14T10:50 WSPD=5.0");
+    check("zone=UTC", "Year,Month,kWh\n2025,3,120\n", "2025-03-01T00:00 kWh=120");
+    check("zone=UTC", "Month,kWh\n03/2025,120\n", "2025-03-01T00:00 kWh=120");
+    let hours = "Fecha;Hora;kWh\n14/03/2025;1;0,5\n14/03/2025;24;0,25\n";
+    check(
+        "zone=UTC&time-column=Fecha&time-column=Hora",
+        hours,
+        "2025-03-14T01:00 kWh=0.5, 2025-03-15T00:00 kWh=0.25",
+    );
+    check_rejection("zone=UTC", "Year,Month,Day,W\n2025,2,28,1\n2025,2,30,2\n", "line 3: Year: invalid time");
+}
+
+#[test]
+fn the_end_of_an_interval_is_not_a_utc_offset() {
+    let file = |intervals: [&str; 2]| {
+        format!("Datum;Zeit;kWh\n14.03.2025;{};1\n14.03.2025;{};2\n", intervals[0], intervals[1])
+    };
+    for (intervals, [first, second]) in [
+        (["10:00-11:00", "11:00-12:00"], ["09:00", "10:00"]),
+        (["10:00-10:15", "10:15-10:30"], ["09:00", "09:15"]),
+        (["13:00-14:00", "14:00-15:00"], ["12:00", "13:00"]),
+        (["8:00-9:00", "9:00-10:00"], ["07:00", "08:00"]),
+        (["23:00-23:30", "23:30-00:00"], ["22:00", "22:30"]),
+        (["10:00:00-11:00:00", "11:00:00-12:00:00"], ["09:00", "10:00"]),
+        // The same offset in each row.
+        (["03:00-05:00", "04:00-05:00"], ["08:00", "09:00"]),
+    ] {
+        check(
+            "zone=Europe/Berlin",
+            file(intervals),
+            &format!("2025-03-14T{first} kWh=1, 2025-03-14T{second} kWh=2"),
+        );
+    }
+    let autumn = "time,a\n2025-11-02T01:00-04:00,1\n2025-11-02T01:00-05:00,2\n2025-11-02T02:00-05:00,3\n";
+    check("", autumn, "2025-11-02T05:00 a=1, 2025-11-02T06:00 a=2, 2025-11-02T07:00 a=3");
+}
+
+#[test]
+fn columns_with_the_half_of_the_day_or_the_zone_belong_to_the_time() {
+    check("zone=UTC", "Date,Time,AM/PM,kW\n2025-03-14,2:00,PM,2\n", "2025-03-14T14:00 kW=2");
+    check(
+        "zone=UTC",
+        "3/14/2025 2:00 PM 22.5\n3/14/2025 3:00 PM 23\n",
+        "2025-03-14T14:00 column 4=22.5, 2025-03-14T15:00 column 4=23",
+    );
+    check("", "Local time,kW,UTC offset\n2025-03-14 10:00,1,-05:00\n", "2025-03-14T15:00 kW=1");
+    let autumn = "datetime,tz_cd,kW\n2025-11-02 01:00,PDT,1\n2025-11-02 01:00,PST,2\n";
+    check("", autumn, "2025-11-02T08:00 kW=1, 2025-11-02T09:00 kW=2");
+    // CST is also a zone in China.
+    check_rejection(
+        "",
+        "datetime,tz_cd,kW\n2025-03-01 10:00,CST,1\n2025-03-14 10:00,CDT,2\n",
+        "has no time zone",
+    );
+    check_rejection(
+        "zone=UTC",
+        "Zeit;kWh\n26.10.2025 2A:00;1\n26.10.2025 2B:00;2\n",
+        "line 2: Zeit: invalid time",
+    );
+    let side_by_side =
+        "Time,A,Time,B\n2025-03-14 10:00,1,2025-03-14 10:07,5\n2025-03-14 11:00,2,2025-03-14 11:09,6\n";
+    check_rejection("zone=UTC", side_by_side, "several columns have times");
+}
+
+#[test]
+fn the_rows_of_different_meters_are_not_merged() {
+    let file = |[a, b, c]: [&str; 3]| {
+        format!("Date,meter_id,kWh\n2025-03-14,{a},1\n2025-03-15,{b},500\n2025-03-16,{c},2\n")
+    };
+    check_rejection("zone=UTC", file(["7", "8", "7"]), "separate them with --name-column meter_id");
+    let separated = "2025-03-14T00:00 7.kWh=1, 2025-03-15T00:00 8.kWh=500, 2025-03-16T00:00 7.kWh=2";
+    check("zone=UTC&name-column=meter_id", file(["7", "8", "7"]), separated);
+    let replaced = import("zone=UTC", file(["7", "7", "8"]).as_bytes()).unwrap().unwrap();
+    assert_eq!(replaced.series().collect::<Vec<_>>(), [("meter_id", 3), ("kWh", 3)]);
+}
+
+#[test]
+fn the_time_of_a_json_record_may_be_nested_or_in_several_members() {
+    for (options, record) in [
+        ("zone=UTC", r#""date": "2025-03-14", "time": "HH:00""#),
+        ("zone=UTC", r#""year": 2025, "month": 3, "day": 14, "hour": HH"#),
+        ("zone=UTC&time-column=date&time-column=hour", r#""date": "2025-03-14", "hour": HH"#),
+        ("", r#""ts": {"$date": "2025-03-14THH:00:00Z"}"#),
+        ("", r#""period": {"start": "2025-03-14THH:00:00Z"}"#),
+    ] {
+        let [first, second] = ["10", "11"].map(|hour| record.replace("HH", hour));
+        let list = format!(r#"[{{{first}, "kW": 1}}, {{{second}, "kW": 2}}]"#);
+        check(options, list, "2025-03-14T10:00 kW=1, 2025-03-14T11:00 kW=2");
+    }
+    let chart = r#"[{"x": 1741946400000, "y": 1}, {"x": 1741950000000, "y": 2}]"#;
+    check("", chart, "2025-03-14T10:00 y=1, 2025-03-14T11:00 y=2");
+}
+
+#[test]
+fn the_header_may_state_the_order_of_day_and_month() {
+    check("zone=UTC", "Time(DD/MM/YYYY H:mm:ss),ppm\n03/04/2025 9:00:00,612\n", "2025-04-03T09:00 ppm=612");
+    check("zone=UTC", "DATE (MM/DD/YY),ppm\n03/04/25,612\n", "2025-03-04T00:00 ppm=612");
+    // The rows prove the header wrong.
+    check("zone=UTC", "DATE (MM/DD/YYYY),ppm\n13/04/2025,612\n", "2025-04-13T00:00 ppm=612");
+}
+
+#[test]
+fn the_json_of_data_frames_keeps_its_times() {
+    for (name, document) in [
+        ("", r#"{"2025-03-14T10:00:00Z": 1.5, "2025-03-14T10:01:00Z": 2.5}"#),
+        ("kW", r#"{"kW": {"1741946400000": 1.5, "1741946460000": 2.5}}"#),
+        ("kW", r#"{"1741946400000": {"kW": 1.5}, "1741946460000": {"kW": 2.5}}"#),
+        ("kW", r#"{"columns": ["kW"], "index": [1741946400000, 1741946460000], "data": [[1.5], [2.5]]}"#),
+        ("kW", r#"{"columns": ["time", "kW"], "values": [[1741946400, 1.5], [1741946460, 2.5]]}"#),
+        (
+            "kW",
+            r#"[{"Date": "\/Date(1741946400000)\/", "kW": 1.5}, {"Date": "\/Date(1741946460000)\/", "kW": 2.5}]"#,
+        ),
+    ] {
+        check("", document, &format!("2025-03-14T10:00 {name}=1.5, 2025-03-14T10:01 {name}=2.5"));
+    }
+    check_rejection("", r#"{"2025-03-14 10:00": 1.5}"#, "has no time zone");
+    check_rejection(
+        "",
+        r#"[{"Date": "2025:073 1000", "kW": 1}, {"Date": "2025:073 1001", "kW": 2}]"#,
+        "[0].Date: invalid time",
+    );
+    for message in [r#"{"1.8.10": 5}"#, r#"{"1741946400": 5}"#, r#"{"kW": 5, "days": {"2025-03-14": 7}}"#] {
+        assert!(import("zone=UTC", message.as_bytes()).unwrap().is_none(), "{message}");
+    }
+}
+
+#[test]
+fn a_negative_amount_may_have_its_sign_before_the_currency() {
+    let file = "Date,Cost\n2025-03-14,$0.04\n2025-03-15,-$0.03\n";
+    check("zone=UTC", file, "2025-03-14T00:00 Cost=0.04 $, 2025-03-15T00:00 Cost=-0.03 $");
 }
 
 #[test]
@@ -151,6 +310,53 @@ fn a_time_is_never_guessed() {
         ("zone=UTC", "Date,Sunrise,a\n2025-03-14,06:15,1\n", "If not, add only --time-column Date"),
     ] {
         check_rejection(options, file, reason);
+    }
+}
+
+#[test]
+fn each_pattern_that_an_ambiguous_date_suggests_reads_the_file() {
+    let (day_first, month_first) = ("2025-04-03T15:30", "2025-03-04T15:30");
+    for (time, expected) in [
+        ("03/04/2025 15:30", [day_first, month_first].as_slice()),
+        ("03/04/2025 16:30:00+01:00", &[day_first, month_first]),
+        ("3/4/2025 3:30:00.000 PM", &[day_first, month_first]),
+        ("03-04-2025T15:30:00Z", &[day_first, month_first]),
+        ("03/04/2025\u{a0}15:30", &[day_first, month_first]),
+        ("15:30 03/04/2025", &[day_first, month_first]),
+        ("Thu 03/04/2025 15:30", &[day_first, month_first]),
+        ("03/04/2025\t15:30", &[day_first, month_first]),
+        ("03/04/25 15:30", &[day_first, month_first, "2003-04-25T15:30"]),
+        ("25-03-14 15:30", &["2014-03-25T15:30", "2025-03-14T15:30"]),
+    ] {
+        let header = if time.contains('\t') { "Date\tTime" } else { "Date" };
+        let file = format!("{header}\tkW\n{time}\t1\n");
+        let error = import("zone=UTC", file.as_bytes()).expect_err(time);
+        let patterns: Vec<&str> = error.split('\'').skip(1).step_by(2).collect();
+        assert_eq!(patterns.len(), expected.len(), "{error}");
+        for (pattern, expected) in patterns.into_iter().zip(expected) {
+            check(&format!("zone=UTC&time-format={pattern}"), &file, &format!("{expected} kW=1"));
+        }
+    }
+}
+
+#[test]
+fn a_wrong_pattern_is_reported_for_a_row_and_not_for_the_units() {
+    let file = "Timestamp,Wind\nTS,m/s\n,Avg\n03/04/2025 15:30,1\n";
+    check_rejection("zone=UTC&time-format=%d.%m.%Y", file, "line 4: Timestamp: invalid time \"03/04/2025");
+}
+
+#[test]
+fn spaces_separate_the_columns_of_a_table_but_not_the_words_of_a_sentence() {
+    let station = "53131 20250314 1610 3.5 C\n53131 20250314 1615 3.7 C\n";
+    check_rejection("zone=UTC", station, "give its name or position with --time-column");
+    check(
+        "zone=UTC&time-column=2&time-column=3",
+        station.lines().next().unwrap(),
+        "2025-03-14T16:10 column 1=53131, 2025-03-14T16:10 column 4=3.5, 2025-03-14T16:10 column 5=\"C\"",
+    );
+    for title in ["// exported 2025-03-14", "Exported on 2025-03-14"] {
+        let file = format!("{title}\n{{\n\"energy\": [\n{{\"date\": \"2025-03-13\", \"value\": 1}}\n]\n}}\n");
+        check_rejection("zone=UTC", file, "invalid time");
     }
 }
 

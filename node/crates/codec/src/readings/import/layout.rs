@@ -50,8 +50,14 @@ pub(super) fn split(text: &str, options: &Options) -> Option<(Grid, TimeColumns)
         }
         let grid = Grid::new(sample, separator, SAMPLE_ROWS);
         for columns in candidates(&grid, options) {
-            let count = grid.rows().filter(|row| row.width > 1 && columns.is_time(*row, options)).count();
-            if count > best.as_ref().map_or(0, |(count, ..)| *count) {
+            let rows = grid.rows().filter(|row| separator != b' ' || !row.is_comment());
+            let has_time = |row: &Row<'_>| row.width > 1 && columns.is_time(*row, options);
+            let count = rows.clone().filter(has_time).count();
+            // Any text has spaces, and a title may have a date.
+            let is_table = separator != b' '
+                || count * 2 > rows.clone().count()
+                || rows.last().is_some_and(|row| has_time(&row));
+            if is_table && count > best.as_ref().map_or(0, |(count, ..)| *count) {
                 best = Some((count, separator, columns));
             }
         }
@@ -74,6 +80,7 @@ fn candidates(grid: &Grid, options: &Options) -> Vec<TimeColumns> {
             let columns = (0..names.len().min(width))
                 .filter(|column| !names[*column].starts_with(|c: char| c.is_ascii_digit()));
             groups.extend(columns.filter(is_numeric).map(|column| (true, vec![column])));
+            groups.extend(words::date_parts(&names[..names.len().min(width)]).map(|columns| (true, columns)));
         } else if let Some(columns) =
             options.time_columns.iter().map(|name| words::position(&names, name)).collect::<Option<Vec<_>>>()
         {
@@ -99,7 +106,14 @@ pub(super) fn no_table(text: &str, options: &Options) -> Refusal {
     let sample = &text[..text.floor_char_boundary(SAMPLE_BYTES)];
     let filled = |grid: &Grid| grid.rows().filter(|row| row.width > 1).count();
     let grids = SEPARATORS[..4].iter().rev().map(|separator| Grid::new(sample, *separator, SAMPLE_ROWS));
-    let grid = grids.max_by_key(filled).filter(|grid| filled(grid) > 0);
+    let has_numbers =
+        |row: Row<'_>| row.cells().filter(|cell| numbers::is_number(cell)).count() * 2 > row.width;
+    let with_spaces = || {
+        let grid = Grid::new(sample, b' ', SAMPLE_ROWS);
+        let rows = grid.rows().filter(|row| row.width > 1 && has_numbers(*row)).count();
+        (rows * 2 > grid.len()).then_some(grid)
+    };
+    let grid = grids.max_by_key(filled).filter(|grid| filled(grid) > 0).or_else(with_spaces);
     let Some(grid) = grid else {
         return ErrorLocation::Top.reject(
             "found no table with a time column and a value column; separate the columns with commas, semicolons or tabs. \
@@ -114,9 +128,9 @@ pub(super) fn no_table(text: &str, options: &Options) -> Refusal {
         None => names.iter().position(|name| words::is_time(name)),
     };
     let is_header = !names.iter().any(|name| numbers::is_number(name));
-    let row = Some(header + usize::from(is_header))
-        .filter(|index| *index < grid.len())
-        .map(|index| grid.row(index));
+    // Lines with units may follow the header.
+    let mut rows = grid.rows().skip(header + usize::from(is_header));
+    let row = rows.clone().find(|row| row.cells().any(numbers::is_number)).or_else(|| rows.next());
     match (column, row) {
         (_, None) => ErrorLocation::Top.reject(format_args!("the header {} has no rows below it", listed(&names))),
         (Some(column), Some(row)) => ErrorLocation::Member(&ErrorLocation::Line(row.line), if is_header { names[column] } else { "time" })

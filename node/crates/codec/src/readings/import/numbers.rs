@@ -6,6 +6,7 @@ use crate::readings::{
     number::{CommaMeaning, NumberText},
     table,
 };
+use std::borrow::Cow;
 
 /// Cells that stand for a missing value in any column, and those that do so among numbers.
 const MISSING: [&str; 6] = ["", "-", "?", "nan", "null", "unavailable"];
@@ -80,6 +81,7 @@ impl<'g> Evidence<'g> {
             return;
         }
         let (digits, _) = split_unit(cell);
+        let digits = digits.as_ref();
         let is_integer = digits.trim_start_matches(['-', '+']).bytes().all(|byte| byte.is_ascii_digit());
         let [point, comma] = [DecimalSign::Point, DecimalSign::Comma].map(|sign| plain_digits(digits, sign));
         match (point, comma) {
@@ -182,10 +184,10 @@ impl Kind {
         if let Some(code) = cell.strip_prefix("=\"").and_then(|formula| formula.strip_suffix('"')) {
             return text(code);
         }
-        let (digits, unit) = if self.is_numeric { split_unit(cell) } else { (cell, "") };
+        let (digits, unit) = if self.is_numeric { split_unit(cell) } else { (cell.into(), "") };
         let is_padded =
             !self.is_numeric && cell.starts_with('0') && !cell[1..].starts_with(['.', ',']) && cell.len() > 1;
-        match plain_digits(digits, self.sign).filter(|_| !self.is_code && !is_padded) {
+        match plain_digits(&digits, self.sign).filter(|_| !self.is_code && !is_padded) {
             Some(digits) => match Number::from_json(&digits) {
                 Some(number) => Ok(Some((Value::Number(number), unit))),
                 // A serial number such as 12E34567.
@@ -215,7 +217,7 @@ impl Kind {
 pub(super) fn is_number(cell: &str) -> bool {
     [DecimalSign::Point, DecimalSign::Comma]
         .into_iter()
-        .any(|sign| plain_digits(split_unit(cell).0, sign).is_some())
+        .any(|sign| plain_digits(&split_unit(cell).0, sign).is_some())
 }
 
 /// Parses a number that JSON has in a string.
@@ -237,15 +239,18 @@ fn is_malformed(cell: &str) -> bool {
 }
 
 /// Splits a known unit from a number.
-fn split_unit(cell: &str) -> (&str, &str) {
-    if let Some(currency) = ["$", "€", "£"].into_iter().find(|currency| cell.starts_with(currency)) {
-        return (cell[currency.len()..].trim_start(), currency);
+fn split_unit(cell: &str) -> (Cow<'_, str>, &str) {
+    let unsigned = cell.strip_prefix('-').unwrap_or(cell);
+    if let Some(currency) = ["$", "€", "£"].into_iter().find(|currency| unsigned.starts_with(currency)) {
+        let digits = unsigned[currency.len()..].trim_start();
+        return (if unsigned == cell { digits.into() } else { format!("-{digits}").into() }, currency);
     }
     if cell.ends_with(|c: char| c.is_ascii_digit()) && !cell.ends_with("m3") {
-        return (cell, "");
+        return (cell.into(), "");
     }
     let unit = UNITS.split_whitespace().filter(|unit| cell.ends_with(unit)).max_by_key(|unit| unit.len());
-    unit.map_or((cell, ""), |unit| (cell[..cell.len() - unit.len()].trim_end(), unit))
+    let unit = unit.unwrap_or_default();
+    (cell[..cell.len() - unit.len()].trim_end().into(), unit)
 }
 
 /// Returns a number in JSON syntax, if the text is one with this decimal sign and with correctly grouped thousands.

@@ -3,10 +3,16 @@
 //! A live message, and a short list in a standard form, are left to [`NewBatch::read`](crate::readings::NewBatch::read).
 
 mod search;
+mod tables;
 
 use super::{
-    Context, Options, Outcome, line_protocol::series_name, listed, numbers, points::Repeats, quoted,
-    stamp::Stamp, summaries, time_columns, timeline, words,
+    Context, Options, Outcome,
+    line_protocol::series_name,
+    listed, numbers,
+    points::Repeats,
+    quoted,
+    stamp::{self, Stamp},
+    summaries, time_columns, timeline, words,
 };
 use crate::readings::{
     Reading, Value,
@@ -67,7 +73,8 @@ fn is_standard(text: &str, options: &Options) -> bool {
             && !text.contains("\"tags\"")
             && options.zone.is_none()
             && !has_time()
-            && !text.contains("\"mean\":");
+            && !text.contains("\"mean\":")
+            && !tables::has_time_key(text);
     }
     let first =
         serde_json::Deserializer::from_str(&text[usize::from(is_list)..]).into_iter::<&RawValue>().next();
@@ -143,9 +150,12 @@ fn read_senml(records: &[&RawValue], context: &mut Context<'_>) -> Result<Outcom
 /// Imports one list. `position` counts the records of the document.
 fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> Result<Outcome, Refusal> {
     let options = context.options;
-    context.understood("time", &list.time);
-    let is_standard = list.is_top && time::is_name(&list.time);
-    let text_of = |record: &[Member<'_>]| member_text(record, &list.time);
+    let time_members = time_members(list, options);
+    context.understood("time", time_members.join(" + "));
+    let is_standard = list.is_top && time::is_name(&list.time) && time_members.len() == 1;
+    let text_of = |record: &[Member<'_>]| {
+        time_members.iter().map(|name| member_text(record, name)).collect::<Vec<_>>().join(" ")
+    };
     if is_standard && list.records.iter().any(|record| text_of(record).is_empty()) {
         // Records without a time were measured on arrival.
         return Ok(Outcome::Unrecognized);
@@ -168,9 +178,8 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
         *numbers.entry((label, name)).or_insert(count)
     });
     let series: Vec<usize> = series.collect();
-    let zone =
-        super::stamp::offset_in_name(&list.time).map(crate::readings::TimeZone::fixed).or(options.zone);
-    let times = timeline::resolve(&stamps, |index| series[index], zone, context);
+    let zone = stamp::offset_in_name(&list.time).map(crate::readings::TimeZone::fixed).or(options.zone);
+    let times = timeline::resolve(&list.time, &stamps, |index| series[index], zone, context);
     if list.is_message
         && times.iter().any(|time| matches!(time, Err(problem) if problem.allows_arrival_time()))
     {
@@ -185,13 +194,17 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
         *position += 1;
         let place = ErrorLocation::Item(&ErrorLocation::Top, *position as usize - 1);
         let is_value = |(name, _): &&Member<'_>| {
-            *name != list.time
+            !time_members.contains(&name.as_ref())
                 && !options.name_columns.iter().any(|column| column == name)
                 && !(is_summary && matches!(&**name, "name" | "unit"))
         };
         let values: Vec<Member<'_>> = record.iter().filter(is_value).cloned().collect();
         for Reading { name, value, unit, .. } in readings(&values, &place, &mut builder)? {
             let column = name.as_deref().unwrap_or_default();
+            if column == list.time {
+                // The original of a nested time.
+                continue;
+            }
             // Many web APIs put numbers in strings. In the standard forms, a string is text.
             let value = match value {
                 Value::Text(text) if !is_standard && numbers::is_missing(&text, false) => continue,
@@ -219,6 +232,27 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
         }
     }
     Ok(Outcome::Imported)
+}
+
+/// Returns the names of the members whose texts, joined by spaces, form the time of a record.
+fn time_members<'l>(list: &'l List<'_>, options: &'l Options) -> Vec<&'l str> {
+    if options.time_columns.len() > 1 {
+        return options.time_columns.iter().map(String::as_str).collect();
+    }
+    let first = list.records.first().filter(|_| !list.is_message && options.time_columns.is_empty());
+    let first = first.map_or(&[][..], Vec::as_slice);
+    let names: Vec<&str> = first.iter().map(|(name, _)| name.as_ref()).collect();
+    if let Some(parts) = words::date_parts(&names).filter(|parts| names[parts[0]] == list.time) {
+        return parts.into_iter().map(|part| names[part]).collect();
+    }
+    let find = |matches: &dyn Fn(&str, &str) -> bool| {
+        names.iter().copied().find(|name| words::is_time(name) && matches(name, &member_text(first, name)))
+    };
+    let date =
+        find(&|_, text| time_columns::parse(text, false, options).is_some_and(|stamp| stamp.clock.is_none()));
+    let clock = find(&|name, text| words::is_time_of_day(name) && stamp::is_clock(text));
+    let both = date.zip(clock).map(|(date, clock)| vec![date, clock]);
+    both.filter(|both| both.contains(&list.time.as_str())).unwrap_or_else(|| vec![&list.time])
 }
 
 /// Returns the values of a record without its time.

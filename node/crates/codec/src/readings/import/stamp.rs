@@ -1,7 +1,10 @@
 //! Parses the text of one timestamp. What the text leaves open, such as the order of day and month, `timeline` decides
 //! from the whole column.
 
+mod cursor;
+
 use crate::readings::time::SECONDS_MIN;
+use cursor::Cursor;
 use jiff::{civil, fmt::strtime::BrokenDownTime};
 
 pub(super) const DAY: i64 = 86_400_000;
@@ -12,45 +15,6 @@ const MINUTE: i64 = 60_000;
 const TEXT_MAX: usize = 100;
 /// Days from the origin of Excel's serial dates, 1899-12-30, to 1970.
 const EXCEL_EPOCH: f64 = 25_569.0;
-
-/// The first letters of each month in English, German, French, Spanish, Italian and Dutch.
-const MONTHS: [&str; 12] = [
-    "jan jän ene gen",
-    "feb fév fev",
-    "mar mär mrz mrt maa",
-    "apr avr abr",
-    "may mai mei mag",
-    "jun juin giu",
-    "jul juil lug",
-    "aug aoû aou ago",
-    "sep set",
-    "oct okt ott",
-    "nov",
-    "dec dez déc dic",
-];
-const WEEKDAYS: &str = "mon tue wed thu fri sat sun mo di mi do fr sa so";
-/// Abbreviations with their offsets in hours. `CST`, `IST` and `BST` are missing because each names several zones.
-const ZONES: [(&str, i64); 19] = [
-    ("z", 0),
-    ("utc", 0),
-    ("gmt", 0),
-    ("wet", 0),
-    ("west", 1),
-    ("cet", 1),
-    ("mez", 1),
-    ("cest", 2),
-    ("mesz", 2),
-    ("eet", 2),
-    ("eest", 3),
-    ("edt", -4),
-    ("est", -5),
-    ("cdt", -5),
-    ("mdt", -6),
-    ("mst", -7),
-    ("pdt", -7),
-    ("pst", -8),
-    ("aest", 10),
-];
 
 /// A timestamp as it is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,15 +56,30 @@ impl Stamp {
         if text.contains('\u{a0}') {
             return Stamp::parse(&text.replace('\u{a0}', " "));
         }
+        if text.contains(['年', '년']) {
+            return Stamp::parse(&without_unit_characters(text));
+        }
+        if let Some(millis) = text.strip_prefix("/Date(").and_then(|rest| rest.strip_suffix(")/")) {
+            // In this form of .NET, an offset after the number does not change the time.
+            let millis = Some(Cursor(millis).digits()).filter(|digits| digits.len() <= 13)?;
+            return Some(Stamp::at(millis.parse().ok()?, Some(0)));
+        }
         let mut cursor = Cursor(text);
-        let early_clock = cursor.attempt(|cursor| cursor.clock(false).filter(|_| cursor.skip(" ,")));
+        let early_clock = cursor.before_date();
+        if let Some(stamp) = cursor.attempt(Cursor::compact_stamp).or_else(|| cursor.attempt(Cursor::ctime)) {
+            return early_clock.is_none().then(|| cursor.rest(stamp))?;
+        }
         let date = cursor.date()?;
         cursor.rest(Stamp { date, clock: early_clock, offset: None })
     }
 
-    /// Parses text with a strftime pattern, or an Excel serial date. A time of day and a zone may follow the pattern.
+    /// Parses text with a strftime pattern, or an Excel serial date. The pattern need not cover a weekday, the time of day
+    /// or a zone.
     pub(super) fn parse_with(pattern: &str, text: &str) -> Option<Stamp> {
         let text = text.trim();
+        if text.len() <= TEXT_MAX && text.contains('\u{a0}') && !pattern.contains('\u{a0}') {
+            return Stamp::parse_with(pattern, &text.replace('\u{a0}', " "));
+        }
         if pattern == "excel" {
             let serial =
                 text.replace(',', ".").parse::<f64>().ok().filter(|days| (61.0..1e6).contains(days))?;
@@ -108,6 +87,15 @@ impl Stamp {
             let seconds = ((serial - EXCEL_EPOCH) * 86_400.0).round() as i64;
             return Some(Stamp::at(seconds * 1_000, None));
         }
+        Stamp::parse_prefix(pattern, text, None).or_else(|| {
+            let mut cursor = Cursor(text);
+            let early_clock = cursor.before_date();
+            (cursor.0.len() < text.len()).then(|| Stamp::parse_prefix(pattern, cursor.0, early_clock))?
+        })
+    }
+
+    /// Parses the start of a text with a pattern, and the rest without one.
+    fn parse_prefix(pattern: &str, text: &str, early_clock: Option<i64>) -> Option<Stamp> {
         let (parsed, length) =
             BrokenDownTime::parse_prefix(pattern, text.get(..TEXT_MAX).unwrap_or(text)).ok()?;
         let mut cursor = Cursor(text.get(length..)?);
@@ -122,7 +110,7 @@ impl Stamp {
             Some(_) => {
                 Some(parsed.to_time().ok()?.duration_since(civil::Time::midnight()).as_millis() as i64)
             }
-            None => None,
+            None => early_clock,
         };
         let date = Date::Known(
             days(date.year(), date.month().into(), date.day().into()).filter(|_| date.year() >= 100)?,
@@ -163,6 +151,28 @@ impl Stamp {
         Some(Stamp::at(millis, Some(0)))
     }
 
+    /// Parses the joined cells of a year and a month, and optionally of a day, an hour, a minute and a second.
+    pub(super) fn parse_parts(text: &str) -> Option<Stamp> {
+        let mut cursor = Cursor(text);
+        let year = cursor.number(&[4])?;
+        let mut part = || cursor.attempt(Cursor::part);
+        let month = part()?;
+        let day = if text.matches(' ').count() == 1 { 1 } else { part()? };
+        let date = Date::Known(days(year, month, day)?);
+        let mut clock = None;
+        for (unit, limit) in [(HOUR, 25), (MINUTE, 60), (1_000, 60)] {
+            let Some(count) = part() else { break };
+            clock = Some(clock.unwrap_or(0) + i64::from(Some(count).filter(|count| *count < limit)?) * unit);
+        }
+        cursor.rest(Stamp { date, clock, offset: None }).filter(|stamp| stamp.clock <= Some(DAY))
+    }
+
+    /// Returns a date with the hour that another column has. Hour 24 is the end of the day.
+    pub(super) fn with_hour(self, hour: &str) -> Option<Stamp> {
+        let hour = Some(hour).filter(|hour| hour.len() <= 2 && is_digits(hour))?.parse::<i64>().ok()?;
+        (self.clock.is_none() && hour <= 24).then_some(Stamp { clock: Some(hour * HOUR), ..self })
+    }
+
     fn at(millis: i64, offset: Option<i64>) -> Stamp {
         Stamp { date: Date::Known(millis.div_euclid(DAY)), clock: Some(millis.rem_euclid(DAY)), offset }
     }
@@ -175,6 +185,18 @@ pub(super) fn is_clock(text: &str) -> bool {
     cursor.rest(Stamp { date: Date::Known(0), clock: Some(clock), offset: None }).is_some()
 }
 
+/// Returns true for `AM` and `PM`.
+pub(super) fn is_half_day(text: &str) -> bool {
+    let mut cursor = Cursor(text);
+    cursor.is_afternoon(false).is_some() && cursor.0.is_empty()
+}
+
+/// Returns true for a UTC offset, or for the abbreviation of a zone that has only one meaning.
+pub(super) fn is_zone(text: &str) -> bool {
+    let mut cursor = Cursor(text);
+    cursor.zone().is_some() && cursor.0.is_empty()
+}
+
 /// Returns the UTC offset that a column name specifies, as in `Time (UTC)` or `Date Time, GMT-05:00`.
 pub(super) fn offset_in_name(name: &str) -> Option<i64> {
     let name = name.to_ascii_lowercase();
@@ -184,6 +206,14 @@ pub(super) fn offset_in_name(name: &str) -> Option<i64> {
     Cursor(&name[start..]).zone()
 }
 
+/// Rewrites a Chinese, Japanese or Korean timestamp such as `2026年1月5日 10時00分` with dashes and colons.
+fn without_unit_characters(text: &str) -> String {
+    let dashes = text.replace(['年', '년', '月', '월'], "-").replace(['日', '일'], " ");
+    let colons = dashes.replace(['時', '时', '시', '分', '분'], ":").replace(['秒', '초'], "");
+    let minutes = if text.ends_with(['時', '时', '시']) { ":00" } else { "" };
+    [colons.replace("- ", "-").replace(": ", ":").trim_end_matches(['-', ':']), minutes].concat()
+}
+
 fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
@@ -191,212 +221,4 @@ fn is_digits(text: &str) -> bool {
 /// Returns the milliseconds in the digits of a fraction of a second.
 fn fraction_millis(digits: &str) -> i64 {
     digits.bytes().chain([b'0'; 3]).take(3).fold(0, |millis, digit| millis * 10 + i64::from(digit - b'0'))
-}
-
-/// The text that remains to be parsed.
-#[derive(Clone, Copy)]
-struct Cursor<'a>(&'a str);
-
-impl<'a> Cursor<'a> {
-    /// Parses what follows the date.
-    fn rest(&mut self, mut stamp: Stamp) -> Option<Stamp> {
-        // A spreadsheet adds midnight to a date, which the clock of another column then follows.
-        for _ in 0..2 {
-            if stamp.clock.is_none_or(|clock| clock == 0) && !self.0.is_empty() {
-                stamp.clock =
-                    self.attempt(|cursor| cursor.clock_after_date(stamp.clock.is_none())).or(stamp.clock);
-            }
-        }
-        stamp.offset = stamp.offset.or_else(|| self.attempt(Cursor::zone));
-        self.skip(" ");
-        if ["- ", "– ", "to ", "bis ", "~", "/"].iter().any(|separator| self.eat(separator)) {
-            let end = Stamp::parse(self.0);
-            let is_utc = end.is_some_and(|end| end.offset == Some(0));
-            stamp.offset = stamp.offset.or(is_utc.then_some(0));
-            return (end.is_some() || is_clock(self.0)).then_some(stamp);
-        }
-        // JavaScript and Java append the name of the zone.
-        let is_comment = self.0.starts_with(['(', '[']) && self.0.ends_with([')', ']']);
-        (self.0.is_empty() || self.0 == "Uhr" || is_comment).then_some(stamp)
-    }
-
-    fn date(&mut self) -> Option<Date> {
-        let is_weekday = |word: &str| {
-            WEEKDAYS.split(' ').any(|day| word == day || day.len() == 3 && word.starts_with(day))
-        };
-        self.attempt(|cursor| cursor.word().filter(|word| is_weekday(word) && cursor.skip(" ,.")));
-        if let Some(month) = self.attempt(Cursor::month) {
-            self.skip(" .-/");
-            let day = self.attempt(|cursor| cursor.day().filter(|_| cursor.skip(" ,-/")));
-            let year = self.number(if day.is_some() { &[2, 4] } else { &[4] })?;
-            return days(year, month, day.unwrap_or(1)).map(Date::Known);
-        }
-        if let Some(date) =
-            self.attempt(|cursor| cursor.compact_date().filter(|_| cursor.0.starts_with(['T', '_'])))
-        {
-            return Some(date);
-        }
-        if let Some(year) = self.attempt(|cursor| cursor.number(&[4])) {
-            let separator = self.separator("-/.")?;
-            let month = self.attempt(Cursor::month).or_else(|| self.number(&[1, 2]))?;
-            let is_month = self.0.is_empty() && separator == '-' && year < 2200;
-            let day = if is_month { 1 } else { self.separator("-/.").and_then(|_| self.number(&[1, 2]))? };
-            return days(year, month, day).filter(|_| year >= 100).map(Date::Known);
-        }
-        let first = self.day()?;
-        if let Some(month) = self.attempt(|cursor| cursor.skip(" .-/").then(|| cursor.month()).flatten()) {
-            self.skip(" .,-/");
-            return days(self.number(&[2, 4])?, month, first).map(Date::Known);
-        }
-        let separator = self.separator("-/.")?;
-        let second = self.number(&[1, 2])?;
-        self.separator("-/.").filter(|other| *other == separator)?;
-        let year = self
-            .attempt(|cursor| cursor.number(&[2]))
-            .or_else(|| self.number(&[4]).filter(|year| *year >= 1800))?;
-        let is_valid = first > 0 && (1..=31).contains(&second) && (first <= 12 || second <= 12);
-        is_valid.then_some(Date::Numbers { numbers: [first, second, year], has_dots: separator == '.' })
-    }
-
-    fn compact_date(&mut self) -> Option<Date> {
-        let year = self.fixed(4).filter(|year| *year >= 100)?;
-        days(year, self.fixed(2)?, self.fixed(2)?).map(Date::Known)
-    }
-
-    fn day(&mut self) -> Option<i16> {
-        let day = self.number(&[1, 2])?;
-        ["st", "nd", "rd", "th"].iter().any(|suffix| self.eat(suffix));
-        Some(day)
-    }
-
-    fn month(&mut self) -> Option<i16> {
-        let word = self.word()?;
-        let is_month = |starts: &&str| starts.split(' ').any(|start| word.starts_with(start));
-        (1..).zip(MONTHS).find(|(_, starts)| is_month(starts)).map(|(month, _)| month)
-    }
-
-    fn clock_after_date(&mut self, is_first: bool) -> Option<i64> {
-        if self.eat("T") || self.eat("t") || self.eat("_") {
-            return self.attempt(|cursor| cursor.clock(true)).or_else(|| self.compact_clock());
-        }
-        // A dash may also introduce the end of an interval, whose date would look like a clock with dots.
-        let has_dash = is_first && self.eat(" - ");
-        (has_dash || self.eat(" at ") || self.skip(" ,")).then(|| self.clock(!has_dash)).flatten()
-    }
-
-    fn clock(&mut self, allows_dots: bool) -> Option<i64> {
-        let hour = self.number(&[1, 2])?;
-        let separator = self.attempt(|cursor| cursor.separator(if allows_dots { ":h." } else { ":h" }));
-        let mut rest = 0;
-        if let Some(separator) = separator {
-            rest = i64::from(self.number(&[1, 2]).filter(|minute| *minute < 60)?) * MINUTE;
-            if self.attempt(|cursor| cursor.separator(":.").filter(|other| *other == separator)).is_some() {
-                rest += i64::from(self.number(&[1, 2]).filter(|second| *second < 60)?) * 1_000;
-                let fraction = |cursor: &mut Self| cursor.separator(".,").map(|_| cursor.digits());
-                rest += self
-                    .attempt(|cursor| fraction(cursor).filter(|digits| !digits.is_empty()))
-                    .map_or(0, fraction_millis);
-            }
-        }
-        let hour = match self.attempt(Cursor::is_afternoon) {
-            Some(is_afternoon) if hour <= 12 => hour % 12 + if is_afternoon { 12 } else { 0 },
-            None if separator.is_some() => hour,
-            _ => return None,
-        };
-        Some(i64::from(hour) * HOUR + rest).filter(|clock| *clock <= DAY)
-    }
-
-    fn compact_clock(&mut self) -> Option<i64> {
-        let mut clock = i64::from(self.fixed(2)?) * HOUR;
-        for unit in [MINUTE, 1_000] {
-            clock +=
-                i64::from(self.attempt(|cursor| cursor.fixed(2).filter(|count| *count < 60)).unwrap_or(0))
-                    * unit;
-        }
-        Some(clock).filter(|clock| *clock <= DAY && self.digits().is_empty())
-    }
-
-    fn is_afternoon(&mut self) -> Option<bool> {
-        self.skip(" \u{a0}\u{202f}");
-        let forms = [("am", false), ("a.m.", false), ("pm", true), ("p.m.", true)];
-        let has_form =
-            |form: &str| self.0.get(..form.len()).is_some_and(|start| start.eq_ignore_ascii_case(form));
-        let (form, is_afternoon) = forms.into_iter().find(|(form, _)| has_form(form))?;
-        self.0 = &self.0[form.len()..];
-        Some(is_afternoon)
-    }
-
-    fn zone(&mut self) -> Option<i64> {
-        self.skip(" ");
-        let is_enclosed = self.eat("(");
-        let named = self.attempt(|cursor| {
-            let word = cursor.word()?;
-            ZONES.iter().find(|(name, _)| *name == word).map(|(_, hours)| hours * HOUR)
-        });
-        let offset = match named {
-            None | Some(0) => self.attempt(|cursor| cursor.offset(named.is_some())).or(named),
-            named => named,
-        };
-        offset.filter(|_| !is_enclosed || self.eat(")"))
-    }
-
-    fn offset(&mut self, is_after_name: bool) -> Option<i64> {
-        self.skip(" ");
-        let sign = if self.separator("+-")? == '-' { -1 } else { 1 };
-        let hours =
-            self.attempt(|cursor| cursor.fixed(2)).or_else(|| self.fixed(1).filter(|_| is_after_name))?;
-        self.eat(":");
-        let minutes = self.attempt(|cursor| cursor.fixed(2)).unwrap_or(0);
-        (hours <= 14 && minutes < 60).then(|| sign * (i64::from(hours) * HOUR + i64::from(minutes) * MINUTE))
-    }
-
-    /// Runs a parser, and consumes its text only if it succeeds.
-    fn attempt<T>(&mut self, parse: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
-        let mut cursor = *self;
-        parse(&mut cursor).inspect(|_| *self = cursor)
-    }
-
-    fn eat(&mut self, prefix: &str) -> bool {
-        self.0.strip_prefix(prefix).map(|rest| self.0 = rest).is_some()
-    }
-
-    /// Skips any of these characters. Returns true if there was one.
-    fn skip(&mut self, characters: &str) -> bool {
-        !self.take_while(|c| characters.contains(c)).is_empty()
-    }
-
-    fn separator(&mut self, characters: &str) -> Option<char> {
-        let separator = self.0.chars().next().filter(|c| characters.contains(*c))?;
-        self.0 = &self.0[separator.len_utf8()..];
-        Some(separator)
-    }
-
-    fn digits(&mut self) -> &'a str {
-        self.take_while(|c| c.is_ascii_digit())
-    }
-
-    /// Parses all following digits, if their number is one of `lengths`.
-    fn number(&mut self, lengths: &[usize]) -> Option<i16> {
-        Some(self.digits()).filter(|digits| lengths.contains(&digits.len()))?.parse().ok()
-    }
-
-    /// Parses exactly this many digits.
-    fn fixed(&mut self, length: usize) -> Option<i16> {
-        let (digits, rest) = self.0.split_at_checked(length).filter(|(digits, _)| is_digits(digits))?;
-        self.0 = rest;
-        digits.parse().ok()
-    }
-
-    /// Returns the next word in lower case.
-    fn word(&mut self) -> Option<String> {
-        Some(self.take_while(char::is_alphabetic))
-            .filter(|word| (1..=10).contains(&word.len()))
-            .map(str::to_lowercase)
-    }
-
-    fn take_while(&mut self, matches: impl Fn(char) -> bool) -> &'a str {
-        let (taken, rest) = self.0.split_at(self.0.find(|c| !matches(c)).unwrap_or(self.0.len()));
-        self.0 = rest;
-        taken
-    }
 }

@@ -7,7 +7,7 @@ use super::{
     listed,
     numbers::{self, DecimalSign, Evidence, Kind, Locale},
     points::{Repeats, SeriesId},
-    quoted,
+    quoted, sources,
     stamp::{self, Date, Stamp},
     summaries,
     time_columns::{self, Times},
@@ -70,9 +70,16 @@ pub(super) fn read(text: &str, is_required: bool, context: &mut Context<'_>) -> 
     }
     // The lines of a log also start with a time.
     let is_log = |row: Row<'_>| {
-        row.cells().skip(2).any(|cell| !numbers::is_number(cell) && !numbers::is_missing(cell, true))
+        let is_word = |cell: &str| {
+            !numbers::is_number(cell) && !numbers::is_missing(cell, true) && !stamp::is_half_day(cell)
+        };
+        // A separator in a cell shows that the spaces are only part of a time with an unknown spelling.
+        row.cells()
+            .enumerate()
+            .any(|(column, cell)| is_word(cell) && (column > 1 || cell.contains([';', ',', '|', '\t'])))
     };
-    if grid.separator == b' ' && is_log(grid.row(grid.len() - 1)) {
+    let has_named_time = found.columns.len() > 2 || !options.time_columns.is_empty();
+    if grid.separator == b' ' && !has_named_time && is_log(grid.row(grid.len() - 1)) {
         return if is_required { Err(layout::no_table(text, options)) } else { Ok(Outcome::Unrecognized) };
     }
     let layout = Layout::find(&grid, &found, context)?;
@@ -183,9 +190,20 @@ impl<'g> Table<'g> {
         let named_zone =
             self.times.start.columns.iter().find_map(|column| stamp::offset_in_name(self.name(*column)));
         let zone = named_zone.map(TimeZone::fixed).or(options.zone);
-        let times = timeline::resolve(&stamps, |row| label_numbers[row], zone, context);
+        let times = timeline::resolve(time_name, &stamps, |row| label_numbers[row], zone, context);
         if self.is_export() {
             context.points.repeats = Repeats::Keep;
+        }
+
+        let has_numbers = columns.iter().any(|column| column.kind.is_numeric);
+        let is_source = |column: &&Column| words::is_source(&column.name, column.kind.is_numeric);
+        for column in columns.iter().filter(is_source).filter(|_| has_numbers && self.name_columns.is_empty())
+        {
+            let rows = self
+                .rows()
+                .zip(&times)
+                .filter_map(|(row, time)| Some((row.cell(column.index), (*time).ok()?)));
+            sources::check(&column.name, rows, options)?;
         }
 
         let mut series: HashMap<(usize, usize), SeriesId> = HashMap::new();

@@ -54,10 +54,17 @@ impl TimeColumns {
 
 /// Parses a timestamp with the pattern in the options, or else in any known form.
 pub(super) fn parse(text: &str, allows_numbers: bool, options: &Options) -> Option<Stamp> {
-    match &options.time_format {
+    let whole = |text: &str| match &options.time_format {
         Some(pattern) => Stamp::parse_with(pattern, text),
-        None => Stamp::parse(text).or_else(|| Stamp::parse_number(text).filter(|_| allows_numbers)),
-    }
+        None if allows_numbers => {
+            Stamp::parse(text).or_else(|| Stamp::parse_number(text)).or_else(|| Stamp::parse_parts(text))
+        }
+        None => Stamp::parse(text),
+    };
+    whole(text).or_else(|| {
+        let (date, hour) = text.rsplit_once(' ').filter(|_| allows_numbers)?;
+        whole(date)?.with_hour(hour)
+    })
 }
 
 /// Returns true for the names that all releases accept for the time column.
@@ -107,6 +114,7 @@ pub(super) fn choose(
         let clocks = || clocks.iter().filter(is_adjacent).filter(|column| !columns.columns.contains(column));
         let clock = clocks().find(|column| **column > first).or_else(|| clocks().next_back()).copied();
         columns.columns.extend(clock.filter(|_| is_date));
+        add_qualifiers(&mut columns, grid, layout, options);
         let stamps = sample.iter().map(|row| columns.stamp(*row, options)).collect();
         Candidate { columns, name: name(first), stamps }
     };
@@ -146,11 +154,9 @@ pub(super) fn choose(
     if let Some(clock) = (0..layout.names.len()).find(is_clock).filter(|_| is_date && chosen.is_none()) {
         let date = options.spelled("time-column", start.name);
         return Err(ErrorLocation::Top.reject(format_args!(
-            "{} may have the time of day. If it does, add {date} and {}, with a pattern if needed, as in {}. If not, add \
-             only {date}",
+            "{} may have the time of day. If it does, add {date} and {}. If not, add only {date}",
             quoted(name(clock)),
             options.spelled("time-column", name(clock)),
-            options.spelled("time-format", "%Y-%m-%d %H"),
         )));
     }
     let is_other = |other: &&Candidate<'_>| other.columns != start.columns;
@@ -163,6 +169,21 @@ pub(super) fn choose(
         clocks.iter().find(|column| words::is_end(name(**column)) && !start.columns.columns.contains(column));
     let end_clock = end_clock.map(|column| TimeColumns { columns: vec![*column], allows_numbers: false });
     Ok(Times { start: start.columns.clone(), end: end.or(end_clock) })
+}
+
+/// Adds the columns that have `AM` or `PM`, or the zone, in every row.
+fn add_qualifiers(time: &mut TimeColumns, grid: &Grid, layout: &Layout, options: &Options) {
+    let next = time.columns.iter().max().map(|last| last + 1);
+    let zone = layout.names.iter().position(|name| words::is_zone(name));
+    let qualifiers = [(next, stamp::is_half_day as fn(&str) -> bool), (zone, stamp::is_zone)];
+    for (column, is_qualifier) in qualifiers {
+        let Some(column) = column.filter(|column| !time.columns.contains(column)) else { continue };
+        let joined = TimeColumns { columns: [&time.columns[..], &[column]].concat(), ..*time };
+        let mut rows = layout.rows.iter().map(|index| grid.row(*index));
+        if rows.all(|row| is_qualifier(row.cell(column)) && joined.is_time(row, options)) {
+            *time = joined;
+        }
+    }
 }
 
 /// Narrows the candidates until one is left, or all that are left have the same times.
@@ -201,7 +222,8 @@ fn best<'c, 'n>(candidates: &'c [Candidate<'n>]) -> Option<&'c Candidate<'n>> {
             .zip(&first.stamps)
             .all(|(one, two)| one == two || instant(one).is_some() && instant(one) == instant(two))
     };
-    (left.iter().all(is_same) || is_standard_name(first.name)).then_some(first)
+    let is_standard = is_standard_name(first.name) && left[1..].iter().all(|other| other.name != first.name);
+    (left.iter().all(is_same) || is_standard).then_some(first)
 }
 
 /// Rejects a table of days that has the time of day elsewhere, because all its values would be stored at midnight.

@@ -4,6 +4,7 @@
 use super::{
     Context, Options, quoted,
     stamp::{DAY, Date, Stamp, days},
+    words,
 };
 use crate::readings::{TimeZone, builder::ahead_limit, time::is_unset, zone::Occurrence};
 use banyan_model::Timestamp;
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A time in a repeated hour that is this close to the arrival time was measured just now.
 const LIVE_WITHIN: i64 = 15 * 60_000;
-/// Maximum number of different UTC offsets in a file. More of them are the ends of intervals such as `10:00-11:00`.
+/// Maximum number of different UTC offsets in a file. More of them are the ends of irregular intervals.
 const OFFSETS_MAX: usize = 4;
 
 /// The reason why a timestamp has no point in time. It is an error only if its row has a value.
@@ -43,14 +44,7 @@ impl Problem {
 
     /// Returns the error message, with the remedy, for the text of the timestamp.
     pub(super) fn explain(self, text: &str, options: &Options) -> String {
-        let clock = if text.contains(':') { " %H:%M" } else { "" };
-        let clock = if text.matches(':').count() == 2 { " %H:%M:%S" } else { clock };
-        let separator = text.chars().find(|c| "/-.".contains(*c)).unwrap_or('/');
-        let year =
-            if text.split([separator, ' ']).nth(2).is_some_and(|year| year.len() == 2) { "%y" } else { "%Y" };
-        let format = |one, two| {
-            options.spelled("time-format", &format!("{one}{separator}{two}{separator}{year}{clock}"))
-        };
+        let patterns = if self == Problem::AmbiguousDate { date_patterns(text) } else { Vec::new() };
         let is_number = text.trim().replace(',', ".").parse::<f64>().is_ok();
         let text = quoted(text);
         match self {
@@ -70,11 +64,14 @@ impl Problem {
                     options.spelled("time-format", "%d/%m/%Y %H:%M")
                 ),
             },
-            Problem::AmbiguousDate => format!(
-                "ambiguous date {text}: no row shows the order of day, month and year; add a pattern such as {} or {}",
-                format("%d", "%m"),
-                format("%m", "%d"),
-            ),
+            Problem::AmbiguousDate => {
+                let remedies: Vec<String> =
+                    patterns.iter().map(|pattern| options.spelled("time-format", pattern)).collect();
+                format!(
+                    "ambiguous date {text}: no row shows the order of day, month and year; add {}",
+                    remedies.join(" or ")
+                )
+            }
             Problem::ManyOffsets => format!(
                 "{text} could end in a UTC offset or in the end of an interval; write intervals as \"10:00 - 11:00\", or \
                  name the start with {}",
@@ -107,15 +104,59 @@ impl Problem {
     }
 }
 
-/// Returns the point in time of each timestamp. `series` returns the number of a row's series, and `zone` applies to
-/// timestamps without an offset.
+/// Returns a pattern for each order in which the numbers of a date are valid. A time of day and a zone may follow a pattern,
+/// so the patterns fit every row, however these are written.
+fn date_patterns(text: &str) -> Vec<String> {
+    let orders = ["%d/%m/%Y", "%m/%d/%Y", "%d/%m/%y", "%m/%d/%y", "%y/%m/%d"];
+    let spellings = ["/", "-", "."].into_iter().flat_map(|sign| orders.map(|order| order.replace('/', sign)));
+    let matching: Vec<String> =
+        spellings.filter(|pattern| Stamp::parse_with(pattern, text).is_some()).collect();
+    if matching.is_empty() { vec![orders[0].to_owned(), orders[1].to_owned()] } else { matching }
+}
+
+/// Returns true if what looks like UTC offsets are the ends of intervals such as `10:00-11:00`. These follow their starts
+/// by the same time, whereas an offset stays the same.
+fn has_intervals(stamps: &[Option<Stamp>]) -> bool {
+    let mut offsets = stamps.iter().flatten().map(|stamp| stamp.offset);
+    if offsets.next().is_none_or(|first| offsets.all(|offset| offset == first)) {
+        return false;
+    }
+    let mut ends_by_length: BTreeMap<i64, (usize, BTreeSet<i64>)> = BTreeMap::new();
+    let (mut with_offset, mut without_offset) = (0, 0);
+    for stamp in stamps.iter().flatten() {
+        match (stamp.clock, stamp.offset) {
+            (_, Some(1..)) => return false,
+            (Some(clock), Some(offset)) => {
+                with_offset += 1;
+                let (count, ends) = ends_by_length.entry((-offset - clock).rem_euclid(DAY)).or_default();
+                *count += 1;
+                ends.insert(offset);
+            }
+            _ => without_offset += 1,
+        }
+    }
+    ends_by_length.range(1..=DAY / 2).any(|(length, (count, ends))| {
+        // When the clocks change, two offsets can follow their times by the same few hours.
+        let is_short = *length <= DAY / 24;
+        count * 2 > with_offset && (ends.len() > 2 || is_short && (ends.len() > 1 || without_offset > 0))
+    })
+}
+
+/// Returns the point in time of each timestamp in the column `name`. `series` returns the number of a row's series, and
+/// `zone` applies to timestamps without an offset.
 pub(super) fn resolve(
+    name: &str,
     stamps: &[Option<Stamp>],
     series: impl Fn(usize) -> usize,
     zone: Option<TimeZone>,
     context: &mut Context<'_>,
 ) -> Vec<Result<Timestamp, Problem>> {
-    let order = order(stamps, context);
+    let without_ends = |stamp: &Option<Stamp>| stamp.map(|stamp| Stamp { offset: None, ..stamp });
+    let has_ends = context.options.time_format.as_ref().is_none_or(|pattern| !pattern.contains('z'))
+        && has_intervals(stamps);
+    let starts: Option<Vec<_>> = has_ends.then(|| stamps.iter().map(without_ends).collect());
+    let stamps = starts.as_deref().unwrap_or(stamps);
+    let order = order(name, stamps, context);
     let offsets: BTreeSet<i64> = stamps.iter().filter_map(|stamp| stamp.as_ref()?.offset).collect();
     let has_many_offsets = offsets.len() > OFFSETS_MAX && context.options.time_format.is_none();
     let occurrence = |stamp: &Option<Stamp>| {
@@ -170,8 +211,8 @@ impl Order {
     }
 }
 
-/// Returns the only order in which the most dates are valid.
-fn order(stamps: &[Option<Stamp>], context: &mut Context<'_>) -> Result<Order, Problem> {
+/// Returns the only order in which the most dates are valid, or else the one that the column's name states.
+fn order(name: &str, stamps: &[Option<Stamp>], context: &mut Context<'_>) -> Result<Order, Problem> {
     let mut dates = BTreeSet::new();
     let mut has_dots = true;
     for stamp in stamps.iter().flatten() {
@@ -182,8 +223,11 @@ fn order(stamps: &[Option<Stamp>], context: &mut Context<'_>) -> Result<Order, P
     }
     let read = |order: Order| dates.iter().map(|numbers| order.days(*numbers)).collect::<Vec<_>>();
     let valid = |order: Order| read(order).into_iter().flatten().count();
+    let is_day_first = words::is_day_first(name);
     let order = match valid(MONTH_FIRST).cmp(&valid(DAY_FIRST)) {
         _ if dates.is_empty() => return Ok(DAY_FIRST),
+        std::cmp::Ordering::Equal | std::cmp::Ordering::Greater if is_day_first == Some(false) => MONTH_FIRST,
+        std::cmp::Ordering::Equal if is_day_first == Some(true) => DAY_FIRST,
         std::cmp::Ordering::Greater if !has_dots => MONTH_FIRST,
         std::cmp::Ordering::Equal
             if !has_dots && valid(DAY_FIRST) > 0 && read(DAY_FIRST) != read(MONTH_FIRST) =>
@@ -198,7 +242,9 @@ fn order(stamps: &[Option<Stamp>], context: &mut Context<'_>) -> Result<Order, P
         let last = *days.iter().max().filter(|last| **last <= context.now.0 / DAY + 1)?;
         Some((last - days.iter().min()?, -last))
     };
-    if period(YEAR_FIRST).is_some_and(|other| period(order).is_none_or(|chosen| other < chosen)) {
+    if is_day_first.is_none()
+        && period(YEAR_FIRST).is_some_and(|other| period(order).is_none_or(|chosen| other < chosen))
+    {
         return Err(Problem::AmbiguousDate);
     }
     context.understood("dates", if order == DAY_FIRST { "day first" } else { "month first" });

@@ -20,6 +20,15 @@ const TIME_PARTS: [&str; 14] = [
 const TIME: &str = "ts t dt day tag dag jour hour hora ora data dato tid czas utc period interval start from von vanaf \
                     month created at";
 const TIME_OF_DAY: &str = "time hour hh hhmm zeit uhrzeit stunde heure hora ora tijd uur";
+/// Names of columns that have the year, the month, the day, the hour, the minute and the second.
+const PARTS: [&str; 6] = [
+    "year yr yy yyyy jahr année annee año ano anno jaar",
+    "month mo mm monat mois mes mese maand",
+    "day dy dd tag jour día dia giorno dag",
+    "hour hr hh stunde heure hora ora uur",
+    "minute min mn mm minuto minuut",
+    "second sec ss sekunde",
+];
 /// Words that mark a duration, although its name contains a word for time.
 const DURATION: &str = "uptime runtime lifetime downtime duration elapsed zone timezone offset";
 const START: &str =
@@ -27,6 +36,7 @@ const START: &str =
 const END: &str = "end ends ende until to bis tot til fin hasta stop ending endtime enddate";
 const IDENTIFIER: &str = "id ids uid uuid serial sn code ean mpan mprn nmi cups prm pod lclid station stn meter sensor \
                           device channel node zip account number no nr type";
+const SOURCE: &str = "sensor device entity meter station channel node zähler";
 const MEASURE: &str =
     "reading value index stand zählerstand total count energy volume consumption usage kwh wh mwh m3 m³";
 const UNIT: &str = "unit units uom einheit unité unite unidad unità eenheid enhet";
@@ -84,6 +94,34 @@ pub(super) fn is_time_of_day(name: &str) -> bool {
     matches!(&words(name)[..], [word] if is_in(TIME_OF_DAY, word))
 }
 
+/// Returns the columns of a time that has one for each of its numbers, starting with the year.
+pub(super) fn date_parts(names: &[&str]) -> Option<Vec<usize>> {
+    let is_part = |part: usize, name: &str| name.len() <= 8 && is_in(PARTS[part], &name.to_lowercase());
+    let position = |part: usize| names.iter().position(|name| is_part(part, name));
+    let mut columns = vec![position(0)?, position(1)?];
+    let Some(day) = position(2) else { return position(3).is_none().then_some(columns) };
+    columns.push(day);
+    if let Some(hour) = position(3) {
+        let is_minimum =
+            |name: &str| name.eq_ignore_ascii_case("min") && names.iter().any(|other| has("max", other));
+        let has_part = |(part, column): &(usize, usize)| {
+            names.get(*column).is_some_and(|name| is_part(*part, name) && !is_minimum(name))
+        };
+        columns.extend((3..PARTS.len()).zip(hour..).take_while(has_part).map(|(_, column)| column));
+    }
+    Some(columns)
+}
+
+/// Returns whether the day is first, if a name spells out the format of its dates, as `Date (DD/MM/YYYY)` does.
+pub(super) fn is_day_first(name: &str) -> Option<bool> {
+    let words = words(name);
+    let [first, second, _] = words.windows(3).find(|window| is_in("yy yyyy aaaa jjjj", &window[2]))? else {
+        return None;
+    };
+    let is_order = |day: &str, month: &str| is_in("d dd jj gg tt", day) && is_in("m mm", month);
+    is_order(first, second).then_some(true).or(is_order(second, first).then_some(false))
+}
+
 pub(super) fn is_start(name: &str) -> bool {
     has(START, name)
 }
@@ -95,6 +133,21 @@ pub(super) fn is_end(name: &str) -> bool {
 /// Returns true for a name such as `sensor_id` or `Meter`, but not for `Meter reading`.
 pub(super) fn is_identifier(name: &str) -> bool {
     words(name).last().is_some_and(|word| is_in(IDENTIFIER, word))
+}
+
+/// Returns true for the name of a column that says where a row was measured. Without `id`, a column of numbers such as
+/// `Meter` has measurements.
+pub(super) fn is_source(name: &str, is_numeric: bool) -> bool {
+    match &words(name)[..] {
+        [source] => is_in(SOURCE, source) && !is_numeric,
+        [source, label] => is_in(SOURCE, source) && is_in("id name", label),
+        _ => false,
+    }
+}
+
+/// Returns true for a name such as `tz_cd` or `UTC offset`.
+pub(super) fn is_zone(name: &str) -> bool {
+    has("tz zone timezone zeitzone offset", name)
 }
 
 pub(super) fn is_measure(name: &str) -> bool {

@@ -1,6 +1,9 @@
 //! Finds the lists of records in a JSON document.
 
-use super::{MESSAGE_TIMES, scalar_text};
+use super::{
+    MESSAGE_TIMES, scalar_text,
+    tables::{self, INDEX_TIME},
+};
 use crate::readings::{
     builder::NAME_MAX,
     import::{
@@ -16,6 +19,8 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 
 const DEPTH_MAX: usize = 8;
+/// Maximum number of skipped values whose names are kept for the report.
+const SKIPPED_MAX: usize = 16;
 /// Names of members that say nothing about the series below them.
 const GENERIC: [&str; 14] = [
     "data",
@@ -61,6 +66,8 @@ pub(super) struct Found<'j> {
     pub(super) skipped: Vec<String>,
     /// True if one of those values is a number.
     has_numbers: bool,
+    /// True in a message, whose keys are names even if they look like times.
+    keeps_keys: bool,
 }
 
 /// Returns the records of a SenML pack.
@@ -78,6 +85,10 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
         found.visit(document, &[], "", options, 0);
         return found;
     };
+    if found.add_table(document, &members, "", options) {
+        return found;
+    }
+    let keeps_keys = members.iter().any(|(_, value)| matches!(json::open(value), Ok(Json::Number(_))));
     let is_message_time = |name: &String| {
         time::is_name(name)
             || MESSAGE_TIMES.contains(&name.to_lowercase().as_str())
@@ -89,7 +100,7 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
     let mut rest = Vec::new();
     let mut outside = Found::default();
     for member in members.iter().cloned() {
-        let mut own = Found::default();
+        let mut own = Found { keeps_keys: keeps_keys || own_time.is_some(), ..Found::default() };
         own.visit(member.1, &[&member.0], &unit, options, 1);
         let target = if own.lists.is_empty() { &mut outside } else { &mut found };
         rest.extend(own.lists.is_empty().then_some(member));
@@ -136,6 +147,33 @@ pub(super) fn lists<'j>(document: &'j RawValue, options: &Options, now: Timestam
 }
 
 impl<'j> Found<'j> {
+    /// Adds the records of an object that is one of the [`tables`]. Returns false for any other object.
+    fn add_table(
+        &mut self,
+        value: &'j RawValue,
+        members: &[Member<'j>],
+        prefix: &str,
+        options: &Options,
+    ) -> bool {
+        let keyed = || {
+            (!self.keeps_keys).then(|| tables::keyed(value, options))?.map(|records| (records, Vec::new()))
+        };
+        let Some((records, skipped)) = tables::with_header(members, options).or_else(keyed) else {
+            return false;
+        };
+        let time = records.first().and_then(|first| match first.last() {
+            Some((name, _)) if name == INDEX_TIME => Some(INDEX_TIME.to_owned()),
+            _ => time_member(first, options),
+        });
+        let Some(time) = time else { return false };
+        self.skipped.extend(
+            skipped.into_iter().take(SKIPPED_MAX.saturating_sub(self.skipped.len())).map(str::to_owned),
+        );
+        let (prefix, unit) = (prefix.to_owned(), String::new());
+        self.lists.push(List { prefix, unit, time, records, is_top: false, is_message: false });
+        true
+    }
+
     fn visit(
         &mut self,
         value: &'j RawValue,
@@ -147,7 +185,12 @@ impl<'j> Found<'j> {
         let named: Vec<&str> = path.iter().copied().filter(|name| !GENERIC.contains(name)).collect();
         let is_searched = depth < DEPTH_MAX && named.iter().map(|name| name.len()).sum::<usize>() <= NAME_MAX;
         let prefix = if is_searched { named.join(".") } else { String::new() };
-        if let Some(members) = object(value).filter(|_| is_searched) {
+        let members = object(value).filter(|_| is_searched);
+        // A table may have more keys than any other object.
+        if is_searched && self.add_table(value, members.as_deref().unwrap_or_default(), &prefix, options) {
+            return;
+        }
+        if let Some(members) = members {
             let own_unit = Some(unit(&members)).filter(|unit| !unit.is_empty());
             match columns(&members, prefix, options) {
                 Some(list) => self.lists.push(list),
@@ -157,7 +200,7 @@ impl<'j> Found<'j> {
                 }),
             }
         } else if let Some(items) = items(value).filter(|_| is_searched) {
-            if let Some((time, records)) = records(&items, options) {
+            if let Some((time, records)) = records(&items, depth == 0, options) {
                 self.lists.push(List {
                     prefix,
                     unit: outer_unit.to_owned(),
@@ -180,7 +223,7 @@ impl<'j> Found<'j> {
             }
         } else if value.get() != "null" {
             self.has_numbers |= !value.get().starts_with('"');
-            if self.skipped.len() < 16 {
+            if self.skipped.len() < SKIPPED_MAX {
                 self.skipped.push(path.join("."));
             }
         }
@@ -188,9 +231,16 @@ impl<'j> Found<'j> {
 }
 
 /// Returns the records of a list of objects or of `[time, value]` pairs, with the name of their time member.
-fn records<'j>(list: &[&'j RawValue], options: &Options) -> Option<(String, Vec<Vec<Member<'j>>>)> {
+fn records<'j>(
+    list: &[&'j RawValue],
+    is_top: bool,
+    options: &Options,
+) -> Option<(String, Vec<Vec<Member<'j>>>)> {
     if let Some(first) = object(list.first()?) {
-        let time = time_member(&first, options)?;
+        let unusual = || unusual_time(&first).filter(|_| is_top && list.len() > 1);
+        let Some(time) = time_member(&first, options).or_else(unusual) else {
+            return with_nested_time(list, &first, options).filter(|_| list.len() > 1);
+        };
         // An item that has its own list of records only describes that list.
         let has_records = |(_, value): &Member<'_>| {
             items(value)
@@ -216,6 +266,44 @@ fn records<'j>(list: &[&'j RawValue], options: &Options) -> Option<(String, Vec<
         Some(cells.iter().enumerate().map(|(index, cell)| (name(index, cells.len()), *cell)).collect())
     };
     Some(("time".to_owned(), list.iter().map(record).collect::<Option<_>>()?))
+}
+
+/// Returns the member that must be the time of a record in a file, so that the record does not get the time of arrival: a
+/// year before its month and day, the `x` of a chart, or a time with an unknown spelling.
+fn unusual_time(record: &[Member<'_>]) -> Option<String> {
+    let names: Vec<&str> = record.iter().map(|(name, _)| name.as_ref()).collect();
+    let is_time = |(name, value): &Member<'_>| {
+        let digits = value.get().bytes().filter(u8::is_ascii_digit).count();
+        name == "x" && tables::is_millis(value.get())
+            || words::is_numeric_time(name) && value.get().starts_with('"') && digits >= 8
+    };
+    let position =
+        words::date_parts(&names).map(|parts| parts[0]).or_else(|| record.iter().position(is_time));
+    position.map(|position| names[position].to_owned())
+}
+
+/// Returns records whose time is inside one of their members, as in GeoJSON. Each record gets a copy of its time.
+fn with_nested_time<'j>(
+    list: &[&'j RawValue],
+    first: &[Member<'j>],
+    options: &Options,
+) -> Option<(String, Vec<Vec<Member<'j>>>)> {
+    let has_time = |(outer, value): &Member<'j>| {
+        let members = object(value)?;
+        let inner = time_member(&members, options)?;
+        let (_, time) = members.iter().find(|(name, _)| *name == inner)?;
+        is_time(time, true, options).then(|| (outer.clone(), inner))
+    };
+    let (outer, inner) = first.iter().find_map(has_time)?;
+    let time = format!("{outer}.{inner}");
+    let record = |item: &&'j RawValue| {
+        let mut members = object(item)?;
+        let nested = object(members.iter().find(|(name, _)| *name == outer)?.1)?;
+        members.push((time.clone().into(), nested.into_iter().find(|(name, _)| *name == inner)?.1));
+        Some(members)
+    };
+    let records = list.iter().map(record).collect::<Option<_>>()?;
+    Some((time, records))
 }
 
 /// Returns the list for an object whose members are columns of equal length, one of which has the times.
@@ -282,7 +370,7 @@ fn unit(members: &[Member<'_>]) -> String {
         .into_owned()
 }
 
-fn object(value: &RawValue) -> Option<Vec<Member<'_>>> {
+pub(super) fn object(value: &RawValue) -> Option<Vec<Member<'_>>> {
     match json::open(Some(value).filter(|value| json::is_object(value))?) {
         Ok(Json::Object(members)) => Some(members),
         _ => None,
@@ -290,6 +378,6 @@ fn object(value: &RawValue) -> Option<Vec<Member<'_>>> {
 }
 
 /// Returns the items of an array of any length.
-fn items(value: &RawValue) -> Option<Vec<&RawValue>> {
+pub(super) fn items(value: &RawValue) -> Option<Vec<&RawValue>> {
     serde_json::from_str(Some(value.get()).filter(|text| text.starts_with('['))?).ok()
 }
