@@ -194,9 +194,9 @@ fn read_list(list: &List<'_>, position: &mut u64, context: &mut Context<'_>) -> 
         *position += 1;
         let place = ErrorLocation::Item(&ErrorLocation::Top, *position as usize - 1);
         let is_value = |(name, _): &&Member<'_>| {
-            !time_members.contains(&name.as_ref())
-                && !options.name_columns.iter().any(|column| column == name)
-                && !(is_summary && matches!(&**name, "name" | "unit"))
+            let is_label = options.name_columns.iter().any(|column| column == name)
+                || is_summary && matches!(&**name, "name" | "unit");
+            !is_label && !time_members.contains(&name.as_ref())
         };
         let values: Vec<Member<'_>> = record.iter().filter(is_value).cloned().collect();
         for Reading { name, value, unit, .. } in readings(&values, &place, &mut builder)? {

@@ -95,6 +95,7 @@ pub(super) fn choose(
     let clocks: Vec<usize> = (0..layout.names.len())
         .filter(|column| is_mostly(&|row| stamp::is_clock(row.cell(*column))))
         .collect();
+    let zone = layout.names.iter().position(|name| words::is_zone(name));
     let candidate = |mut columns: TimeColumns| {
         let first = columns.columns[0];
         let is_date = sample
@@ -114,7 +115,7 @@ pub(super) fn choose(
         let clocks = || clocks.iter().filter(is_adjacent).filter(|column| !columns.columns.contains(column));
         let clock = clocks().find(|column| **column > first).or_else(|| clocks().next_back()).copied();
         columns.columns.extend(clock.filter(|_| is_date));
-        add_qualifiers(&mut columns, grid, layout, options);
+        add_qualifiers(&mut columns, zone, grid, layout, options);
         let stamps = sample.iter().map(|row| columns.stamp(*row, options)).collect();
         Candidate { columns, name: name(first), stamps }
     };
@@ -171,10 +172,15 @@ pub(super) fn choose(
     Ok(Times { start: start.columns.clone(), end: end.or(end_clock) })
 }
 
-/// Adds the columns that have `AM` or `PM`, or the zone, in every row.
-fn add_qualifiers(time: &mut TimeColumns, grid: &Grid, layout: &Layout, options: &Options) {
+/// Adds the next column if it has `AM` or `PM` in every row, and the column `zone` if it has a known zone in every row.
+fn add_qualifiers(
+    time: &mut TimeColumns,
+    zone: Option<usize>,
+    grid: &Grid,
+    layout: &Layout,
+    options: &Options,
+) {
     let next = time.columns.iter().max().map(|last| last + 1);
-    let zone = layout.names.iter().position(|name| words::is_zone(name));
     let qualifiers = [(next, stamp::is_half_day as fn(&str) -> bool), (zone, stamp::is_zone)];
     for (column, is_qualifier) in qualifiers {
         let Some(column) = column.filter(|column| !time.columns.contains(column)) else { continue };

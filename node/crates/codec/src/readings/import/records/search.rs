@@ -316,9 +316,10 @@ fn columns<'j>(members: &[Member<'j>], prefix: String, options: &Options) -> Opt
             items(value).filter(|times| times.first().is_some_and(|first| is_time(first, true, options)))?,
         ))
     })?;
-    let columns = members
-        .iter()
-        .map(|(name, value)| Some((name, items(value).filter(|cells| cells.len() == times.len())?)));
+    // Each record gets a copy of the names.
+    let columns = members.iter().map(|(name, value)| {
+        Some((name, items(value).filter(|cells| cells.len() == times.len() && name.len() <= NAME_MAX)?))
+    });
     let columns: Vec<_> = columns.collect::<Option<_>>()?;
     let record = |index: usize| columns.iter().map(|(name, cells)| ((*name).clone(), cells[index])).collect();
     let records = (0..times.len()).map(record).collect();

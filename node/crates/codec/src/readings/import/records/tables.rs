@@ -3,6 +3,7 @@
 
 use super::search::{items, object};
 use crate::readings::{
+    builder::NAME_MAX,
     import::{Options, stamp::Stamp},
     json::{self, Member},
 };
@@ -49,8 +50,9 @@ pub(super) fn with_header<'j, 'm>(
 ) -> Option<(Vec<Vec<Member<'j>>>, Vec<&'m str>)> {
     const ROWS: [&str; 3] = ["data", "values", "rows"];
     let list = |wanted: &str| items(members.iter().find(|(name, _)| name == wanted)?.1);
-    let names: Vec<Cow<'j, str>> =
-        list("columns")?.into_iter().map(super::scalar_text).collect::<Option<_>>()?;
+    // Each record gets a copy of the names.
+    let name = |cell| super::scalar_text(cell).filter(|name| name.len() <= NAME_MAX);
+    let names: Vec<Cow<'j, str>> = list("columns")?.into_iter().map(name).collect::<Option<_>>()?;
     let (rows_name, rows) = ROWS.into_iter().find_map(|name| Some((name, list(name)?)))?;
     let index = list("index")
         .filter(|index| index.len() == rows.len() && index.iter().all(|key| is_index(key, options)));
