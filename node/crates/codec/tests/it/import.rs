@@ -192,6 +192,8 @@ fn columns_with_the_half_of_the_day_or_the_zone_belong_to_the_time() {
     check("", "Local time,kW,UTC offset\n2025-03-14 10:00,1,-05:00\n", "2025-03-14T15:00 kW=1");
     let autumn = "datetime,tz_cd,kW\n2025-11-02 01:00,PDT,1\n2025-11-02 01:00,PST,2\n";
     check("", autumn, "2025-11-02T08:00 kW=1, 2025-11-02T09:00 kW=2");
+    check("zone=UTC", "time,Offset\n2025-03-14 10:00,-10\n", "2025-03-14T10:00 Offset=-10");
+    check("zone=UTC", "time,Zone\n2025-03-14 10:00,West\n", "2025-03-14T10:00 Zone=\"West\"");
     // CST is also a zone in China.
     check_rejection(
         "",
@@ -289,6 +291,7 @@ fn a_time_is_never_guessed() {
         ("zone=UTC", "time,a\n25-03-14,1\n25-03-15,1\n", "ambiguous date"),
         ("zone=UTC", "time,a\n13/04/2025,1\n14/04/2025,1\n04/15/2025,1\n", "line 4: time: invalid time"),
         ("zone=UTC", "time,a\n2025031410,1\n", "--time-format '%Y%m%d%H'"),
+        ("zone=UTC", "time,a\n2025-03-14-10:15:00,1\n", "line 2: time: invalid time"),
         ("zone=UTC", "time,a\n35,1\n36,2\n", "is not clearly a time"),
         ("zone=UTC", "time,a\n10:00,1\n10:15,2\n", "line 2: time: invalid time \"10:00\""),
         ("zone=UTC", "time,a\n1970-01-01 00:07,1\n", "the clock was not set"),

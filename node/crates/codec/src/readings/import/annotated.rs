@@ -58,11 +58,11 @@ pub(super) fn read(grid: &Grid, context: &mut Context<'_>) -> Result<(), Refusal
             }
         };
         let options = context.options;
-        let time = timeline::resolve("_time", &[Stamp::parse(row.cell(time))], |_| 0, options.zone, context)
-            [0]
-        .map_err(|problem| {
-            ErrorLocation::Member(&line, "_time").reject(problem.explain(row.cell(time), options))
-        })?;
+        let stamp = Stamp::parse(row.cell(time));
+        let time =
+            timeline::resolve("_time", &[stamp], |_| 0, options.zone, context)[0].map_err(|problem| {
+                ErrorLocation::Member(&line, "_time").reject(problem.explain(row.cell(time), options))
+            })?;
         let is_tag = |(name, value): &(&str, &str)| {
             !QUERY_COLUMNS.contains(name) && !POINT_COLUMNS.contains(name) && !value.is_empty()
         };

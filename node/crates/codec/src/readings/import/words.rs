@@ -145,9 +145,9 @@ pub(super) fn is_source(name: &str, is_numeric: bool) -> bool {
     }
 }
 
-/// Returns true for a name such as `tz_cd` or `UTC offset`.
+/// Returns true for a name such as `tz_cd` or `UTC offset`, but not for the `Zone` of a building.
 pub(super) fn is_zone(name: &str) -> bool {
-    has("tz zone timezone zeitzone offset", name)
+    has("tz timezone zeitzone", name) || has("zone offset", name) && has("time utc gmt", name)
 }
 
 pub(super) fn is_measure(name: &str) -> bool {

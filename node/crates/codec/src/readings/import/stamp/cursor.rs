@@ -61,7 +61,7 @@ impl<'a> Cursor<'a> {
             let end = Stamp::parse(self.0);
             let is_utc = end.is_some_and(|end| end.offset == Some(0));
             stamp.offset = stamp.offset.or(is_utc.then_some(0));
-            return (end.is_some() || is_clock(self.0)).then_some(stamp);
+            return (end.is_some() || stamp.clock.is_some() && is_clock(self.0)).then_some(stamp);
         }
         // JavaScript and Java append the name of the zone.
         let is_comment = self.0.starts_with(['(', '[']) && self.0.ends_with([')', ']']);
