@@ -99,7 +99,13 @@ pub(super) fn date_parts(names: &[&str]) -> Option<Vec<usize>> {
     let is_part = |part: usize, name: &str| name.len() <= 8 && is_in(PARTS[part], &name.to_lowercase());
     let position = |part: usize| names.iter().position(|name| is_part(part, name));
     let mut columns = vec![position(0)?, position(1)?];
-    let Some(day) = position(2) else { return position(3).is_none().then_some(columns) };
+    let Some(day) = position(2) else {
+        // A row is a whole month only if no other column can have its day or its hour.
+        let is_finer = |(column, name): (usize, &&str)| {
+            !columns.contains(&column) && (is_time(name) || is_part(3, name) || has("d dom doy", name))
+        };
+        return (!names.iter().enumerate().any(is_finer)).then_some(columns);
+    };
     columns.push(day);
     if let Some(hour) = position(3) {
         let is_minimum =

@@ -57,6 +57,11 @@ impl<'a> Cursor<'a> {
         }
         stamp.offset = stamp.offset.or_else(|| self.attempt(Cursor::zone));
         self.skip(" ");
+        // A dash before an earlier time of day starts an unknown offset, and not the end of an interval.
+        let end = self.0.strip_prefix('-').and_then(|end| Cursor(end).clock(false));
+        if end.zip(stamp.clock).is_some_and(|(end, start)| (end - start).rem_euclid(DAY) > DAY / 2) {
+            return None;
+        }
         if ["-", "–", "to ", "bis ", "~", "/"].iter().any(|separator| self.eat(separator)) {
             let end = Stamp::parse(self.0);
             let is_utc = end.is_some_and(|end| end.offset == Some(0));
