@@ -5,6 +5,7 @@
 //! type only once. Management objects and parameters represent all types that specialize them.
 
 mod applications;
+mod fleet;
 mod onem2m;
 mod paths;
 mod readings;

@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value as Json, json};
 
-use super::visit;
+use super::{fleet, visit};
 
 /// Abbreviation for the path prefix `/applications/{application}`.
 const OWN: &str = "~";
@@ -75,7 +75,7 @@ const ERRORS: [(&str, &str); 7] = [
 
 /// Extracts the application subset from the `whole` description.
 pub(super) fn part(whole: &Json) -> Json {
-    let paths: Map<String, Json> = PATHS
+    let mut paths: Map<String, Json> = PATHS
         .iter()
         .map(|(path, read, created)| {
             let path = path.replace(OWN, "/applications/{application}");
@@ -83,11 +83,17 @@ pub(super) fn part(whole: &Json) -> Json {
             (path, item)
         })
         .collect();
+    for (path, item) in fleet::paths() {
+        let mut item = simplified(&item);
+        let operations = item.as_object_mut().expect("operations").values_mut();
+        operations.filter_map(Json::as_object_mut).for_each(use_json);
+        paths.insert(path, item);
+    }
     let mut part = whole.clone();
     part["info"]["title"] = json!("Banyan for applications");
     part["info"]["description"] = json!(
-        "The parts of the ETSI TS 102 690 resource tree that applications use, in JSON. Send the application's URI or \
-         name in the From header of every request."
+        "The parts of the ETSI TS 102 690 resource tree that applications use, and the device registry, in JSON. Send \
+         the application's URI or name in the From header of every request."
     );
     part["servers"] = json!([{"url": "http://localhost:8080/m2m"}]);
     part["components"]["schemas"] = schemas(&whole["components"]["schemas"], &json!(paths));
@@ -112,20 +118,25 @@ fn item(item: &Json, read: &str, created: &str) -> Json {
         let Some(operation) = operations.get_mut(method).and_then(Json::as_object_mut) else { continue };
         operation.insert("operationId".to_owned(), json!(format!("{verb}{name}")));
         operation.insert("tags".to_owned(), json!(["applications"]));
-        // OpenAPI expects clients to derive Accept, but generators send it if it is declared. Without it, the response
-        // is XML.
-        let accept = json!({"in": "header", "name": "Accept", "schema": {"type": "string", "default": "application/json"}});
-        let parameters = operation.entry("parameters").or_insert_with(|| json!([]));
-        parameters.as_array_mut().expect("a list").push(accept);
-        let responses = operation["responses"].as_object_mut().expect("responses");
-        responses.retain(|status, _| status.starts_with('2'));
-        responses.extend(ERRORS.iter().map(|(status, meaning)| {
-            let schema = json!({"$ref": "#/components/schemas/ErrorInfoDocument"});
-            let error = json!({"description": meaning, "content": {"application/json": {"schema": schema}}});
-            ((*status).to_owned(), error)
-        }));
+        use_json(operation);
     }
     item
+}
+
+/// Makes an operation request JSON, and gives its errors a type.
+fn use_json(operation: &mut Map<String, Json>) {
+    // OpenAPI expects clients to derive Accept, but generators send it if it is declared. Without it, the response
+    // is XML.
+    let accept = json!({"in": "header", "name": "Accept", "schema": {"type": "string", "default": "application/json"}});
+    let parameters = operation.entry("parameters").or_insert_with(|| json!([]));
+    parameters.as_array_mut().expect("a list").push(accept);
+    let responses = operation["responses"].as_object_mut().expect("responses");
+    responses.retain(|status, _| status.starts_with('2') || status == "422");
+    responses.extend(ERRORS.iter().map(|(status, meaning)| {
+        let schema = json!({"$ref": "#/components/schemas/ErrorInfoDocument"});
+        let error = json!({"description": meaning, "content": {"application/json": {"schema": schema}}});
+        ((*status).to_owned(), error)
+    }));
 }
 
 /// Returns the schemas that the paths use, directly or through others.

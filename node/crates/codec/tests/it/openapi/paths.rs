@@ -1,6 +1,6 @@
 //! Paths of the tree with their operations.
 
-use super::{readings, schemas::reference};
+use super::{fleet, readings, schemas::reference};
 use banyan_model::{
     ResourceType,
     tables::{self, Category, ChildDef, MethodSupport, TypeDef},
@@ -76,7 +76,8 @@ pub(super) fn all() -> Json {
     let mut tree = Tree::new();
     walk(&mut tree, "", ResourceType::SclBase, &mut Vec::new());
     let paths = tree.iter().map(|(path, types)| (path_of(path), item(path, types)));
-    Json::Object(paths.chain(tree.iter().flat_map(|(path, types)| extra_paths(path, types))).collect())
+    let extra = tree.iter().flat_map(|(path, types)| extra_paths(path, types));
+    Json::Object(paths.chain(extra).chain(fleet::paths()).collect())
 }
 
 /// Returns the paths below a resource that the tables do not list: a channel's long-polling endpoint, a container's
@@ -146,7 +147,7 @@ fn extra_paths(path: &str, types: &BTreeSet<ResourceType>) -> Vec<(String, Json)
 }
 
 /// Returns the parameters in a path.
-fn parameters_of(path: &str) -> Vec<Json> {
+pub(super) fn parameters_of(path: &str) -> Vec<Json> {
     let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
     names
         .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
@@ -391,7 +392,7 @@ fn responses_of(verb: &str, path: &str, types: &[&TypeDef]) -> Json {
     with_error_responses(status, success)
 }
 
-fn with_error_responses(status: &str, success: Json) -> Json {
+pub(super) fn with_error_responses(status: &str, success: Json) -> Json {
     let mut responses = Map::new();
     responses.insert(status.to_owned(), success);
     for (status, name, _) in FAILURES {
