@@ -95,6 +95,12 @@ BanyanSubscribersLost:
   after: 9m
   bad: {'banyan_deliveries_total{result="given_up"}': 0x4 1x9}
   good: {'banyan_deliveries_total{result="given_up"}': 4x9, 'banyan_deliveries_total{result="confirmed"}': 0+9x9}
+BanyanRevocationsBehind:
+  after: 5m
+  names: node-1
+  bad: {'banyan_registry_shards_behind{instance="node-1"}': 0 2x9}
+  # A new leader counts as behind until it has checked its shard.
+  good: {banyan_registry_shards_behind: 0 0 0 0 4 0x9}
 BanyanAllEdgesDown:
   after: 5m
   bad: {'banyan_edge_ready{instance="edge-0"}': 1 1 stale, 'banyan_edge_ready{instance="edge-1"}': 1 stale}
@@ -152,6 +158,18 @@ BanyanDeviceSessionsFail:
   bad: {'banyan_edge_device_sessions_total{result="unstored"}': 0+2x9, 'banyan_edge_device_sessions_total{result="done"}': 0+10x9}
   # One device of forty has a wrong password. It tries again at once, and then less and less often.
   good: {'banyan_edge_device_sessions_total{result="refused"}': 0 8 9 9 10 10 11 11 12 12, 'banyan_edge_device_sessions_total{result="done"}': 0+10x9}
+BanyanPresetsRejected:
+  interval: 5m
+  after: 40m
+  bad: {'banyan_edge_device_presets_total{result="rejected"}': 0+20x9, 'banyan_edge_device_presets_total{result="applied"}': 0+100x9}
+  # One old device rejects its daily retry, and no other device needs new values.
+  good: {'banyan_edge_device_presets_total{result="rejected"}': 0 1x9, 'banyan_edge_device_presets_total{result="applied"}': 500x10}
+BanyanPresetsFail:
+  interval: 5m
+  after: 45m
+  bad: {'banyan_edge_device_presets_total{result="failed"}': 0+3x12}
+  # Some sessions fail during one failover.
+  good: {'banyan_edge_device_presets_total{result="failed"}': 0 0 40x10}
 BanyanCoapMessagesDropped:
   interval: 5m
   after: 40m

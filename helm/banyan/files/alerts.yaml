@@ -120,6 +120,13 @@ groups:
         annotations:
           summary: Subscriptions were deleted because their contacts failed for too long.
           runbook: docs/runbooks.md#banyansubscriberslost
+      - alert: BanyanRevocationsBehind
+        expr: banyan_registry_shards_behind > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot tell the edges about blocked devices or revoked device secrets."
+          runbook: docs/runbooks.md#banyanrevocationsbehind
   - name: banyan-edges
     rules:
       - alert: BanyanAllEdgesDown
@@ -197,6 +204,23 @@ groups:
         annotations:
           summary: More than 10% of managed device sessions are failing.
           runbook: docs/runbooks.md#banyandevicesessionsfail
+      - alert: BanyanPresetsRejected
+        expr: |
+          sum by (namespace) (increase(banyan_edge_device_presets_total{result="rejected"}[1h])) > 10
+            and sum by (namespace) (rate(banyan_edge_device_presets_total{result="rejected"}[1h]))
+              > 0.1 * sum by (namespace) (rate(banyan_edge_device_presets_total{result!="failed"}[1h]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Managed devices are rejecting more than 10% of the presets that they receive.
+          runbook: docs/runbooks.md#banyanpresetsrejected
+      - alert: BanyanPresetsFail
+        expr: sum by (namespace) (rate(banyan_edge_device_presets_total{result="failed"}[10m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Edges cannot fetch the desired values of managed devices, or cannot store the results.
+          runbook: docs/runbooks.md#banyanpresetsfail
       - alert: BanyanCoapMessagesDropped
         expr: |
           sum by (namespace) (rate(banyan_edge_coap_messages_total{result="dropped"}[15m]))
