@@ -33,14 +33,14 @@ async function listening(server: Server): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-async function freePort(): Promise<string> {
+export async function freePort(): Promise<string> {
   const server = createServer();
   const { port } = new URL(await listening(server));
   await once(server.close(), "close");
   return port;
 }
 
-function announced(cluster: ChildProcess, pattern: RegExp): Promise<RegExpExecArray> {
+export function announced(cluster: ChildProcess, pattern: RegExp): Promise<RegExpExecArray> {
   return new Promise((resolve, reject) => {
     let said = "";
     cluster.stdout!.on("data", part => {

@@ -5,6 +5,7 @@ import { As, Because, find, isRefusal, said, useAs, useChange } from "../asking"
 import { type Progress, element, elements, inState, progress, stageEnd } from "../campaign";
 import { useLive } from "../live";
 import { Path, Table, Trouble, When, count, decoded, many } from "../parts";
+import { quoted } from "../registry";
 import { type Attributes, local, parse, writable } from "../resource";
 import { to } from "../route";
 
@@ -97,12 +98,16 @@ export function Campaign({ scl, session, route: { path } }: View) {
 const hidden = (argument: string) => argument.replace(/^(\s*password\s*=).*/s, "$1 …");
 
 function Settings({ of: attributes, scl }: { of: Attributes; scl: View["scl"] }) {
+  const conditions = elements(attributes, "where").map(text => text.trim());
+  const selector = conditions.map(quoted).join(" ");
   const settings = {
-    Group: <Path path={element(attributes, "group")} scl={scl} />,
+    ...(selector
+      ? { Selector: <a href={to("devices", "", { find: selector })}>{selector}</a> }
+      : { Group: <Path path={element(attributes, "group")} scl={scl} /> }),
     Command: element(attributes, "command") || "the group's members",
     Arguments: elements(attributes, "argument").map(hidden).join(", ") || "the command's own arguments",
     ...(element(attributes, "version") ? { "Target version": element(attributes, "version") } : {}),
-    Stages: `${(element(attributes, "stages") || "100").split(/[ ,;]+/).join(", ")} % of the group`,
+    Stages: `${(element(attributes, "stages") || "100").split(/[ ,;]+/).join(", ")} % of the ${selector ? "selected devices" : "group"}`,
     Concurrency: many(Number(element(attributes, "atOnce") || 50), "device"),
     "Stop threshold": `${element(attributes, "stopAbove") || 5} % failures`,
     Attempts: element(attributes, "tries") || "1",

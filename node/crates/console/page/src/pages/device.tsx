@@ -1,4 +1,4 @@
-/** The view of one managed device: its description and its commands. */
+/** The view of one device: its record in the registry and, if it is a managed device, its description and its commands. */
 import { useRef } from "preact/hooks";
 import type { Edge, WakeFailure } from "../api";
 import type { View } from "../app";
@@ -7,9 +7,11 @@ import { type Execution, execution, reason, transfers } from "../command";
 import { useLive } from "../live";
 import { type Registration, isLwM2m, registration } from "../lwm2m";
 import { Table, Trouble, When, decoded, many, span } from "../parts";
+import type { DeviceRecord } from "../registry";
 import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
+import { BlockButton, DesiredState, History, RecordRows, Rows, Values, facts, useRecord } from "./device-record";
 
 /** Maximum number of executions listed, newest first. */
 const LISTED = 20;
@@ -23,6 +25,7 @@ interface Found {
 export function Device({ scl, session, route: { path } }: View) {
   const as = useAs(scl);
   const { data, error, again } = useDevice(path, as, scl);
+  const { data: record, error: recordError, again: readRecord } = useRecord(path, as, scl);
   const { data: edges } = useEdges();
   if (!data) {
     return error && isRefusal(error.status) ? (
@@ -31,23 +34,48 @@ export function Device({ scl, session, route: { path } }: View) {
       <Trouble error={error} />
     );
   }
-  const name = decoded(path.slice(path.lastIndexOf("/") + 1));
+  const name = record?.name ?? decoded(path.slice(path.lastIndexOf("/") + 1));
   const failure = latestFailure(name, edges ?? []);
+  const isApplication = data.owner.type === "application";
   return (
     <>
       <div class="bar">
-        <h1>{name}</h1>
+        <h1 class="long">{name}</h1>
+        {record && !session.read_only && <BlockButton of={record} scl={scl} done={readRecord} />}
         <span class="actions">
           <a href={to("tree", path)}>Resource</a>
-          <a href={to("tree", `${path}/mgmtObjs`)}>Management objects</a>
-          {isLwM2m(data.owner.attributes.remTriggerAddr) && <a href={to("tree", `${path}/containers`)}>Values</a>}
+          {!isApplication && <a href={to("tree", `${path}/mgmtObjs`)}>Management objects</a>}
+          {(isApplication || isLwM2m(data.owner.attributes.remTriggerAddr)) && <a href={to("tree", `${path}/containers`)}>Values</a>}
+          <a href={to("devices")}>All devices</a>
         </span>
       </div>
       <As scl={scl} />
-      <Trouble error={error} stale />
-      <Description of={data} as={as} failure={failure} />
-      <h2>Commands</h2>
-      <Commands of={data} failure={failure} name={name} as={as} readOnly={session.read_only} done={again} />
+      <Trouble error={error ?? recordError} stale />
+      {as !== scl.base && <p class="notice">State, labels, desired state and history are hidden, because only {scl.base} may read the device registry.</p>}
+      {isApplication ? (
+        <>
+          {record === null && as === scl.base && <p class="notice">This application has no record in the device registry.</p>}
+          {record && (
+            <dl class="attributes">
+              <RecordRows of={record} />
+              <Rows of={facts(record)} />
+            </dl>
+          )}
+          <Values of={record} path={path} as={as} scl={scl} />
+        </>
+      ) : (
+        <>
+          <Description of={data} record={record} as={as} failure={failure} />
+          <h2>Commands</h2>
+          <Commands of={data} failure={failure} name={name} as={as} readOnly={session.read_only} done={again} />
+        </>
+      )}
+      {record && (
+        <>
+          <DesiredState of={record} />
+          <History of={record} scl={scl} />
+        </>
+      )}
     </>
   );
 }
@@ -59,31 +87,25 @@ function latestFailure(name: string, edges: Edge[]): WakeFailure | undefined {
   return failures.sort((one, other) => other.at_ms - one.at_ms)[0];
 }
 
-function Description({ of: { owner, objects }, as, failure }: { of: Found; as: string; failure?: WakeFailure }) {
+function Description({ of: { owner, objects }, record, as, failure }: { of: Found; record?: DeviceRecord | null; as: string; failure?: WakeFailure }) {
   const info = objects.find(({ type }) => type === "etsiDeviceInfo")?.attributes;
   const changed = objects.map(({ attributes }) => String(attributes.lastModifiedTime)).sort().at(-1);
   const address = owner.attributes.remTriggerAddr;
   const registered = registration(objects);
-  const shown = {
-    Manufacturer: info?.manufacturer,
-    Model: [info?.model, info?.deviceType].filter(Boolean).join(", "),
-    "Serial number": info?.deviceLabel,
-    Firmware: info?.firmwareVersion ?? info?.softwareVersion,
-    Hardware: info?.hardwareVersion,
+  const text = (value: unknown) => String(value ?? "");
+  const described = info && {
+    Manufacturer: text(info.manufacturer),
+    Model: [info.model, info.deviceType].filter(Boolean).join(", "),
+    "Serial number": text(info.deviceLabel),
+    Firmware: text(info.firmwareVersion ?? info.softwareVersion),
+    Hardware: text(info.hardwareVersion),
   };
   return (
     <>
       {!info && <p class="notice">This is not a managed device, or it has not connected yet: there is no mgmtObjs/deviceInfo that {as} can read.</p>}
       <dl class="attributes">
-        {Object.entries(shown).map(
-          ([name, value]) =>
-            !!value && (
-              <div key={name}>
-                <dt>{name}</dt>
-                <dd>{String(value)}</dd>
-              </div>
-            ),
-        )}
+        {record && <RecordRows of={record} />}
+        <Rows of={described ?? (record ? facts(record) : {})} />
         {changed && !registered && (
           <div>
             <dt>Last change</dt>
@@ -92,7 +114,7 @@ function Description({ of: { owner, objects }, as, failure }: { of: Found; as: s
             </dd>
           </div>
         )}
-        {registered || isLwM2m(address) ? (
+        {registered || isLwM2m(address) || record?.protocol === "lwm2m" ? (
           <Registered of={registered} />
         ) : (
           <div>
@@ -121,7 +143,7 @@ function Registered({ of }: { of?: Registration }) {
     ? [
         ["LwM2M", `${of.version}, registered as ${of.endpoint}`],
         [
-          "Last contact",
+          "Last update",
           <>
             <When at={of.lastContact} /> from <code>{of.address}</code> <small>The latest registration or update.</small>
           </>,
@@ -130,7 +152,7 @@ function Registered({ of }: { of?: Registration }) {
         ["Commands", of.isQueued ? "queued until the device's next message (queue mode)" : "sent immediately"],
         ["Objects", <code>{of.objects}</code>],
       ]
-    : [["LwM2M", "not registered: the device deregistered, or its registration expired"]];
+    : [["LwM2M", "not registered: the device has not registered yet, has deregistered, or its registration has expired"]];
   return (
     <>
       {rows.map(([name, value]) => (

@@ -1,14 +1,14 @@
-/** Managed devices, and the campaigns that execute a command on many of them. */
+/** The fleet, and the campaigns that execute a command on many devices. */
 import type { View } from "../app";
 import { As, find, read, useAs } from "../asking";
 import { CAMPAIGN, beginning, element, progress } from "../campaign";
 import { useLive } from "../live";
 import { Table, Trouble, count, decoded, many } from "../parts";
-import { type Attributes, children } from "../resource";
+import type { Attributes } from "../resource";
 import { to } from "../route";
 import { Bar, Campaign, state } from "./campaign";
 import { Device } from "./device";
-import { Members } from "./tree";
+import { Fleet, Scls } from "./fleet";
 
 /** Maximum number of campaigns listed. Each costs two requests. */
 const LISTED = 50;
@@ -20,18 +20,16 @@ export function Devices(view: View) {
   return <Shown key={`${route.path} ${route.query.get("as")}`} {...view} />;
 }
 
-function Lists({ scl, session }: View) {
+function Lists(view: View) {
+  const { scl, session } = view;
   const as = useAs(scl);
   const scls = `${scl.base}/scls`;
-  const { data: devices, error } = useLive(async signal => children(await read(scls, as, signal), scl), 10_000, as);
   return (
     <>
       <h1>Devices</h1>
       <As scl={scl} />
-      <p class="none">
-        This view lists managed devices and gateways. Meters and sensors that only send data are under <a href={to("applications")}>Applications</a>.
-      </p>
-      <div class="bar">
+      {as === scl.base ? <Fleet {...view} /> : <Scls scl={scl} as={as} why={`Only SCLs are listed, because only ${scl.base} may read the device registry.`} />}
+      <div class="bar section">
         <h2>Campaigns</h2>
         <span class="actions">
           {!session.read_only && (
@@ -40,9 +38,6 @@ function Lists({ scl, session }: View) {
         </span>
       </div>
       <Campaigns within={`${scls}/mgmtObjs`} as={as} scl={scl} />
-      <h2>SCLs</h2>
-      <Trouble error={error} stale={!!devices} />
-      {devices && <Members members={devices.filter(({ of }) => of === "scl")} path={scls} view="devices" />}
     </>
   );
 }
@@ -72,7 +67,7 @@ function Campaigns({ within, as, scl }: { within: string; as: string; scl: View[
         label="Campaigns"
         id={({ path }) => path}
         rows={data.listed}
-        none="No campaigns. A campaign executes a command on every device in a group, in stages."
+        none="No campaigns. A campaign executes a command on the devices of a group or a selector, in stages."
         mark={({ progress }) => (progress.why || progress.end === "stopped" ? "bad" : undefined)}
         columns={[
           { name: "Campaign", of: ({ path }) => <a href={to("devices", path)}>{decoded(path.slice(within.length + 1))}</a>, long: true },
