@@ -24,25 +24,29 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/codec", "model"),
     ("node/crates/backup", "model"),
     ("node/crates/broker", "model proto"),
-    ("node/crates/client", "model proto metrics program trace"),
+    ("node/crates/registry", "codec model proto"),
+    ("node/crates/client", "model proto metrics program registry trace"),
     // Uses only the node ids from the model.
     ("node/crates/raft", "storage proto model"),
     ("node/crates/net", "metrics model"),
     ("node/crates/http", "net codec model program"),
     ("node/crates/console", "http net client model program proto"),
-    ("node/crates/ctl", "http net backup client model program proto"),
+    ("node/crates/ctl", "http net backup client model program proto registry"),
     ("node/crates/data", "http net backup codec model program"),
     // Uses none of the edge crates.
     (
         "node/crates/member",
-        "http net raft storage backup broker client codec metrics model program proto trace",
+        "http net raft storage backup broker client codec metrics model program proto registry trace",
     ),
-    ("node/crates/edge-core", "http net console client codec management metrics model program proto trace"),
+    (
+        "node/crates/edge-core",
+        "http net console client codec management metrics model program proto registry trace",
+    ),
     // The protocol crates are independent of each other, except that LwM2M runs over CoAP.
-    ("node/crates/mqtt", "edge-core http net broker client codec metrics model program proto"),
-    ("node/crates/coap", "edge-core http net client management metrics model program proto"),
+    ("node/crates/mqtt", "edge-core http net broker client codec metrics model program proto registry"),
+    ("node/crates/coap", "edge-core http net client management metrics model program proto registry"),
     ("node/crates/onem2m", "edge-core http net client codec metrics model program proto trace"),
-    ("node/crates/devices", "coap edge-core http net client management metrics model program proto"),
+    ("node/crates/devices", "coap edge-core http net client management metrics model program proto registry"),
     (
         "node/crates/edge",
         "mqtt coap onem2m devices edge-core http net console client codec management metrics model program trace",

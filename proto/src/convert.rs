@@ -180,6 +180,29 @@ pub fn broker_entry_from_bytes(bytes: &Bytes) -> Result<Option<v1::BrokerEntry>,
     }
 }
 
+/// The first bytes of an entry of the device registry.
+const REGISTRY: &[u8] = &[0xc2, 0x3e];
+
+/// Encodes an entry of the device registry for the log.
+pub fn registry_entry_to_bytes(entry: v1::RegistryEntry) -> Bytes {
+    let operation = Some(v1::command::Operation::Registry(Box::new(entry)));
+    v1::Command { operation, ..v1::Command::default() }.encode_to_vec().into()
+}
+
+/// Decodes a log entry if it belongs to the device registry.
+///
+/// # Errors
+/// [`ConversionError`] if this release does not know the entry. The replica must then stop at it.
+pub fn registry_entry_from_bytes(bytes: &Bytes) -> Result<Option<Box<v1::RegistryEntry>>, ConversionError> {
+    if !bytes.starts_with(REGISTRY) {
+        return Ok(None);
+    }
+    match whole::<v1::Command>("command", bytes.clone())?.operation {
+        Some(v1::command::Operation::Registry(entry)) => Ok(Some(entry)),
+        _ => Err(ConversionError::Missing("registry")),
+    }
+}
+
 /// Encodes a request to a shard leader.
 pub fn request_to_bytes(request: &RequestPrimitive) -> Bytes {
     encode::request(request).unwrap_or_else(|| v1::RequestPrimitive::from(request).encode_to_vec().into())

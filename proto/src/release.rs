@@ -127,6 +127,9 @@ pub enum LaterFeature {
     CompactStorage,
     /// The names of an instance's readings in the log, their index, and the tombstones of containers that had an index.
     NameIndex,
+    /// The device registry, presets and the audit log: `registry` in a shard's log, `device_notices` and `audit` in the key
+    /// group's log, and their records.
+    DeviceRegistry,
 }
 
 impl LaterFeature {
@@ -137,6 +140,7 @@ impl LaterFeature {
         LaterFeature::DeletedReadings,
         LaterFeature::CompactStorage,
         LaterFeature::NameIndex,
+        LaterFeature::DeviceRegistry,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -147,6 +151,7 @@ impl LaterFeature {
             LaterFeature::DeletedReadings => "deleted-readings",
             LaterFeature::CompactStorage => "compact-storage",
             LaterFeature::NameIndex => "name-index",
+            LaterFeature::DeviceRegistry => "device-registry",
         }
     }
 
@@ -157,7 +162,8 @@ impl LaterFeature {
             | LaterFeature::MqttBroker
             | LaterFeature::DeletedReadings
             | LaterFeature::CompactStorage
-            | LaterFeature::NameIndex => "0.4.0",
+            | LaterFeature::NameIndex
+            | LaterFeature::DeviceRegistry => "0.4.0",
         }
     }
 

@@ -9,7 +9,8 @@ use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Messages that hold secrets. Their `Debug` is written by hand.
-const SECRETS: [&str; 5] = ["ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey"];
+const SECRETS: [&str; 6] =
+    ["ResolvedKey", "Bootstrap", "OpenConnection", "ProvisionedKey", "RotatedKey", "DeviceSecret"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -35,6 +36,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder = builder.boxed("banyan.v1.MqttDisconnect.progress").boxed("banyan.v1.Internal.kind.fleet");
     builder = builder.boxed("banyan.v1.Answer.what.fleet").boxed("banyan.v1.Answer.what.discovery_page");
     builder = builder.boxed("banyan.v1.Internal.kind.paged_discovery");
+    builder = builder.boxed("banyan.v1.Command.operation.registry").boxed("banyan.v1.Submission.actor");
+    builder = builder.boxed("banyan.v1.RegistryOperation.kind.put").boxed("banyan.v1.RegistryResponse.kind.device");
+    builder = builder.boxed("banyan.v1.RegistryResponse.kind.account");
     for secret in SECRETS {
         builder = builder.skip_debug([format!("banyan.v1.{secret}")]);
     }

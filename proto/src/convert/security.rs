@@ -56,6 +56,12 @@ impl fmt::Debug for v1::RotatedKey {
     }
 }
 
+impl fmt::Debug for v1::DeviceSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DeviceSecret").finish_non_exhaustive()
+    }
+}
+
 /// Reads a key reference.
 ///
 /// # Errors
@@ -108,7 +114,8 @@ mod tests {
             v1::OpenConnection { kmc: secret.clone(), ..Default::default() },
         );
         let shown = format!(
-            "{shown} {:?} {:?}",
+            "{shown} {:?} {:?} {:?}",
+            v1::DeviceSecret { password: "171".to_owned(), key: secret.clone() },
             v1::ProvisionedKey { kmr: secret.clone(), ..Default::default() },
             v1::RotatedKey { kmr: secret, ..Default::default() },
         );

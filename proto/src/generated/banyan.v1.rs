@@ -1692,11 +1692,798 @@ impl NotifyMedia {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceValue {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+/// Stored in the slot of `scls/NAME`, whatever the protocol.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceRecord {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub logins: ::core::option::Option<DeviceLogins>,
+    #[prost(message, optional, tag = "4")]
+    pub current: ::core::option::Option<SealedSecret>,
+    /// Replaces `current` when the device first uses it.
+    #[prost(message, optional, tag = "5")]
+    pub next: ::core::option::Option<SealedSecret>,
+    /// The imported password, which a TR-069 device has again after a factory reset.
+    #[prost(message, optional, tag = "6")]
+    pub factory: ::core::option::Option<SealedSecret>,
+    /// The device receives `next` in its next TR-069 session.
+    #[prost(bool, tag = "7")]
+    pub sends_next: bool,
+    /// The digest of the imported secret, so that a repeated import does not undo a rotation.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub imported: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "9")]
+    pub is_blocked: bool,
+    /// A deleted device stays blocked, because the settings of an edge may still list a credential for it.
+    #[prost(bool, tag = "10")]
+    pub is_deleted: bool,
+    /// The time of the last change to the credentials or to `is_blocked`. It increases with every such change.
+    #[prost(sint64, tag = "11")]
+    pub version: i64,
+    /// Set by the operator.
+    #[prost(message, repeated, tag = "12")]
+    pub labels: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// Reported by the device.
+    #[prost(message, repeated, tag = "13")]
+    pub facts: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// Desired values that override the presets.
+    #[prost(message, repeated, tag = "14")]
+    pub overrides: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// The document that an MQTT device has published on `reported`.
+    #[prost(message, repeated, tag = "15")]
+    pub reported: ::prost::alloc::vec::Vec<DeviceValue>,
+    #[prost(message, repeated, tag = "16")]
+    pub applied: ::prost::alloc::vec::Vec<AppliedPreset>,
+    /// The digest of the document on `desired`; 0 if there is none.
+    #[prost(fixed64, tag = "17")]
+    pub published: u64,
+    #[prost(sint64, tag = "18")]
+    pub created_ms: i64,
+    /// Up to an hour before the last contact; 0 if the device was never seen.
+    #[prost(sint64, tag = "19")]
+    pub contact_ms: i64,
+}
+/// The names with which a device authenticates, besides its own. Each has a `LoginPointer`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceLogins {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The commonName of a certificate.
+    #[prost(string, tag = "2")]
+    pub certificate: ::prost::alloc::string::String,
+    /// The SHA-256 of a bearer token, in hexadecimal.
+    #[prost(string, tag = "3")]
+    pub token: ::prost::alloc::string::String,
+}
+/// `sealed` is a `DeviceSecret`, encrypted with AES-256-GCM. `digest` is an HMAC, which tells equal secrets apart from others.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SealedSecret {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub sealed: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+}
+/// `key` is the pre-shared key for DTLS.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DeviceSecret {
+    #[prost(string, tag = "1")]
+    pub password: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+}
+/// The device has accepted the values with this digest, or rejected them with `fault`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppliedPreset {
+    #[prost(string, tag = "1")]
+    pub preset: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "2")]
+    pub digest: u64,
+    #[prost(string, tag = "3")]
+    pub fault: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "4")]
+    pub at_ms: i64,
+}
+/// Stored in the slot that the login name hashes to. It is valid only if the device's record has that login name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoginPointer {
+    #[prost(string, tag = "1")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "2")]
+    pub at_ms: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Preset {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Each as KEY=VALUE or KEY!=VALUE.
+    #[prost(string, repeated, tag = "2")]
+    pub conditions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "3")]
+    pub percent: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub values: ::prost::alloc::vec::Vec<DeviceValue>,
+}
+/// `version` changes whenever a preset does.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Presets {
+    #[prost(sint64, tag = "1")]
+    pub version: i64,
+    #[prost(message, repeated, tag = "2")]
+    pub presets: ::prost::alloc::vec::Vec<Preset>,
+}
+/// Who asks for a change, and from where.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Actor {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditRecord {
+    #[prost(sint64, tag = "1")]
+    pub at_ms: i64,
+    #[prost(message, optional, tag = "2")]
+    pub actor: ::core::option::Option<Actor>,
+    #[prost(string, tag = "3")]
+    pub action: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub target: ::prost::alloc::string::String,
+    /// Never a secret.
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    /// Empty for a change that was applied.
+    #[prost(string, tag = "6")]
+    pub failure: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "7")]
+    pub devices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The same in all parts of one change, such as an import.
+    #[prost(fixed64, tag = "8")]
+    pub id: u64,
+    /// In a response, the number of devices. `devices` then has only the first few.
+    #[prost(uint64, tag = "9")]
+    pub device_count: u64,
+}
+/// Operations are applied in order, and each succeeds or fails by itself. The batch goes to the shard of the first one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryBatch {
+    #[prost(message, repeated, tag = "1")]
+    pub operations: ::prost::alloc::vec::Vec<RegistryOperation>,
+    /// If set, it is stored with the names of the devices that the batch changes.
+    #[prost(message, optional, tag = "2")]
+    pub audit: ::core::option::Option<AuditRecord>,
+    #[prost(bool, tag = "3")]
+    pub is_dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryOperation {
+    /// The device, the login name for `claim`, or the preset.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(
+        oneof = "registry_operation::Kind",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+    )]
+    pub kind: ::core::option::Option<registry_operation::Kind>,
+}
+/// Nested message and enum types in `RegistryOperation`.
+pub mod registry_operation {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "2")]
+        Put(::prost::alloc::boxed::Box<super::PutDevice>),
+        #[prost(message, tag = "3")]
+        Claim(super::ClaimLogin),
+        #[prost(message, tag = "4")]
+        Block(super::BlockDevice),
+        #[prost(bool, tag = "5")]
+        Unblock(bool),
+        #[prost(message, tag = "6")]
+        Rotate(super::RotateSecret),
+        /// The device has authenticated with the secret that has this digest.
+        #[prost(bytes, tag = "7")]
+        Confirm(::prost::bytes::Bytes),
+        #[prost(message, tag = "8")]
+        Delete(super::DeleteDevice),
+        #[prost(message, tag = "9")]
+        Label(super::EditValues),
+        #[prost(message, tag = "10")]
+        Set(super::EditValues),
+        #[prost(message, tag = "11")]
+        Report(super::DeviceReport),
+        #[prost(message, tag = "12")]
+        Contact(super::DeviceContact),
+        /// Creates the record of an existing scl. The value is true if the key group has the device as removed.
+        #[prost(bool, tag = "13")]
+        Adopt(bool),
+        /// The key group has received the notice with this version.
+        #[prost(sint64, tag = "14")]
+        Notified(i64),
+        #[prost(message, tag = "15")]
+        PutPreset(super::Preset),
+        #[prost(bool, tag = "16")]
+        DeletePreset(bool),
+        /// Every scl in these slots has a record.
+        #[prost(message, tag = "17")]
+        Adopted(super::AdoptedSlots),
+        /// Replaces an operation that the leader has already decided.
+        #[prost(message, tag = "18")]
+        Decided(super::RegistryResult),
+    }
+}
+/// The leader replaces `plain` with `sealed` before the operation enters the log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewSecret {
+    #[prost(oneof = "new_secret::Kind", tags = "1, 2")]
+    pub kind: ::core::option::Option<new_secret::Kind>,
+}
+/// Nested message and enum types in `NewSecret`.
+pub mod new_secret {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Plain(super::DeviceSecret),
+        #[prost(message, tag = "2")]
+        Sealed(super::SealedSecret),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutDevice {
+    /// Empty keeps the protocol of an existing device.
+    #[prost(string, tag = "1")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub logins: ::core::option::Option<DeviceLogins>,
+    #[prost(message, optional, tag = "3")]
+    pub secret: ::core::option::Option<NewSecret>,
+    #[prost(message, repeated, tag = "4")]
+    pub labels: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// Facts that the device has not reported yet.
+    #[prost(message, repeated, tag = "5")]
+    pub facts: ::prost::alloc::vec::Vec<DeviceValue>,
+    #[prost(enumeration = "PutMode", tag = "6")]
+    pub mode: i32,
+    /// Set by the leader.
+    #[prost(bool, tag = "7")]
+    pub created_scl: bool,
+}
+/// `replaces` is a device that the login name points to, although its record does not have that name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimLogin {
+    #[prost(enumeration = "LoginKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub replaces: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockDevice {
+    #[prost(bool, tag = "1")]
+    pub revokes_keys: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotateSecret {
+    #[prost(message, optional, tag = "1")]
+    pub secret: ::core::option::Option<NewSecret>,
+    #[prost(bool, tag = "2")]
+    pub is_immediate: bool,
+}
+/// With `entity`, a request is about to delete that resource, and only a device with credentials in the registry is blocked.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteDevice {
+    #[prost(string, optional, tag = "1")]
+    pub entity: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EditValues {
+    #[prost(message, repeated, tag = "1")]
+    pub set: ::prost::alloc::vec::Vec<DeviceValue>,
+    #[prost(string, repeated, tag = "2")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What a session has learned about a device.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceReport {
+    #[prost(string, tag = "1")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub facts: ::prost::alloc::vec::Vec<DeviceValue>,
+    /// The device was reset, so it has none of the desired values.
+    #[prost(bool, tag = "3")]
+    pub is_reset: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub applied: ::prost::alloc::vec::Vec<AppliedPreset>,
+    /// The presets that apply to the device, if `applied` is not empty. The results of the others are dropped.
+    #[prost(string, repeated, tag = "5")]
+    pub presets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "6")]
+    pub reported: ::core::option::Option<ReportedValues>,
+    #[prost(fixed64, optional, tag = "7")]
+    pub published: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportedValues {
+    #[prost(message, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<DeviceValue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceContact {
+    #[prost(string, tag = "1")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "2")]
+    pub at_ms: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptedSlots {
+    #[prost(fixed64, tag = "1")]
+    pub first: u64,
+    #[prost(fixed64, tag = "2")]
+    pub last: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryResults {
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<RegistryResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryResult {
+    #[prost(enumeration = "RegistryStatus", tag = "1")]
+    pub status: i32,
+    /// For REGISTRY_STATUS_REJECTED.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// For REGISTRY_STATUS_TAKEN.
+    #[prost(message, optional, tag = "3")]
+    pub holder: ::core::option::Option<LoginPointer>,
+    #[prost(string, tag = "4")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub is_blocked: bool,
+    #[prost(bool, tag = "6")]
+    pub created_scl: bool,
+    /// For `report`. The leader adds it to the response.
+    #[prost(message, repeated, tag = "7")]
+    pub desired: ::prost::alloc::vec::Vec<DesiredValues>,
+}
+/// The values that one preset gives a device. `preset` is empty for the device's own values.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DesiredValues {
+    #[prost(string, tag = "1")]
+    pub preset: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub values: ::prost::alloc::vec::Vec<DeviceValue>,
+    #[prost(fixed64, tag = "3")]
+    pub digest: u64,
+    #[prost(enumeration = "PresetState", tag = "4")]
+    pub state: i32,
+    #[prost(string, tag = "5")]
+    pub fault: ::prost::alloc::string::String,
+    /// When the device accepted or rejected the values.
+    #[prost(sint64, tag = "6")]
+    pub at_ms: i64,
+}
+/// Tells the key group that the access of a device has changed. The shard keeps it until the key group has it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceNotice {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The device's ID in the key group, and its address.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub entity: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "4")]
+    pub version: i64,
+    #[prost(bool, tag = "5")]
+    pub is_blocked: bool,
+    /// Edges must check the device's credentials again.
+    #[prost(bool, tag = "6")]
+    pub closes: bool,
+    /// Revokes the root keys that `device add` created before the registry was in use.
+    #[prost(bool, tag = "7")]
+    pub revokes_added_keys: bool,
+    /// Revokes all root keys and tokens.
+    #[prost(bool, tag = "8")]
+    pub revokes_all: bool,
+    /// Ends a removal from before the registry was in use.
+    #[prost(bool, tag = "9")]
+    pub accepts: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceNotices {
+    #[prost(message, repeated, tag = "1")]
+    pub notices: ::prost::alloc::vec::Vec<DeviceNotice>,
+}
+/// The key group's record of the last notice.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceAccess {
+    #[prost(sint64, tag = "1")]
+    pub version: i64,
+    #[prost(bool, tag = "2")]
+    pub is_blocked: bool,
+    #[prost(string, tag = "3")]
+    pub entity: ::prost::alloc::string::String,
+}
+/// An entry in a shard's log: a batch, or a `Command` from entry.proto that changes the tree.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryEntry {
+    #[prost(fixed64, tag = "1")]
+    pub session: u64,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(uint64, tag = "3")]
+    pub acked_below: u64,
+    #[prost(sint64, tag = "4")]
+    pub at_ms: i64,
+    #[prost(message, optional, tag = "5")]
+    pub batch: ::core::option::Option<RegistryBatch>,
+    /// Applied together with `batch.audit`. If it creates or deletes an scl, the scl's record follows.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub command: ::prost::bytes::Bytes,
+}
+/// Goes to the owner of `slot`, and does not wake it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryQuery {
+    #[prost(fixed64, tag = "1")]
+    pub slot: u64,
+    #[prost(oneof = "registry_query::Kind", tags = "2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<registry_query::Kind>,
+}
+/// Nested message and enum types in `RegistryQuery`.
+pub mod registry_query {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        /// Response: `account`, or `holder` if the login name points to a device.
+        #[prost(message, tag = "2")]
+        Login(super::LoginName),
+        /// The name of a device. Response: `account`.
+        #[prost(string, tag = "3")]
+        Account(::prost::alloc::string::String),
+        /// The name of a device. Response: `device`.
+        #[prost(string, tag = "4")]
+        Device(::prost::alloc::string::String),
+        #[prost(message, tag = "5")]
+        Search(super::DeviceSearch),
+        /// The version that the sender has. Response: `presets`, without presets if that version is current.
+        #[prost(sint64, tag = "6")]
+        Presets(i64),
+        #[prost(message, tag = "7")]
+        Audit(super::AuditSearch),
+        #[prost(message, tag = "8")]
+        Presence(super::PresenceReport),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegistryResponse {
+    /// Unset if nothing was found.
+    #[prost(oneof = "registry_response::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    pub kind: ::core::option::Option<registry_response::Kind>,
+}
+/// Nested message and enum types in `RegistryResponse`.
+pub mod registry_response {
+    /// Unset if nothing was found.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Account(::prost::alloc::boxed::Box<super::DeviceAccount>),
+        #[prost(string, tag = "2")]
+        Holder(::prost::alloc::string::String),
+        #[prost(message, tag = "3")]
+        Device(::prost::alloc::boxed::Box<super::DeviceView>),
+        #[prost(message, tag = "4")]
+        Devices(super::DevicePage),
+        #[prost(message, tag = "5")]
+        Presets(super::Presets),
+        #[prost(message, tag = "6")]
+        Audit(super::AuditPage),
+        /// The epoch of the edge's reports. If it has changed, the leader needs the edge's whole state.
+        #[prost(fixed64, tag = "7")]
+        Presence(u64),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoginName {
+    #[prost(enumeration = "LoginKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A blocked device has no secrets here.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceAccount {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub logins: ::core::option::Option<DeviceLogins>,
+    #[prost(bool, tag = "4")]
+    pub is_blocked: bool,
+    #[prost(sint64, tag = "5")]
+    pub version: i64,
+    #[prost(message, optional, tag = "6")]
+    pub current: ::core::option::Option<AccountSecret>,
+    #[prost(message, optional, tag = "7")]
+    pub next: ::core::option::Option<AccountSecret>,
+    #[prost(message, optional, tag = "8")]
+    pub factory: ::core::option::Option<AccountSecret>,
+    #[prost(bool, tag = "9")]
+    pub sends_next: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccountSecret {
+    #[prost(message, optional, tag = "1")]
+    pub secret: ::core::option::Option<DeviceSecret>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+}
+/// A record without its sealed secrets, with the leader's knowledge of the device.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeviceView {
+    #[prost(message, optional, tag = "1")]
+    pub record: ::core::option::Option<DeviceRecord>,
+    #[prost(bool, tag = "2")]
+    pub is_online: bool,
+    #[prost(sint64, tag = "3")]
+    pub contact_ms: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub desired: ::prost::alloc::vec::Vec<DesiredValues>,
+}
+/// Searches in the order of slots and names, from `RegistryQuery.slot` and the name `from` in it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceSearch {
+    #[prost(string, repeated, tag = "1")]
+    pub conditions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If set, selects devices that are not online and had no contact for this long.
+    #[prost(uint64, optional, tag = "2")]
+    pub inactive_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "4")]
+    pub last_slot: u64,
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+    /// If not empty, the response has counts instead of devices.
+    #[prost(string, repeated, tag = "6")]
+    pub count_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DevicePosition {
+    #[prost(fixed64, tag = "1")]
+    pub slot: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DevicePage {
+    #[prost(message, repeated, tag = "1")]
+    pub devices: ::prost::alloc::vec::Vec<DeviceView>,
+    #[prost(message, repeated, tag = "2")]
+    pub counts: ::prost::alloc::vec::Vec<DeviceCount>,
+    /// Absent if all slots are done.
+    #[prost(message, optional, tag = "3")]
+    pub next: ::core::option::Option<DevicePosition>,
+    /// The leader is new, so edges may not have told it yet which devices are online.
+    #[prost(bool, tag = "4")]
+    pub is_incomplete: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeviceCount {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+}
+/// Selects the newest records with `since_ms <= at_ms < until_ms`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditSearch {
+    #[prost(sint64, tag = "1")]
+    pub since_ms: i64,
+    #[prost(sint64, tag = "2")]
+    pub until_ms: i64,
+    #[prost(string, tag = "3")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+}
+/// The records are complete from `since_ms` on. `last_slot` is the shard's.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AuditPage {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<AuditRecord>,
+    #[prost(sint64, tag = "2")]
+    pub since_ms: i64,
+    #[prost(fixed64, tag = "3")]
+    pub last_slot: u64,
+}
+/// The changes at an edge for the slots up to `last_slot`. Without contacts, it only shows that the edge is alive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PresenceReport {
+    #[prost(fixed64, tag = "1")]
+    pub edge: u64,
+    #[prost(fixed64, tag = "2")]
+    pub epoch: u64,
+    #[prost(fixed64, tag = "3")]
+    pub last_slot: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub contacts: ::prost::alloc::vec::Vec<PresenceContact>,
+}
+/// Times are relative, because the clocks of edges and nodes may differ.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PresenceContact {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_connected: bool,
+    #[prost(uint64, tag = "4")]
+    pub ago_ms: u64,
+    /// How long after the contact the device counts as online without a connection.
+    #[prost(uint64, tag = "5")]
+    pub online_ms: u64,
+    /// The device has published on `reported`.
+    #[prost(bool, tag = "6")]
+    pub has_reported: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LoginKind {
+    User = 0,
+    Certificate = 1,
+    Token = 2,
+}
+impl LoginKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::User => "LOGIN_KIND_USER",
+            Self::Certificate => "LOGIN_KIND_CERTIFICATE",
+            Self::Token => "LOGIN_KIND_TOKEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LOGIN_KIND_USER" => Some(Self::User),
+            "LOGIN_KIND_CERTIFICATE" => Some(Self::Certificate),
+            "LOGIN_KIND_TOKEN" => Some(Self::Token),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PutMode {
+    /// Rejects another secret for a device that has one.
+    Import = 0,
+    /// Another secret becomes the device's next one.
+    ImportRotating = 1,
+    /// Like rotating, and a blocked device is accepted again with its new secret.
+    Add = 2,
+}
+impl PutMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Import => "PUT_MODE_IMPORT",
+            Self::ImportRotating => "PUT_MODE_IMPORT_ROTATING",
+            Self::Add => "PUT_MODE_ADD",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PUT_MODE_IMPORT" => Some(Self::Import),
+            "PUT_MODE_IMPORT_ROTATING" => Some(Self::ImportRotating),
+            "PUT_MODE_ADD" => Some(Self::Add),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RegistryStatus {
+    Unchanged = 0,
+    Created = 1,
+    Changed = 2,
+    NotFound = 3,
+    Rejected = 4,
+    /// The login name points to another device.
+    Taken = 5,
+    /// The slot belongs to another shard, so the operation must be sent again.
+    Elsewhere = 6,
+}
+impl RegistryStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unchanged => "REGISTRY_STATUS_UNCHANGED",
+            Self::Created => "REGISTRY_STATUS_CREATED",
+            Self::Changed => "REGISTRY_STATUS_CHANGED",
+            Self::NotFound => "REGISTRY_STATUS_NOT_FOUND",
+            Self::Rejected => "REGISTRY_STATUS_REJECTED",
+            Self::Taken => "REGISTRY_STATUS_TAKEN",
+            Self::Elsewhere => "REGISTRY_STATUS_ELSEWHERE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REGISTRY_STATUS_UNCHANGED" => Some(Self::Unchanged),
+            "REGISTRY_STATUS_CREATED" => Some(Self::Created),
+            "REGISTRY_STATUS_CHANGED" => Some(Self::Changed),
+            "REGISTRY_STATUS_NOT_FOUND" => Some(Self::NotFound),
+            "REGISTRY_STATUS_REJECTED" => Some(Self::Rejected),
+            "REGISTRY_STATUS_TAKEN" => Some(Self::Taken),
+            "REGISTRY_STATUS_ELSEWHERE" => Some(Self::Elsewhere),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PresetState {
+    Pending = 0,
+    InSync = 1,
+    Rejected = 2,
+    /// Other presets or the device's own values override all values.
+    Overridden = 3,
+}
+impl PresetState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Pending => "PRESET_STATE_PENDING",
+            Self::InSync => "PRESET_STATE_IN_SYNC",
+            Self::Rejected => "PRESET_STATE_REJECTED",
+            Self::Overridden => "PRESET_STATE_OVERRIDDEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PRESET_STATE_PENDING" => Some(Self::Pending),
+            "PRESET_STATE_IN_SYNC" => Some(Self::InSync),
+            "PRESET_STATE_REJECTED" => Some(Self::Rejected),
+            "PRESET_STATE_OVERRIDDEN" => Some(Self::Overridden),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeysQuestion {
     #[prost(
         oneof = "keys_question::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 60, 61, 62, 63, 64, 65, 90, 91, 92"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 60, 61, 62, 63, 64, 65, 90, 91, 92, 100, 101, 102"
     )]
     pub kind: ::core::option::Option<keys_question::Kind>,
 }
@@ -1731,6 +2518,9 @@ pub mod keys_question {
         /// The ID of the device's scl. Response: `device_status`.
         #[prost(string, tag = "9")]
         DeviceStatus(::prost::alloc::string::String),
+        /// Response: `audit_page`.
+        #[prost(message, tag = "10")]
+        SearchAudit(super::AuditSearch),
         /// Only nodes may send the following requests, on behalf of an operator. Response: `imported`.
         #[prost(message, tag = "60")]
         Import(super::ImportKeys),
@@ -1758,6 +2548,15 @@ pub mod keys_question {
         /// Response: `token_revoked`.
         #[prost(message, tag = "92")]
         RevokeToken(super::RevokeToken),
+        /// Response: empty, once the edges can fetch the revocations.
+        #[prost(message, tag = "100")]
+        DeviceNotices(super::DeviceNotices),
+        /// Response: `data_key`.
+        #[prost(bool, tag = "101")]
+        DataKey(bool),
+        /// A change that is stored elsewhere. Response: empty, once the record is stored.
+        #[prost(message, tag = "102")]
+        RecordAudit(super::AuditRecord),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1765,7 +2564,7 @@ pub struct KeysAnswer {
     /// Unset if nothing was found, or if the request succeeded and has no result.
     #[prost(
         oneof = "keys_answer::Kind",
-        tags = "1, 2, 3, 4, 6, 7, 8, 60, 61, 62, 90, 91, 92, 15"
+        tags = "1, 2, 3, 4, 6, 7, 8, 60, 61, 62, 90, 91, 92, 101, 102, 15"
     )]
     pub kind: ::core::option::Option<keys_answer::Kind>,
 }
@@ -1800,6 +2599,10 @@ pub mod keys_answer {
         TokensListed(super::ListedTokens),
         #[prost(message, tag = "92")]
         TokenRevoked(super::ListedToken),
+        #[prost(message, tag = "101")]
+        DataKey(super::DataKey),
+        #[prost(message, tag = "102")]
+        AuditPage(super::AuditPage),
         /// The request was understood but rejected. The reason is for the log.
         #[prost(message, tag = "15")]
         Refused(super::KeysRefused),
@@ -2035,6 +2838,8 @@ pub struct Token {
     pub entity: ::prost::alloc::string::String,
     #[prost(sint64, tag = "2")]
     pub expires_ms: i64,
+    #[prost(string, tag = "3")]
+    pub label: ::prost::alloc::string::String,
 }
 /// Imports pre-provisioned keys. Each is handled independently, so a rejected key does not affect the others.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2200,16 +3005,22 @@ pub struct RevokeToken {
     pub source: ::prost::alloc::string::String,
 }
 /// An entry in the key group's log. Secrets in the log are encrypted.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeysCommand {
     #[prost(sint64, tag = "1")]
     pub at_ms: i64,
-    #[prost(oneof = "keys_command::Kind", tags = "2, 3, 4, 5, 6, 7, 8, 90, 91")]
+    /// Stored unless the command is rejected.
+    #[prost(message, optional, tag = "200")]
+    pub audit: ::core::option::Option<AuditRecord>,
+    #[prost(
+        oneof = "keys_command::Kind",
+        tags = "2, 3, 4, 5, 6, 7, 8, 90, 91, 100, 101"
+    )]
     pub kind: ::core::option::Option<keys_command::Kind>,
 }
 /// Nested message and enum types in `KeysCommand`.
 pub mod keys_command {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
         /// No effect if a data key already exists.
         #[prost(message, tag = "2")]
@@ -2232,6 +3043,12 @@ pub mod keys_command {
         /// The token's digest.
         #[prost(bytes, tag = "91")]
         RevokeToken(::prost::bytes::Bytes),
+        /// The next two commands and `audit` require the feature `device-registry`.
+        #[prost(message, tag = "100")]
+        DeviceNotices(super::DeviceNotices),
+        /// Stores only `audit`.
+        #[prost(bool, tag = "101")]
+        RecordAudit(bool),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2950,7 +3767,7 @@ pub struct Command {
     pub trace: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000"
     )]
     pub operation: ::core::option::Option<command::Operation>,
 }
@@ -3021,6 +3838,9 @@ pub mod command {
         /// Requires the feature `mqtt-broker`. No other field of the command is set.
         #[prost(message, tag = "800")]
         Broker(super::BrokerEntry),
+        /// Requires the feature `device-registry`. No other field of the command is set.
+        #[prost(message, tag = "1000")]
+        Registry(::prost::alloc::boxed::Box<super::RegistryEntry>),
     }
 }
 /// One step of a split, which moves the slots from `at` upward to a new group. The shard's state determines which step
@@ -3451,6 +4271,9 @@ pub struct Submission {
     /// not serve the query.
     #[prost(fixed64, tag = "150")]
     pub last_slot: u64,
+    /// If set, the write is recorded in the audit log.
+    #[prost(message, optional, boxed, tag = "1000")]
+    pub actor: ::core::option::Option<::prost::alloc::boxed::Box<Actor>>,
     #[prost(oneof = "submission::What", tags = "10, 11")]
     pub what: ::core::option::Option<submission::What>,
 }
@@ -3470,7 +4293,7 @@ pub mod submission {
 pub struct Internal {
     #[prost(
         oneof = "internal::Kind",
-        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900, 901, 902"
+        tags = "1, 2, 3, 40, 45, 46, 47, 35, 50, 41, 60, 85, 190, 270, 271, 281, 380, 400, 600, 800, 900, 901, 902, 1000, 1001"
     )]
     pub kind: ::core::option::Option<internal::Kind>,
 }
@@ -3549,6 +4372,12 @@ pub mod internal {
         /// A container. Edges may send it. Response: `name_times`.
         #[prost(message, tag = "902")]
         NameTimes(super::Path),
+        /// An encoded RegistryBatch. Edges may send it. Response: `response`, with encoded RegistryResults as its raw body.
+        #[prost(bytes, tag = "1000")]
+        RegistryBatch(::prost::bytes::Bytes),
+        /// An encoded RegistryQuery. Edges may send it. Response: `response`, with an encoded RegistryResponse as its raw body.
+        #[prost(bytes, tag = "1001")]
+        RegistryQuery(::prost::bytes::Bytes),
     }
 }
 /// One query for several shards that a node leads, without waking them: `list_members`, `discover`, `route`, `linked` or

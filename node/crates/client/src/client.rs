@@ -7,6 +7,7 @@ mod channels;
 mod devices;
 mod fleet;
 mod nodes;
+mod registry;
 mod resources;
 mod state;
 
@@ -14,7 +15,7 @@ pub use nodes::ShardPlace;
 pub(crate) use state::ClientState;
 
 use crate::{
-    Config, ConfigError, RequestError, TransportError, connect,
+    Actor, Config, ConfigError, RequestError, TransportError, actor, connect,
     link::OutboundRequest,
     map::{self, Map},
     one_request, request, route,
@@ -121,6 +122,7 @@ impl Client {
         let target = RequestTarget::Slot(route::subtree(&mut request).slot());
         let is_mutating = request.method != Method::Retrieve;
         let id = if is_mutating && id.session == 0 { one_request::id_of(&request).unwrap_or(id) } else { id };
+        let actor = actor::of(&request, || self.state().map().map(|map| map.scl.clone()));
         let bytes = convert::request_into_bytes(request);
         let size = bytes.len();
         let what = submission::What::Request(bytes);
@@ -129,7 +131,8 @@ impl Client {
             (true, 0) => RequestIdSource::Own,
             (true, _) => RequestIdSource::Given(id),
         };
-        response(self.ask(target, what, size, id_source, deadline).await?)
+        let timeout = request::ATTEMPT_TIMEOUT;
+        response(self.ask_as(target, (what, actor), size, id_source, deadline, timeout).await?)
     }
 
     /// Returns true if the client has a shard map and a stream to at least one node.
@@ -180,6 +183,18 @@ impl Client {
         self.ask(target, what, 0, RequestIdSource::None, deadline).await
     }
 
+    /// Like [`Client::internal`], for a change that is recorded under the current task's actor.
+    pub(crate) async fn internal_as_actor(
+        &self,
+        target: RequestTarget,
+        kind: v1::internal::Kind,
+        deadline: Instant,
+    ) -> Result<answer::What, RequestError> {
+        let what = submission::What::Internal(v1::Internal { kind: Some(kind) });
+        let actor = Actor::current("").map(Box::new);
+        self.ask_as(target, (what, actor), 0, RequestIdSource::None, deadline, request::ATTEMPT_TIMEOUT).await
+    }
+
     /// Sends an internal query as a long poll, which the node holds for at most `hold`. The poll does not count toward
     /// `in_flight_max`.
     pub(crate) async fn internal_held(
@@ -199,6 +214,7 @@ impl Client {
             deadline,
             ticket: None,
             trace: banyan_trace::current(),
+            actor: None,
             what,
             bytes,
         };
@@ -214,13 +230,13 @@ impl Client {
         id_source: RequestIdSource,
         deadline: Instant,
     ) -> impl Future<Output = Result<answer::What, RequestError>> {
-        self.ask_with_timeout(target, what, bytes, id_source, deadline, request::ATTEMPT_TIMEOUT)
+        self.ask_as(target, (what, None), bytes, id_source, deadline, request::ATTEMPT_TIMEOUT)
     }
 
-    async fn ask_with_timeout(
+    async fn ask_as(
         &self,
         target: RequestTarget,
-        what: submission::What,
+        (what, actor): (submission::What, Option<Box<v1::Actor>>),
         bytes: usize,
         id_source: RequestIdSource,
         deadline: Instant,
@@ -256,6 +272,7 @@ impl Client {
             deadline,
             ticket,
             trace: banyan_trace::current(),
+            actor,
             what,
             bytes,
         };

@@ -281,13 +281,25 @@ impl Client {
         digest: [u8; 32],
         deadline: Instant,
     ) -> Result<Option<Token>, RequestError> {
+        Ok(self.resolve_labeled_token(digest, deadline).await?.map(|(token, _)| token))
+    }
+
+    /// Like [`Client::resolve_token`], with the token's label.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn resolve_labeled_token(
+        &self,
+        digest: [u8; 32],
+        deadline: Instant,
+    ) -> Result<Option<(Token, String)>, RequestError> {
         let question = v1::ResolveToken { digest: digest.to_vec().into() };
         match self.ask_keys(keys_question::Kind::ResolveToken(question), deadline).await? {
             None => Ok(None),
-            Some(keys_answer::Kind::Token(token)) => Ok(Some(Token {
-                entity: token.entity,
-                expires: (token.expires_ms != 0).then_some(Timestamp(token.expires_ms)),
-            })),
+            Some(keys_answer::Kind::Token(v1::Token { entity, expires_ms, label })) => {
+                let expires = (expires_ms != 0).then_some(Timestamp(expires_ms));
+                Ok(Some((Token { entity, expires }, label)))
+            }
             Some(other) => Err(unexpected_kind(&other)),
         }
     }
@@ -301,7 +313,9 @@ impl Client {
         kind: keys_question::Kind,
         deadline: Instant,
     ) -> Result<v1::KeysAnswer, RequestError> {
-        Ok(v1::KeysAnswer { kind: self.ask_keys(kind, deadline).await? })
+        let question = v1::internal::Kind::Keys(v1::KeysQuestion { kind: Some(kind) });
+        let response = self.internal_as_actor(RequestTarget::Keys, question, deadline).await?;
+        Ok(v1::KeysAnswer { kind: read_answer(response)? })
     }
 
     async fn ask_keys(
@@ -383,6 +397,8 @@ fn unexpected_kind(response: &keys_answer::Kind) -> RequestError {
         keys_answer::Kind::TokenMade(_) => "token created",
         keys_answer::Kind::TokensListed(_) => "tokens listed",
         keys_answer::Kind::TokenRevoked(_) => "token revoked",
+        keys_answer::Kind::DataKey(_) => "data key",
+        keys_answer::Kind::AuditPage(_) => "audit records",
         keys_answer::Kind::Refused(_) => "rejected",
     };
     RequestError::Answer(ConversionError::Unknown { what, value: "unexpected response".to_owned() })

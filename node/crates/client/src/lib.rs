@@ -27,6 +27,7 @@ mod error;
 mod target;
 mod timeouts;
 
+mod actor;
 mod admission;
 mod client;
 pub mod keys;
@@ -34,6 +35,7 @@ mod known_scls;
 pub mod observe;
 mod one_request;
 mod operator;
+pub mod registry;
 mod request;
 mod route;
 mod session;
@@ -44,6 +46,7 @@ mod map;
 mod renamed;
 mod transport;
 
+pub use actor::Actor;
 pub use admission::{AdmissionLimiter, Capacity, Permit};
 pub use client::{AdmissionRefusals, Client, ShardPlace};
 pub use config::{Config, ConfigError};

@@ -56,6 +56,8 @@ pub(crate) struct OutboundRequest {
     pub(crate) ticket: Option<RequestTicket>,
     /// The trace to which the request belongs.
     pub(crate) trace: Option<Trace>,
+    /// The actor of an administrative change.
+    pub(crate) actor: Option<Box<v1::Actor>>,
     pub(crate) what: submission::What,
     pub(crate) bytes: usize,
 }
@@ -289,6 +291,7 @@ fn submission(correlation: u64, question: OutboundRequest) -> v1::Submission {
         id: question.ticket.map(|ticket| (&ticket.id()).into()),
         traceparent: question.trace.map(|trace| trace.to_string()).unwrap_or_default(),
         last_slot: question.last_slot,
+        actor: question.actor,
         what: Some(question.what),
     }
 }

@@ -29,7 +29,7 @@ pub enum ConfigError {
         source: io::Error,
     },
     /// Omits the parser's message, which quotes the line and could reveal a password.
-    #[error("{}, line {line}: expected [[people]] with name, password and read_only", file.display())]
+    #[error("{}, line {line}: expected [[people]] with name, password and read_only, or [proxy] (docs/console.md)", file.display())]
     Parse { file: PathBuf, line: usize },
     #[error("{}: {why}", file.display())]
     Person { file: PathBuf, why: String },

@@ -10,7 +10,7 @@ use crate::{
     sessions::{LIFETIME, Sessions},
     throttle::Throttle,
 };
-use banyan_client::Client;
+use banyan_client::{Actor, Client};
 use banyan_http::Response;
 use banyan_net::Peer;
 use banyan_proto::v1::AuditEvent;
@@ -85,7 +85,12 @@ impl<D: SclHandler> Console<D> {
 
     /// Handles a request on the admin port.
     pub async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
-        if !(self.plaintext || peer.secure || peer.address.ip().to_canonical().is_loopback()) {
+        let proxy = self.people.proxy.as_ref().filter(|proxy| proxy.is_at(peer.address.ip()));
+        if !(self.plaintext
+            || peer.secure
+            || proxy.is_some()
+            || peer.address.ip().to_canonical().is_loopback())
+        {
             let why = "The console accepts only loopback connections. Use an SSH tunnel, or see console.plaintext in \
                 docs/configuration.md.\n";
             return reply::with(StatusCode::FORBIDDEN, "text/plain; charset=utf-8", why);
@@ -112,7 +117,12 @@ impl<D: SclHandler> Console<D> {
             return self.sign_in(request, peer).await;
         }
         let number = cookie(request.headers());
-        let Some(person) = number.as_deref().and_then(|number| self.sessions.find(number)) else {
+        let named =
+            match proxy.and_then(|proxy| proxy.person(peer.address.ip(), request.headers())).transpose() {
+                Ok(person) => person.map(Arc::new),
+                Err(why) => return refusal(StatusCode::FORBIDDEN, why),
+            };
+        let Some(person) = named.or_else(|| self.sessions.find(number.as_deref()?)) else {
             let mut response = refusal(StatusCode::UNAUTHORIZED, "not signed in");
             response.headers_mut().insert(CONSOLE, HeaderValue::from_static("sign in"));
             return response;
@@ -254,7 +264,9 @@ impl<D: SclHandler> Console<D> {
             let why = format!("request not executed: failed to write to the audit log: {error}");
             return refusal(StatusCode::SERVICE_UNAVAILABLE, why);
         }
-        let response = handler::forward(&self.handler, scl, request, path, peer).await;
+        let actor =
+            Actor::operator(person.name.clone(), &format!("console at {}", peer.address.ip().to_canonical()));
+        let response = actor.run(handler::forward(&self.handler, scl, request, path, peer)).await;
         let status = response.status();
         let result = if status.is_success() { "accepted" } else { "refused" };
         let detail = format!("{status}: {}", event.detail);

@@ -21,6 +21,7 @@ mod files;
 mod handler;
 mod overview;
 mod people;
+mod proxy;
 mod queries;
 mod reply;
 mod sessions;

@@ -3,7 +3,10 @@
 //! Only password digests stay in memory. They use a random per-process key, so they are useless outside the process,
 //! and they are compared in constant time.
 
-use crate::ConfigError;
+use crate::{
+    ConfigError,
+    proxy::{self, Proxy},
+};
 use aws_lc_rs::{hmac, rand::SystemRandom};
 use serde::Deserialize;
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
@@ -24,12 +27,16 @@ pub(crate) struct Person {
 pub struct People {
     key: hmac::Key,
     entries: BTreeMap<String, (hmac::Tag, Arc<Person>)>,
+    /// The authenticating proxy, if there is one.
+    pub(crate) proxy: Option<Proxy>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    #[serde(default)]
     people: Vec<Entry>,
+    proxy: Option<proxy::Settings>,
 }
 
 #[derive(Deserialize)]
@@ -45,7 +52,7 @@ impl People {
     pub(crate) fn read(file: &Path, read_only: bool) -> Result<People, ConfigError> {
         let text = fs::read_to_string(file).map(Zeroizing::new);
         let text = text.map_err(|source| ConfigError::Read { file: file.to_owned(), source })?;
-        let File { people } = toml::from_str(&text).map_err(|error| {
+        let File { people, proxy } = toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             ConfigError::Parse { file: file.to_owned(), line: before.matches('\n').count() + 1 }
         })?;
@@ -67,10 +74,11 @@ impl People {
                 return wrong(format!("{name} is listed twice"));
             }
         }
-        if entries.is_empty() {
-            return wrong("no users are listed; add a [[people]] entry".to_owned());
+        match proxy.map(|settings| Proxy::new(settings, read_only)).transpose() {
+            Ok(None) if entries.is_empty() => wrong("no users are listed; add a [[people]] entry".to_owned()),
+            Ok(proxy) => Ok(People { key, entries, proxy }),
+            Err(why) => wrong(why),
         }
-        Ok(People { key, entries })
     }
 
     /// Returns the user with this name and password.

@@ -1,12 +1,15 @@
-//! `banyan ctl campaign`: executes a command on a group of devices.
+//! `banyan ctl campaign`: executes a command on many devices.
 
 use crate::{
     CtlError, NodeArguments,
     output::Output,
+    registry::{self, failed},
     table::table,
     tree::{Tree, missing},
 };
+use banyan_client::registry::Search;
 use banyan_model::{Body, Method, Path, Representation, ResourceType, Value, value::Element};
+use banyan_registry::Selector;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, TryStreamExt, future::ready, stream};
 use serde::Serialize;
@@ -19,9 +22,9 @@ const READS_MAX: usize = 32;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Execute a command on every device of a group, in stages
+    /// Execute a command on every device of a group or a selector, in stages
     ///
-    /// Example: banyan ctl campaign start firmware-2 --group gateways --command download url=http://files.example.com/2.0
+    /// Example: banyan ctl campaign start firmware-2 --where model=HG-1 --expect firmware=2.0 --command download url=http://files.example.com/2.0
     Start(Box<Start>),
     /// Show a campaign's progress and its most recent failures
     Show(CampaignName),
@@ -48,8 +51,11 @@ pub(crate) struct Start {
     /// Name for the campaign
     name: String,
     /// Name of the group, whose members are the devices' scl resources
-    #[arg(long)]
-    group: String,
+    #[arg(long, required_unless_present = "conditions", conflicts_with = "conditions")]
+    group: Option<String>,
+    /// Select the devices from the registry: KEY=VALUE, KEY!=VALUE or KEY=PREFIX*; can be repeated
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
     /// Name of the mgmtCmd on each device: reboot, reset, download, or a custom command
     #[arg(long)]
     command: String,
@@ -58,7 +64,10 @@ pub(crate) struct Start {
     /// Firmware version that a device must report to count as a success; devices that already run it are skipped
     #[arg(long, value_name = "VERSION")]
     target_version: Option<String>,
-    /// Stages as percentages of the group; each stage starts when the previous one has succeeded
+    /// The same as --target-version VERSION
+    #[arg(long, value_name = "firmware=VERSION", value_parser = firmware, conflicts_with = "target_version")]
+    expect: Option<String>,
+    /// Stages as percentages of the devices; each stage starts when the previous one has succeeded
     #[arg(long, value_delimiter = ',', default_value = "1,10,100", value_name = "PERCENT")]
     stages: Vec<u32>,
     /// Maximum number of devices that execute the command concurrently
@@ -93,14 +102,29 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
     }
 }
 
+fn firmware(text: &str) -> Result<String, &'static str> {
+    let version = text.strip_prefix("firmware=").filter(|version| !version.is_empty());
+    version.map(str::to_owned).ok_or("expected firmware=VERSION")
+}
+
 async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
-    let tree = Tree::open(&start.node).await?;
-    let group = Path::scl_base().child("groups").child(start.group.as_str());
-    tree.retrieve(&group).await?.ok_or_else(|| missing(&group))?;
+    let (tree, registry) = registry::open(&start.node).await?;
+    let mut devices: Vec<_> = start.conditions.iter().map(|condition| ("where", condition.clone())).collect();
+    if let Some(group) = &start.group {
+        let group = Path::scl_base().child("groups").child(group.as_str());
+        tree.retrieve(&group).await?.ok_or_else(|| missing(&group))?;
+        devices.push(("group", tree.scl.address(&group)));
+    } else {
+        Selector::parse_stored(&start.conditions).map_err(CtlError::NotPlaced)?;
+        let search = Search::for_campaign(&start.conditions);
+        if registry.list(&search, None, 1).await.map_err(failed)?.devices.is_empty() {
+            let why = "no managed device matches; check the conditions with `banyan ctl device list`";
+            return Err(CtlError::NotPlaced(why.to_owned()));
+        }
+    }
     let stages: Vec<String> = start.stages.iter().map(u32::to_string).collect();
     let arguments = start.arguments.into_iter().map(|argument| ("argument", argument));
     let wishes = [
-        ("group", tree.scl.address(&group)),
         ("command", start.command),
         ("stages", stages.join(" ")),
         ("atOnce", start.at_once.to_string()),
@@ -109,8 +133,15 @@ async fn begin(start: Start, output: Output) -> Result<(), CtlError> {
         ("minutes", start.minutes.to_string()),
     ];
     let window = start.window.map(|window| ("window", window));
-    let version = start.target_version.map(|version| ("version", version));
-    let children = wishes.into_iter().chain(window).chain(version).chain(arguments).map(element).collect();
+    let version = start.target_version.or(start.expect).map(|version| ("version", version));
+    let children = devices
+        .into_iter()
+        .chain(wishes)
+        .chain(window)
+        .chain(version)
+        .chain(arguments)
+        .map(element)
+        .collect();
     let mut campaign = Representation::new(ResourceType::MgmtObj);
     campaign.set("id", Value::Text(start.name.clone()));
     campaign.set("moID", Value::Text("campaign".to_owned()));

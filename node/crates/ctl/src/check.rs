@@ -69,7 +69,7 @@ pub(crate) async fn run(check: Check, output: Output) -> Result<(), CtlError> {
                 output.print((), || attention(&cluster))?;
             }
         }
-        Output::Table => {}
+        Output::Table | Output::Csv => {}
     }
     outcome
 }

@@ -1,22 +1,29 @@
-//! `banyan ctl device`: managed devices.
+//! `banyan ctl device`: the device registry, and the sessions of managed devices.
 
-mod accounts;
+mod access;
+mod import;
 mod list;
+mod record;
+mod root_keys;
+mod scls;
+mod secrets;
 mod wakes;
 
 use crate::{
     CtlError, NodeArguments,
     edges::{connected, time},
     output::Output,
+    registry::{self, failed},
     table::{or_dash, table},
     tree::{Tree, missing},
 };
-use accounts::Add;
+use access::{Edits, Named};
 use banyan_model::{
     Body, Method, Path, Representation, StatusCode, Value, command_values,
     query::{DEVICE_INFO, OpenCommand},
 };
-use banyan_proto::v1::RefusedDevice;
+use banyan_proto::v1::{DeviceView, RefusedDevice};
+use banyan_registry::Protocol;
 use clap::{Args, Subcommand};
 use list::List;
 use serde::Serialize;
@@ -29,14 +36,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Show a device's description, wake-up address and pending commands
+    /// Add the devices in a factory's CSV file; can be run again safely
+    ///
+    /// Example: banyan ctl device import factory.csv --protocol mqtt --label region=north
+    Import(import::Import),
+    /// Show a device's state, description, desired values and pending commands
     Show {
-        /// ID of the device's scl
+        /// Name of the device
+        #[arg(value_name = "DEVICE")]
         scl: String,
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// List the managed devices with their firmware
+    /// Find and count devices by their facts, labels and last contact
+    ///
+    /// Example: banyan ctl device list --where model=HG-1 --count-by firmware
     List(List),
     /// Wake a device and wait until it opens a session
     Wake {
@@ -58,19 +72,29 @@ pub(crate) enum Command {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Add a device: create its scl if missing, and a password that is shown only once
+    /// Add a device, with a random secret that is shown only once
     ///
-    /// The cluster stores the password encrypted. If the device already has a password, a new one is issued, and the
-    /// old one stays valid until the new one is first used (with LwM2M, the old one is revoked immediately). A removed
-    /// device is accepted again.
-    Add(Add),
-    /// Remove a device: reject all its credentials and revoke its keys and tokens; its scl is kept
-    Remove {
-        /// ID of the device's scl
-        scl: String,
-        #[command(flatten)]
-        node: NodeArguments,
-    },
+    /// The cluster stores the secret encrypted. If the device already has one, it stays valid until the new one is first
+    /// used (with LwM2M and CoAP, it is revoked immediately). A blocked device is accepted again, with only the new secret.
+    Add(secrets::Add),
+    /// Give a device a new secret; a TR-069 device receives it in its next session
+    Rotate(secrets::Rotate),
+    /// Reject all credentials of a device, and close its connections at every edge; its data is kept
+    Block(Named),
+    /// Accept the credentials of a blocked device again
+    Unblock(Named),
+    /// Block a device, and also revoke its root keys and tokens
+    Remove(Named),
+    /// Delete a device with its credentials and all its data
+    Delete(Named),
+    /// Set or remove labels
+    ///
+    /// Example: banyan ctl device label box-7 region=south pilot-
+    Label(Edits),
+    /// Set or remove desired values that override the presets
+    ///
+    /// Example: banyan ctl device set box-7 Device.WiFi.SSID.1.SSID=cellar
+    Set(Edits),
     /// List devices that the edges recently rejected, with the reason
     #[command(name = "rejected", alias = "strangers")]
     Strangers(NodeArguments),
@@ -109,18 +133,35 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
         Command::List(list) => list::list(list, output).await,
         Command::Wake { scl, seconds, node } => open_session(&scl, false, seconds, &node, output).await,
         Command::Trace { scl, seconds, node } => open_session(&scl, true, seconds, &node, output).await,
-        Command::Add(add) => accounts::add(add, output).await,
-        Command::Remove { scl, node } => accounts::remove(&scl, &node, output).await,
+        Command::Import(file) => import::import(file, output).await,
+        Command::Add(add) => secrets::add(add, output).await,
+        Command::Rotate(rotate) => secrets::rotate(rotate, output).await,
+        Command::Block(named) => access::block(named, output).await,
+        Command::Unblock(named) => access::unblock(named, output).await,
+        Command::Remove(named) => access::remove(named, output).await,
+        Command::Delete(named) => access::delete(named, output).await,
+        Command::Label(edits) => access::label(edits, output).await,
+        Command::Set(edits) => access::set(edits, output).await,
         Command::Strangers(node) => strangers(&node, output).await,
         Command::Run(run) => execute(run, output).await,
     }
 }
 
 async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
-    let tree = Tree::open(node).await?;
+    let (tree, registry) = registry::open(node).await?;
+    let view = if registry.is_in_use() { registry.device(scl).await.map_err(failed)? } else { None };
+    let details =
+        view.as_ref().map_or_else(|| json!({}), |view| banyan_registry::show::details(view, &tree.scl));
+    let is_application = |view: &&DeviceView| {
+        view.record.as_ref().is_some_and(|own| !Protocol::stored(&own.protocol).is_managed())
+    };
+    if let Some(view) = view.as_ref().filter(is_application) {
+        return output
+            .print(details, || table(&["device", scl], record::rows(view, true)) + &record::desired(view));
+    }
     let mgmt_objs = mgmt_objs(scl);
     let described = tree.retrieve(&mgmt_objs.child(DEVICE_INFO)).await?;
-    if described.is_none() {
+    if described.is_none() && view.is_none() {
         // A new device has no description yet, so check whether its scl exists.
         let scl = mgmt_objs.parent().unwrap_or_default();
         tree.retrieve(&scl).await?.ok_or_else(|| missing(&scl))?;
@@ -128,7 +169,7 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
     let state = tree.client.device(&mgmt_objs, tree.deadline()).await;
     let state = state.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
     let failure = wakes::latest_failure(scl, node).await?;
-    let is_removed = accounts::status(&tree, scl).await?.is_removed;
+    let is_removed = root_keys::status(&tree, scl).await?.is_removed;
     let attributes: BTreeMap<&str, &str> = described
         .iter()
         .flat_map(|described| &described.attributes)
@@ -141,14 +182,15 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
         .collect();
     let running: Vec<CommandRow> = state.commands.iter().map(CommandRow::of).collect();
     let address = state.trigger_address.unwrap_or_default();
-    let report = json!({
+    let mut report = json!({
         "device": attributes, "wake_address": address, "wake_failure": failure, "commands": running,
         "removed": is_removed,
     });
+    details.as_object().into_iter().flatten().for_each(|(key, value)| report[key] = value.clone());
     output.print(report, || {
-        let mut rows = Vec::new();
+        let mut rows = view.as_ref().map(|view| record::rows(view, described.is_none())).unwrap_or_default();
         if is_removed {
-            let remedy = format!("yes; to accept it again, run `banyan ctl device add {scl}`");
+            let remedy = format!("yes; to accept it again, run `banyan ctl device add {scl}` or `unblock`");
             rows.push(vec!["removed".to_owned(), remedy]);
         }
         rows.push(vec!["wake address".to_owned(), or_dash(&address)]);
@@ -163,7 +205,8 @@ async fn show(scl: &str, node: &NodeArguments, output: Output) -> Result<(), Ctl
             ]);
         }
         rows.extend(attributes.iter().map(|(name, value)| vec![(*name).to_owned(), (*value).to_owned()]));
-        let mut text = table(&["device", scl], rows);
+        let mut text =
+            table(&["device", scl], rows) + &view.as_ref().map(record::desired).unwrap_or_default();
         if !running.is_empty() {
             let row = |command: &CommandRow| {
                 let sent_time = command.results.get("sentTime").map_or("-", String::as_str);

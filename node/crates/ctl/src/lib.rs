@@ -2,6 +2,7 @@
 //! [`init`] writes all files for a machine, [`certs`] writes only certificates, and [`secrets`] creates Kubernetes
 //! Secrets. [`profile`] saves options.
 
+mod audit;
 mod backup;
 mod campaign;
 pub mod certs;
@@ -18,9 +19,11 @@ mod members;
 mod new_files;
 mod output;
 mod place;
+mod preset;
 pub mod profile;
 mod progress;
 mod recover;
+mod registry;
 mod renamed;
 mod saf;
 mod sealed;
@@ -38,7 +41,7 @@ pub use sealed::FileError;
 
 use crate::{members::Members, output::Output};
 use banyan_backup::Place;
-use banyan_client::{Tls, TransportError, admin};
+use banyan_client::{Actor, Tls, TransportError, admin};
 use banyan_http::SendError;
 use banyan_model::{Scl, Timestamp};
 use banyan_net::tls::TlsError;
@@ -165,10 +168,17 @@ enum Command {
         #[command(flatten)]
         node: NodeArguments,
     },
-    /// Manage devices and execute commands on them
+    /// Import, find, block and configure devices, and execute commands on them
     #[command(subcommand)]
     Device(device::Command),
-    /// Execute a command on a group of devices in stages, and stop if too many fail
+    /// Keep the settings of many devices as desired
+    #[command(subcommand)]
+    Preset(preset::Command),
+    /// Show who has changed what, and when
+    ///
+    /// Example: banyan ctl audit --since 1d --device box-7
+    Audit(audit::Audit),
+    /// Execute a command on many devices in stages, and stop if too many fail
     #[command(subcommand)]
     Campaign(campaign::Command),
     /// Run an end-to-end test through an edge: register an application, write, read, discover, and clean up
@@ -446,11 +456,18 @@ impl CtlError {
 /// # Errors
 /// [`CtlError`].
 pub fn run(arguments: Arguments) -> LocalBoxFuture<'static, Result<(), CtlError>> {
-    Box::pin(run_command(arguments))
+    Box::pin(audit::actor().run(run_command(arguments)))
 }
 
 async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
     let Arguments { output, command, .. } = arguments;
+    if output == Output::Csv
+        && !matches!(command, Command::Audit(_) | Command::Device(device::Command::List(_)))
+    {
+        return Err(CtlError::NotPlaced(
+            "-o csv is supported only by `device list` and `audit`; use -o json".to_owned(),
+        ));
+    }
     match command {
         Command::Status { here: false, expect_all, all, node } => {
             let members = Members::find(&node).await?;
@@ -477,6 +494,8 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Token(command) => token::run(command, output).await?,
         Command::Saf { node } => saf::run(&node, output).await?,
         Command::Device(command) => device::run(command, output).await?,
+        Command::Preset(command) => preset::run(command, output).await?,
+        Command::Audit(audit) => audit::run(audit, output).await?,
         Command::Campaign(command) => campaign::run(command, output).await?,
         Command::Check(check) => check::run(check, output).await?,
         Command::Explain(explain) => explain::run(explain, output).await?,
@@ -529,7 +548,10 @@ impl NodeArguments {
     /// Sends a request to the key group and returns the response.
     async fn keys(&self, kind: keys_question::Kind) -> Result<Option<keys_answer::Kind>, CtlError> {
         let question = KeysQuestion { kind: Some(kind) };
-        Ok(self.within(KEYS_TIMEOUT, async |mut admin| admin.keys(question).await).await?.kind)
+        Ok(self
+            .within(KEYS_TIMEOUT, async |mut admin| admin.keys(Actor::request(question)).await)
+            .await?
+            .kind)
     }
 
     async fn within<T>(

@@ -461,7 +461,10 @@ pub(crate) async fn call_leader(node: &NodeArguments, kind: Kind) -> Result<Plac
     let mut at = node.clone();
     for _ in 0..ATTEMPTS_MAX {
         let question = PlaceQuestion { kind: Some(kind.clone()) };
-        let response = match at.within(TIMEOUT, async |mut admin| admin.place(question).await).await {
+        let response = match at
+            .within(TIMEOUT, async |mut admin| admin.place(banyan_client::Actor::request(question)).await)
+            .await
+        {
             Ok(response) => response,
             // The leader stopped. Retry at the member given by `--node`, which will learn who the next leader is.
             Err(error) if at.node != node.node && is_safe_to_retry(&kind, &error) => {

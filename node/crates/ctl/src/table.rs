@@ -231,7 +231,18 @@ fn time(at_ms: i64) -> String {
 
 pub(crate) fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut all = vec![header.iter().map(|cell| (*cell).to_owned()).collect()];
-    all.extend(rows);
+    // Devices and clients choose some of these texts, and a control character could rewrite the terminal.
+    let escape = |cell: String| {
+        let shown = |character: char| {
+            if character.is_control() {
+                character.escape_default().to_string()
+            } else {
+                character.to_string()
+            }
+        };
+        if cell.contains(char::is_control) { cell.chars().map(shown).collect() } else { cell }
+    };
+    all.extend(rows.into_iter().map(|row| row.into_iter().map(escape).collect::<Vec<_>>()));
     format!("\n{}", table::columns(&all))
 }
 

@@ -2,12 +2,14 @@
 //!
 //! `login` and `registry` identify devices, and `sessions` holds the open sessions. `commands` and `results` connect a
 //! session to the commands in the tree; `writer`, `stored` and `typed` store what a device reports. `wake`, `located`
-//! and `hooks` run the jobs that nodes assign to the edge, and `trace` records messages for an operator.
+//! and `hooks` run the jobs that nodes assign to the edge, `presets` applies desired values, and `trace` records
+//! messages for an operator.
 
 pub(crate) mod commands;
 pub(crate) mod hooks;
 pub(crate) mod located;
 pub(crate) mod login;
+pub(crate) mod presets;
 pub(crate) mod registry;
 pub(crate) mod results;
 pub(crate) mod sessions;
@@ -28,6 +30,8 @@ use http::{StatusCode, header};
 const RETRY_AFTER: u32 = 30;
 /// The `Change::number` reserved for setting a device's connection request credentials.
 pub(crate) const CREDENTIALS: u64 = 0;
+/// The `Change::number` reserved for giving a device its new password.
+pub(crate) const NEW_PASSWORD: u64 = u64::MAX;
 /// Prefix of the address of a device behind NAT, as stored in the tree.
 pub(crate) const DATAGRAM_SCHEME: &str = "udp://";
 

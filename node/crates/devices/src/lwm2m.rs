@@ -8,6 +8,7 @@
 mod bootstrap;
 mod commands;
 mod management;
+mod presets;
 mod registrations;
 mod session;
 mod values;
@@ -30,6 +31,7 @@ use banyan_http::Client as HttpClient;
 use banyan_management::lwm2m::{Registration, Resources};
 use banyan_model::{Entity, Path, Scl, Uri};
 use banyan_net::Budget;
+use banyan_registry::Protocol;
 use lru::LruCache;
 use parking_lot::Mutex;
 use registrations::short_name;
@@ -100,6 +102,8 @@ struct Contact {
     /// True if the tree may have tasks that the device has not received.
     has_tasks: bool,
     is_in_session: bool,
+    /// When the values of its presets were last read.
+    checked_at: Instant,
 }
 
 impl LwM2m {
@@ -230,6 +234,7 @@ impl LwM2m {
 
     /// Records a message from a device, and returns the device.
     fn record_contact(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
+        self.guard.presence().contact(&path, Protocol::Lwm2m, registrations::valid_for(&registration));
         let mut memory = self.memory.lock();
         if link.owner().is_none() {
             memory.addresses.put(link.address(), path.clone());
@@ -243,6 +248,7 @@ impl LwM2m {
                 tokens: Vec::new(),
                 has_tasks: true,
                 is_in_session: false,
+                checked_at: Instant::now(),
             };
             Arc::new(Device { path: path.clone(), contact: Mutex::new(contact) })
         };

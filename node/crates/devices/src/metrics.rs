@@ -11,6 +11,7 @@ pub(crate) struct DeviceMetrics {
     pub(crate) commands: CommandCounters,
     pub(crate) positions: Positions,
     pub(crate) lwm2m: LwM2mCounters,
+    pub(crate) presets: PresetCounters,
     /// The edge's list of rejected devices.
     pub(crate) strangers: Arc<RejectedDevices>,
 }
@@ -67,6 +68,16 @@ counters! {
     }
 }
 
+counters! {
+    /// Presets that sessions have given to managed devices, by result.
+    pub(crate) struct PresetCounters {
+        applied = "applied",
+        rejected = "rejected",
+        /// The cluster did not respond.
+        failed = "failed",
+    }
+}
+
 impl CommandCounters {
     pub(crate) fn count(&self, is_done: bool) {
         let counter = if is_done { &self.done } else { &self.failed };
@@ -100,6 +111,8 @@ impl ProtocolMetrics for DeviceMetrics {
             "result",
             self.positions.all(),
         )?;
+        let help = "Presets that sessions have given to managed devices, by result.";
+        page.counts("edge_device_presets", help, "result", self.presets.all())?;
         page.counts("edge_lwm2m_events", "Events of LwM2M devices, by kind.", "event", self.lwm2m.all())
     }
 }

@@ -12,12 +12,14 @@ use crate::{
         additions, changes, commands,
         login::{Authenticated, dm_device},
         now, plain,
+        presets::PresetRound,
         trace::Trace,
         writer::DeviceReport,
     },
     config,
     server::service::Devices,
 };
+use banyan_edge_core::presence::SESSION_ONLINE_FOR;
 use banyan_http::Response;
 use banyan_management::{
     cwmp::SessionPlan,
@@ -25,6 +27,7 @@ use banyan_management::{
 };
 use banyan_model::{Path, Scl, query::DeviceState};
 use banyan_net::Peer;
+use banyan_registry::Protocol;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -178,6 +181,7 @@ struct OpenSession {
     /// Reports that have not been passed to `work` yet.
     early_reports: Vec<dm::Report>,
     trace: Trace,
+    presets: PresetRound,
     last_used: Instant,
 }
 
@@ -253,6 +257,7 @@ impl Devices {
                     work: None,
                     early_reports: Vec::new(),
                     trace: Trace::default(),
+                    presets: PresetRound::new(Protocol::OmaDm, true),
                     last_used,
                 };
                 (open, proved, report)
@@ -290,6 +295,7 @@ impl Devices {
                 open.trace.add_sent(&dm::shown(reply.media_type, &reply.body));
                 if reply.is_last {
                     self.results.report_trace(&open.device, std::mem::take(&mut open.trace)).await;
+                    self.results.finish_presets(&open.device, &mut open.presets).await;
                     self.end_dm(scl, &open).await;
                 }
                 self.send_reply(open, reply)
@@ -365,6 +371,7 @@ impl Devices {
                 let state = self.client.device(&open.device.child("mgmtObjs"), self.deadline()).await;
                 let mut state = state.map_err(|error| error.to_string())?;
                 info!(device = %open.device, "OMA DM device authenticated");
+                self.guard.presence().contact(&open.device, Protocol::OmaDm, SESSION_ONLINE_FOR);
                 self.metrics.strangers.remove(&dm_device(&open.user), open.connection);
                 open.trace = Trace::take(&mut state.changes);
                 let plan = SessionPlan {
@@ -381,6 +388,10 @@ impl Devices {
         for report in open.early_reports.drain(..) {
             work.take(&report);
         }
+        if !open.presets.has_started() && work.is_described() {
+            let description = work.objects();
+            work.ensure(self.results.start_presets(&open.device, &description, &mut open.presets).await);
+        }
         loop {
             let next = match work.next_step() {
                 NextStep::Record(key) => {
@@ -391,7 +402,8 @@ impl Devices {
                 }
                 next => next,
             };
-            self.results.store_outcomes(scl, &open.device, state, work.take_outcomes()).await?;
+            let outcomes = open.presets.take_outcomes(work.take_outcomes());
+            self.results.store_outcomes(scl, &open.device, state, outcomes).await?;
             if let NextStep::Send(commands) = next {
                 return Ok(commands);
             }
@@ -474,6 +486,7 @@ mod tests {
             work: None,
             early_reports: Vec::new(),
             trace: Trace::default(),
+            presets: PresetRound::new(Protocol::OmaDm, true),
             last_used: Instant::now(),
         }
     }

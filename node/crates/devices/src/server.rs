@@ -113,8 +113,13 @@ impl Inbound for DeviceListeners {
         self.hooks = Some(Arc::new(Hooks { client: hook_client, addresses: settings.hooks()? }));
         let Some(datagrams) = self.datagrams.clone() else { return Ok(()) };
         let registry = Arc::new(Registry::new(client.clone()));
-        let logins =
-            Arc::new(Logins::new(edge.guard.credentials(), Arc::clone(&registry), Arc::clone(metrics)));
+        let devices = Arc::clone(edge.guard.accounts());
+        let logins = Arc::new(Logins::new(
+            edge.guard.credentials(),
+            devices,
+            Arc::clone(&registry),
+            Arc::clone(metrics),
+        ));
         let sessions = Arc::new(Sessions::new(settings.direct));
         let manager = Arc::new(Devices {
             client: client.clone(),

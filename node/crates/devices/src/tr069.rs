@@ -13,9 +13,10 @@ mod report;
 
 use crate::{
     common::{
-        CREDENTIALS, additions, changes, commands,
-        login::Authenticated,
+        CREDENTIALS, NEW_PASSWORD, additions, changes, commands,
+        login::{Authenticated, is_reset},
         now, plain,
+        presets::PresetRound,
         sessions::{self, NewSession, OpenSession},
         trace::Trace,
         try_later,
@@ -25,6 +26,7 @@ use crate::{
         service::Devices,
     },
 };
+use banyan_edge_core::presence::SESSION_ONLINE_FOR;
 use banyan_http::Response;
 use banyan_management::{
     cwmp::{Envelope, Event, Inform, Message, Parameter, Session, SessionPlan, Step},
@@ -32,6 +34,7 @@ use banyan_management::{
 };
 use banyan_model::{Path, Scl};
 use banyan_net::Peer;
+use banyan_registry::Protocol;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use std::{mem, sync::Arc};
@@ -39,6 +42,8 @@ use tracing::{info, warn};
 
 /// Prefix of the connection request parameters.
 const CONNECTION_REQUESTS: &str = "ManagementServer.ConnectionRequest";
+/// Parameter with the password with which a device authenticates.
+const PASSWORD: &str = "ManagementServer.Password";
 /// Parameter with the public address of a device behind NAT: `host:port`.
 const PUBLIC_ADDRESS: &str = "ManagementServer.UDPConnectionRequestAddress";
 /// Name suffixes of the parameters that every Inform contains.
@@ -125,7 +130,17 @@ impl Devices {
         let describes =
             !is_routine(inform) || memory.as_ref().is_none_or(|memory| !memory.is_fresh(software));
         // A factory reset clears the device's notification settings.
-        let is_new = inform.events.iter().any(|event| event.code == "0 BOOTSTRAP");
+        let is_new = is_reset(inform);
+        if is_new && let Err(error) = self.results.record_reset(&device, Protocol::Tr069).await {
+            warn!(%device, %error, "deferred a device session: the cluster did not respond");
+            return try_later("the cluster did not respond");
+        }
+        self.guard.presence().contact(&device, Protocol::Tr069, SESSION_ONLINE_FOR);
+        let new_password = self.logins.password_to_send(&device, peer).await.map(|password| Change {
+            number: NEW_PASSWORD,
+            parameters: vec![(PASSWORD.to_owned(), password)],
+            deleted: None,
+        });
         let is_notifying = !is_new && memory.as_ref().is_some_and(|memory| memory.is_notifying);
         let plan = SessionPlan {
             mapping: Arc::clone(&self.mapping),
@@ -135,6 +150,7 @@ impl Devices {
                 .await
                 .into_iter()
                 .chain(changes(&state))
+                .chain(new_password)
                 .collect(),
             additions: additions(&state),
             describe: describes,
@@ -152,7 +168,9 @@ impl Devices {
             names_max: memory.map(|memory| memory.names_max),
         };
         let (session, reply) = Session::begin(envelope, inform, plan, now());
-        let mut new = NewSession { device: device.clone(), proof, session, state, describes, trace };
+        let is_woken = inform.events.iter().any(|event| event.code == "6 CONNECTION REQUEST");
+        let presets = PresetRound::new(Protocol::Tr069, describes || is_woken);
+        let mut new = NewSession { device: device.clone(), proof, session, state, describes, trace, presets };
         new.trace.add_sent(&reply);
         // The response acknowledges the events, so their outcomes must be stored first.
         let outcomes = new.session.take_outcomes();
@@ -263,7 +281,7 @@ impl Devices {
 
     async fn continue_session(&self, scl: &Scl, mut open: OpenSession, mut step: Step) -> Response {
         loop {
-            let outcomes = open.session.take_outcomes();
+            let outcomes = open.presets.take_outcomes(open.session.take_outcomes());
             if let Err(why) = self.results.store_outcomes(scl, &open.device, &mut open.state, outcomes).await
             {
                 // Without an acknowledgment, the device reports the result again in its next session.
@@ -283,6 +301,13 @@ impl Devices {
                         self.results.record_start(scl, &open.device, &mut open.state, &software, &key).await;
                     open.session.recorded(is_recorded)
                 }
+                Step::End if !open.presets.has_started() => {
+                    // The Inform alone has only a part of the description, which would replace better facts.
+                    let description = if open.describes { open.session.objects() } else { Vec::new() };
+                    let changes =
+                        self.results.start_presets(&open.device, &description, &mut open.presets).await;
+                    open.session.ensure(changes)
+                }
                 Step::End => return self.end_session(scl, open).await,
             }
         }
@@ -290,6 +315,7 @@ impl Devices {
 
     /// Closes a session and stores the data that the device reported.
     async fn end_session(&self, scl: &Scl, mut open: OpenSession) -> Response {
+        self.results.finish_presets(&open.device, &mut open.presets).await;
         open.trace.add_sent("");
         self.results.report_trace(&open.device, mem::take(&mut open.trace)).await;
         if open.session.is_notifying() {

@@ -4,8 +4,13 @@
 //! requests per second, `identity` holds the current credentials, `reload` reloads their file, `removed_devices`
 //! disables the credentials of removed devices, `token_watches` detects when a cluster token expires or is revoked,
 //! `pools` allocates permits for streams, polls, listings and watches, and `pages` checks Host and Origin. `removals`
-//! looks up whether a device was removed, and `revocable_cache` caches such responses.
+//! looks up whether a device was removed, and `revocable_cache` caches such responses. `accounts` authenticates devices
+//! against the registry, `device_identity` applies that to requests, and `account_watches` detects when it no longer holds.
+//! `unless_blocked` applies blocks to clients that are identified by their address.
 
+mod account_watches;
+mod accounts;
+mod device_identity;
 mod identity;
 mod pages;
 mod pools;
@@ -15,7 +20,9 @@ mod removals;
 mod removed_devices;
 mod revocable_cache;
 mod token_watches;
+mod unless_blocked;
 
+pub use accounts::{Account, Accounts, CredentialId, DeviceLogin, Verdict};
 pub use banyan_http::identity::CredentialWatch;
 pub(crate) use pages::host_header;
 pub use removals::{ANSWER_WITHIN, REMOVED, Removals};
@@ -25,7 +32,9 @@ use crate::{
     cluster::{Revocable, Tokens},
     config::{ConfigError, SharedConfig, millis},
     metrics::Metrics,
+    presence::Presence,
 };
+use account_watches::AccountWatches;
 use banyan_client::Client;
 use banyan_net::{PerSecond, RequestRates};
 use identity::CurrentCredentials;
@@ -55,6 +64,9 @@ pub struct Guard {
     removed_devices: Mutex<HashSet<String>>,
     /// `None` if the edge does not accept the cluster's tokens.
     tokens: Option<Arc<TokenWatches>>,
+    accounts: Arc<Accounts>,
+    account_watches: Arc<AccountWatches>,
+    presence: Arc<Presence>,
     rates: RequestRates,
     pools: Pools,
     /// Names of this edge that the cluster's `authorities` may lack.
@@ -79,7 +91,11 @@ impl Guard {
             identity: config.limits.identity_requests_per_second,
             tenant: config.limits.tenant_requests_per_second,
         });
+        let accounts = Arc::new(Accounts::new(client.clone()));
         Guard {
+            account_watches: Arc::new(AccountWatches::new(Arc::clone(&accounts))),
+            accounts,
+            presence: Arc::new(Presence::new(client.clone())),
             reloaded: watch::Sender::new(Arc::clone(&config)),
             reload_check,
             identity: OnceLock::new(),
@@ -97,5 +113,20 @@ impl Guard {
     /// Returns the component that must receive revocations.
     pub fn revocable(&self) -> Option<Arc<dyn Revocable>> {
         Some(Arc::clone(self.tokens.as_ref()?) as _)
+    }
+
+    /// Returns the component that must receive the revocations of the device registry.
+    pub fn revocable_accounts(&self) -> Arc<dyn Revocable> {
+        Arc::clone(&self.account_watches) as _
+    }
+
+    /// Returns the accounts of the device registry.
+    pub fn accounts(&self) -> &Arc<Accounts> {
+        &self.accounts
+    }
+
+    /// Returns the devices that are online at this edge.
+    pub fn presence(&self) -> &Arc<Presence> {
+        &self.presence
     }
 }

@@ -1,18 +1,26 @@
 //! The resource tree over HTTP, for all listeners that offer it.
 
 mod cors;
+mod devices;
 mod welcome;
+
+pub use devices::DevicesApi;
 
 use crate::{
     guard::host_header,
     inbound::{ClusterContext, EdgeBinding, EdgeContext, OnceOpen},
 };
-use banyan_http::{Binding, RequestBody, Response, Service, identity::Identity, refusal};
+use banyan_client::Actor;
+use banyan_http::{
+    Binding, RequestBody, Response, Service,
+    identity::{Claims, Field, Identity},
+    refusal,
+};
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
 use banyan_net::Peer;
 use cors::Cors;
 use futures_util::future::BoxFuture;
-use http::{Request, uri::Authority};
+use http::{Method, Request, header, uri::Authority};
 use hyper::body::Incoming;
 use std::{
     net::SocketAddr,
@@ -95,13 +103,23 @@ impl WebService {
         let page = self.cors.allowed(request.headers());
         // An edge that has just started connects to the cluster shortly.
         let mut response = match timeout(CLUSTER_TIMEOUT, self.binding.wait()).await {
-            Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
-                (Some(answer), _) => answer,
-                (None, Some(api)) => api.respond(binding, request, peer).await,
-                (None, None) if self.apis.get().is_some() && binding.is_influx_request(&request) => {
+            Ok(binding) => match self.early_response(binding, &request, peer) {
+                Some(answer) => answer,
+                None if self.apis.get().is_some()
+                    && self.api_for(&request).is_none()
+                    && binding.is_influx_request(&request) =>
+                {
                     Box::pin(binding.respond_as_influx(request, peer)).await
                 }
-                (None, None) => binding.respond(request, peer).await,
+                None if may_be_audited(&request) => {
+                    let actor = actor(binding, &request, peer);
+                    Box::pin(actor.run(self.dispatch(binding, request, peer))).await
+                }
+                None => match self.api_for(&request) {
+                    // Not through `dispatch`, because each layer of futures holds another copy of the request.
+                    Some(api) => api.respond(binding, request, peer).await,
+                    None => binding.respond(request, peer).await,
+                },
             },
             Err(_) => cluster_unknown(&request),
         };
@@ -109,6 +127,13 @@ impl WebService {
             Cors::expose(origin, &mut response);
         }
         response
+    }
+
+    async fn dispatch(&self, binding: &EdgeBinding, request: Request<RequestBody>, peer: &Peer) -> Response {
+        match self.api_for(&request) {
+            Some(api) => api.respond(binding, request, peer).await,
+            None => binding.respond(request, peer).await,
+        }
     }
 
     /// Returns the response to a request that does not reach the tree: one from a foreign web page, or one for the welcome
@@ -145,6 +170,30 @@ impl WebService {
     fn api_for(&self, request: &Request<RequestBody>) -> Option<&dyn HttpApi> {
         self.apis.get()?.iter().map(Arc::as_ref).find(|api| api.handles(request))
     }
+}
+
+/// Returns false for reads and for new values, which are nearly all requests. The client decides about the others.
+fn may_be_audited(request: &Request<RequestBody>) -> bool {
+    let path = request.uri().path().trim_end_matches('/');
+    let is_value = request.method() == Method::POST
+        && (path.ends_with("/contentInstances") || path.ends_with("/readings"));
+    // `targetID` overrides the path.
+    let has_target = || request.uri().query().is_some_and(|query| query.contains("targetID"));
+    !request.method().is_safe() && (!is_value || has_target())
+}
+
+fn actor(binding: &EdgeBinding, request: &Request<RequestBody>, peer: &Peer) -> Actor {
+    let guard = Arc::clone(&binding.handler().guard);
+    let authorization = request.headers().get(header::AUTHORIZATION).cloned();
+    let client = peer.clone();
+    let name = move || {
+        let text = authorization.as_ref().and_then(|value| value.to_str().ok());
+        guard.actor_name(
+            &client,
+            &Claims { authorization: text.map_or(Field::Absent, Field::Text), ..Claims::default() },
+        )
+    };
+    Actor::client(name, &peer.address.ip().to_canonical().to_string())
 }
 
 /// Returns the response to a request that arrives before the cluster is known.

@@ -149,7 +149,7 @@ impl Inbound for Mid {
         let of_sessions: Arc<dyn Identity> = Arc::new(SclIdentity { own: own.clone(), registered: sessions });
         let of_network: Arc<dyn Identity> = Arc::new(SclIdentity { own: own.clone(), registered: network });
         by_session.service.open(cluster.binding(of_sessions));
-        by_address.service.open(cluster.binding(of_network));
+        by_address.service.open(cluster.binding(edge.guard.unless_blocked(of_network)));
         Vec::new()
     }
 }

@@ -10,6 +10,7 @@ use banyan_edge_core::{
     inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
     metrics::Metrics,
     outbound::Outbound,
+    web::DevicesApi,
 };
 use banyan_http::{Response, Server, ServerConfig, Service, identity::OpenMode};
 use banyan_metrics::{Program, RenderedPage};
@@ -87,7 +88,9 @@ impl Inbound for Operator {
     fn open(&mut self, edge: &EdgeContext, cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {
         let binding = cluster.binding(Arc::new(OpenMode { scl: cluster.scl().clone() }));
         let uri = cluster.public_uri.clone();
-        self.handler.open(OperatorBinding { binding, uri, open: edge.config.open });
+        let devices =
+            DevicesApi::new(cluster.scl().clone(), edge.client.clone(), cluster.forwarder().timeout);
+        self.handler.open(OperatorBinding { binding, devices, uri, open: edge.config.open });
         Vec::new()
     }
 }

@@ -18,6 +18,7 @@ use banyan_edge_core::{
     inbound::{ClusterContext, EdgeContext, Inbound, Port, StartError},
     metrics::Metrics,
     outbound::{self, Outbounds, Sender},
+    web::DevicesApi,
 };
 use banyan_http::{self as binding, Uplink};
 use banyan_model::{Scl, primitive::ReferencePoint};
@@ -235,6 +236,11 @@ impl Edge {
         let stop = edge.stop.clone().drop_guard();
         let mut tasks = JoinSet::new();
         let mut revocable: Vec<Arc<dyn Revocable>> = edge.guard.revocable().into_iter().collect();
+        // A gateway has no registry.
+        if uplink.is_none() {
+            revocable.extend((!config.open).then(|| edge.guard.revocable_accounts()));
+            tasks.spawn(Arc::clone(edge.guard.presence()).run(edge.stop.clone()));
+        }
         for listeners in &mut inbound {
             listeners.serve(&edge, &mut tasks)?;
             revocable.extend(listeners.revocable());
@@ -353,6 +359,7 @@ async fn start_accepting_requests(startup: Startup) {
     let mut cluster =
         ClusterContext::new(binding_config(&config, scl), identity, public_uri, &sender, forwarder);
     cluster.apis = inbound.iter_mut().filter_map(|listeners| listeners.http_api(&cluster)).collect();
+    cluster.apis.push(Arc::new(DevicesApi::new(cluster.scl().clone(), client.clone(), timeout)));
     let special = inbound.iter_mut().flat_map(|listeners| listeners.open(&edge, &cluster)).collect();
     edge.is_open.store(true, Ordering::Release);
     if config.egress.slots > 0 {

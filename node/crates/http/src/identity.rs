@@ -7,6 +7,7 @@ mod certificates;
 mod credentials;
 mod device;
 mod open;
+mod presented;
 mod reference;
 mod scl;
 mod token;
@@ -14,6 +15,7 @@ mod token;
 pub use credentials::{Credential, CredentialError, Credentials, Secret};
 pub use device::{certificate_alias, device_key, device_password};
 pub use open::OpenMode;
+pub use presented::Presented;
 pub use reference::{CredentialRef, CredentialWatch, expiry};
 pub use scl::{SclIdentity, SclRegistry};
 pub use token::{Digest, LookUpFuture, TokenLookup};
@@ -75,6 +77,18 @@ pub trait Identity: Send + Sync + 'static {
         Box::pin(async { Err(not_accepted()) })
     }
 
+    /// Returns the final outcome for a request that [`Identity::requester`] or [`Identity::resolve`] has rejected, or has
+    /// identified by its certificate. An identity that knows further credentials, or blocked entities, overrides it.
+    fn review<'a>(
+        &'a self,
+        peer: &'a Peer,
+        claims: &'a Claims<'a>,
+        outcome: Result<Entity, Refusal>,
+    ) -> ResolveFuture<'a> {
+        let _ = (peer, claims);
+        Box::pin(async { outcome })
+    }
+
     /// Returns a reference to the credential in `claims`, with which [`Identity::requester`] has identified `entity`.
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
         let _ = (peer, claims, entity);
@@ -119,6 +133,15 @@ impl<T: Identity + ?Sized> Identity for Arc<T> {
         T::resolve(self, claim)
     }
 
+    fn review<'a>(
+        &'a self,
+        peer: &'a Peer,
+        claims: &'a Claims<'a>,
+        outcome: Result<Entity, Refusal>,
+    ) -> ResolveFuture<'a> {
+        T::review(self, peer, claims, outcome)
+    }
+
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
         T::credential(self, peer, claims, entity)
     }
@@ -145,15 +168,20 @@ impl<T: Identity + ?Sized> Identity for Arc<T> {
 }
 
 /// Authenticates the client and returns its requestingEntity.
-pub(crate) async fn entity<I: Identity>(
-    identity: &I,
-    peer: &Peer,
-    claims: &Claims<'_>,
-) -> Result<Entity, Refusal> {
-    match identity.requester(peer, claims)? {
-        Identification::Known(entity) => Ok(entity),
-        Identification::Token(claim) => identity.resolve(claim).await,
-    }
+///
+/// # Errors
+/// The errors of [`Identity::requester`].
+pub async fn entity<I: Identity>(identity: &I, peer: &Peer, claims: &Claims<'_>) -> Result<Entity, Refusal> {
+    let outcome = match identity.requester(peer, claims) {
+        Ok(Identification::Known(entity)) if peer.certificates.is_empty() => return Ok(entity),
+        Ok(Identification::Known(entity)) => Ok(entity),
+        Ok(Identification::Token(claim)) => match identity.resolve(claim).await {
+            Ok(entity) => return Ok(entity),
+            rejection => rejection,
+        },
+        Err(refusal) => Err(refusal),
+    };
+    identity.review(peer, claims, outcome).await
 }
 
 /// Returns the error for a connection, stream or poll whose credential has become invalid.

@@ -1,12 +1,14 @@
 //! Node-side tasks for managed devices: waking devices that have pending commands, expiring the commands of
-//! unresponsive devices, querying device positions, and driving campaigns (docs/device-management.md). The edges hold
+//! unresponsive devices, querying device positions, driving campaigns, and maintaining the registry (docs/device-management.md). The edges hold
 //! the device sessions.
 //!
 //! Invariant: this module stores nothing. All state is in the tree, so the next shard leader resumes the work.
 
 mod campaign;
+mod desired;
 mod overdue;
 mod positions;
+mod records;
 mod wakes;
 
 use crate::{
@@ -32,7 +34,8 @@ impl Devices {
         let serve = |shard| self.serve(shard, stopping.clone());
         let on_panic = |panic| tracing::error!(%panic, "device management task panicked");
         let each = self.shards.run_each(stopping.clone(), serve, on_panic);
-        tokio::join!(each, campaign::run(self.shards.clone(), self.router.clone(), stopping.clone()));
+        let campaigns = campaign::run(self.shards.clone(), self.router.clone(), stopping.clone());
+        tokio::join!(each, campaigns, records::run(self.router.clone(), stopping.clone()));
     }
 
     /// Runs the device tasks of one shard until this node releases its replica.

@@ -10,6 +10,7 @@ pub use crate::renamed::request::*;
 
 mod aggregation;
 mod all_shards;
+mod audit;
 mod broker;
 mod call;
 mod channel_requests;
@@ -33,6 +34,7 @@ mod own_commands;
 mod parameter_changes;
 mod pending;
 mod poll;
+mod registry;
 mod response_lists;
 mod revocation;
 mod rights;
@@ -46,6 +48,7 @@ pub use call::{Exchange, OutboundClient};
 pub use config::{Config, ConfigError};
 pub(crate) use deferred::tolerated;
 pub use observe::TooManyObservers;
+pub(crate) use registry::Failure as RegistryFailure;
 pub use revocation::CheckedPage;
 pub use rights::RightsCache;
 pub use saf::ForwardOutcome;
@@ -112,6 +115,7 @@ struct Inner {
     outside: rights::OutboundClientCell,
     /// Set once this node participates in the key group.
     keys: OnceLock<Keys>,
+    registry: registry::RegistryState,
     refused: RouterRejections,
 }
 
@@ -197,6 +201,7 @@ impl RequestRouter {
             targets,
             outside,
             keys: OnceLock::new(),
+            registry: registry::RegistryState::default(),
             refused: RouterRejections::default(),
         };
         RequestRouter { inner: Arc::new(inner) }
@@ -257,7 +262,7 @@ impl RequestRouter {
         }
         let asleep =
             self.inner.shards.get(ShardId(submission.shard)).filter(|shard| shard.group().is_asleep());
-        let Some(asleep) = asleep else {
+        let Some(asleep) = asleep.filter(|_| internal::wakes(&submission)) else {
             return banyan_trace::during(trace, || {
                 self.enter_request(submission, internal, deadline, answer)
             });
@@ -285,16 +290,22 @@ impl RequestRouter {
         deadline: Instant,
         answer: pending::Answer,
     ) {
-        let v1::Submission { shard, id, what, last_slot, .. } = submission;
+        let v1::Submission { shard, id, what, last_slot, actor, .. } = submission;
         let claimed = ClaimedShard { shard: ShardId(shard), last: Slot(last_slot) };
         let id = id.map(RequestId::from).unwrap_or_default();
         match what {
             Some(submission::What::Request(bytes)) => match convert::request_from_bytes(bytes) {
-                Ok(request) => self.route_to_shard(request, claimed.shard, id, deadline, answer),
+                Ok(request) => match actor {
+                    Some(actor) => self.route_audited((request, *actor), claimed.shard, id, deadline, answer),
+                    None => self.route_to_shard(request, claimed.shard, id, deadline, answer),
+                },
                 Err(error) => answer(What::Refused(error.to_string())),
             },
             Some(submission::What::Internal(question)) if internal || internal::is_for_edges(&question) => {
-                self.internal(question, claimed, id, deadline, answer);
+                match question.kind {
+                    Some(v1::internal::Kind::Keys(question)) => self.keys(question, actor, deadline, answer),
+                    _ => self.internal(question, claimed, id, deadline, answer),
+                }
             }
             Some(submission::What::Internal(_)) => {
                 answer(What::Refused("only a node may send this query".to_owned()));
@@ -441,7 +452,8 @@ impl RequestRouter {
         let discovers = admit::is_discovery(&request.target);
         if collection.is_none() && !discovers {
             match shard.try_retrieve(&request) {
-                Ok(Some(response)) => {
+                Ok(Some(mut response)) => {
+                    self.add_online_status(&shard, &request.target, &mut response);
                     shard.metrics().reads.took(start.elapsed());
                     return answer(response_of(&response));
                 }
@@ -456,12 +468,15 @@ impl RequestRouter {
                 return ticket.answer(response_of(&response));
             }
             let response = match shard.retrieve(&request, deadline).await {
-                Ok(response) => match collection {
+                Ok(mut response) => match collection {
                     Some(collection) => {
                         Ok(router.with_members(response, collection, &request, deadline).await)
                     }
                     None if discovers => Ok(router.with_discovered(response, &request, deadline).await),
-                    None => Ok(response),
+                    None => {
+                        router.add_online_status(&shard, &request.target, &mut response);
+                        Ok(response)
+                    }
                 },
                 Err(error) => Err(error),
             };
@@ -494,9 +509,13 @@ impl RequestRouter {
 
     /// Returns the responsible shard; `None` until this node has a map of the cluster.
     fn responsible_for(&self, subtree: &SubtreeRoot) -> Option<ResponsibleShard> {
+        self.responsible_for_slot(subtree.slot())
+    }
+
+    fn responsible_for_slot(&self, slot: Slot) -> Option<ResponsibleShard> {
         let view = self.inner.views.borrow().clone()?;
         let shards = &view.map.shards;
-        Some(ResponsibleShard { shard: shards.shard_of(subtree.slot())?.id, epoch: shards.epoch })
+        Some(ResponsibleShard { shard: shards.shard_of(slot)?.id, epoch: shards.epoch })
     }
 
     /// Returns a shard if this node's map has it.
@@ -522,7 +541,12 @@ impl RequestRouter {
         subtree: &SubtreeRoot,
         claimed: ShardId,
     ) -> Result<(ResponsibleShard, ShardHandle), What> {
-        let Some(responsible) = self.responsible_for(subtree) else {
+        self.replica_of_slot(subtree.slot(), claimed)
+    }
+
+    #[allow(clippy::result_large_err, reason = "the error is the response, which is sent immediately")]
+    fn replica_of_slot(&self, slot: Slot, claimed: ShardId) -> Result<(ResponsibleShard, ShardHandle), What> {
+        let Some(responsible) = self.responsible_for_slot(slot) else {
             return Err(What::NotLeader(v1::NotLeader { shard: claimed.0, leader: 0, map_epoch: 0 }));
         };
         match self.inner.shards.get(responsible.shard) {

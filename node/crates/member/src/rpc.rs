@@ -19,6 +19,7 @@
 
 mod admin;
 mod broker;
+mod changes;
 mod directory;
 mod egress;
 mod neighbours;

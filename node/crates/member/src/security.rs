@@ -10,7 +10,9 @@
 
 mod answer;
 mod audit;
+mod changes;
 mod closures;
+mod device_secrets;
 mod devices;
 mod kek;
 mod ledger;
@@ -24,6 +26,7 @@ mod tokens;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use device_secrets::DeviceSecrets;
 pub use kek::{FileKeys, KekError, KeyEncryption};
 pub use ledger::names_an_scl;
 
@@ -32,7 +35,8 @@ use audit::{Audit, AuditError, Event};
 use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::{
     convert::ConversionError,
-    v1::{self, keys_outcome},
+    release::LaterFeature,
+    v1::{self, keys_command::Kind, keys_outcome},
 };
 use banyan_raft::{Group, Groups, ProposeError, StartError};
 use banyan_storage::{GroupId, GroupState, KeyRange, Store};
@@ -217,9 +221,14 @@ impl Inner {
     }
 
     /// Proposes a command and waits until it is applied.
-    async fn propose(&self, kind: v1::keys_command::Kind) -> Result<keys_outcome::Kind, KeysError> {
+    async fn propose(&self, kind: Kind) -> Result<keys_outcome::Kind, KeysError> {
         let group = self.leading()?;
-        let command = v1::KeysCommand { at_ms: clock::now().0, kind: Some(kind) }.encode_to_vec();
+        let has_registry = group.uses_later(LaterFeature::DeviceRegistry);
+        if !has_registry && matches!(kind, Kind::DeviceNotices(_) | Kind::RecordAudit(_)) {
+            return Err(KeysError::Busy("the key group does not use the device registry yet"));
+        }
+        let audit = changes::RECORD.try_with(Clone::clone).ok().flatten().filter(|_| has_registry);
+        let command = v1::KeysCommand { at_ms: clock::now().0, kind: Some(kind), audit }.encode_to_vec();
         let (sender, receiver) = oneshot::channel();
         group.propose(command.into(), move |outcome| {
             // The receiver is gone if the request was canceled.
@@ -240,23 +249,26 @@ impl Inner {
         }
     }
 
+    fn kek(&self) -> Result<&dyn KeyEncryption, KeysError> {
+        let unset = || KeysError::Unable("keys.kek is not set: this cluster cannot store keys".to_owned());
+        self.config.kek.as_deref().ok_or_else(unset)
+    }
+
+    fn wrapped_data_key(&self) -> Result<v1::DataKey, KeysError> {
+        self.kek()?;
+        self.find(&storage_keys::data_key())?.ok_or(KeysError::Busy("the data key has not been created yet"))
+    }
+
     /// Returns the data key, which opens sealed keys.
     fn data_key(&self) -> Result<Secret, KeysError> {
-        let Some(kek) = &self.config.kek else {
-            return Err(KeysError::Unable("keys.kek is not set: this cluster cannot store keys".to_owned()));
-        };
-        let stored: Option<v1::DataKey> = self.find(&storage_keys::data_key())?;
-        let stored = stored.ok_or(KeysError::Busy("the data key has not been created yet"))?;
+        let stored = self.wrapped_data_key()?;
         let mut cached = self.data_key.lock();
         if let Some((wrapped, key)) = &*cached
             && *wrapped == stored.wrapped
         {
             return Ok(key.clone());
         }
-        let key = kek.unwrap(&stored.kek, &stored.wrapped).map_err(|why| {
-            tracing::error!(why, "cannot unwrap the data key");
-            KeysError::Unable(format!("cannot unwrap the data key: {why}"))
-        })?;
+        let key = unwrap_data_key(self.kek()?, &stored)?;
         *cached = Some((stored.wrapped.to_vec(), key.clone()));
         Ok(key)
     }
@@ -285,4 +297,11 @@ impl Inner {
         self.audit.record(&Event { result: result.to_owned(), detail, ..event }).await?;
         outcome
     }
+}
+
+fn unwrap_data_key(kek: &dyn KeyEncryption, stored: &v1::DataKey) -> Result<Secret, KeysError> {
+    kek.unwrap(&stored.kek, &stored.wrapped).map_err(|why| {
+        tracing::error!(why, "cannot unwrap the data key");
+        KeysError::Unable(format!("cannot unwrap the data key: {why}"))
+    })
 }

@@ -48,10 +48,13 @@ pub use queues::{
     outbox::Backlog,
     signals::Due,
 };
-pub(crate) use requests::broker::{MissingContainer, creation};
 pub use requests::{
     Explanation,
     write::{Answer, Write},
+};
+pub(crate) use requests::{
+    audit::record as audit_record,
+    broker::{MissingContainer, creation},
 };
 pub use rights::{Lease, LeaseFuture, Rights, RightsError, Source};
 pub use shards::{Shards, WeakShards};

@@ -5,6 +5,7 @@
 //! `BANYAN_GOLDEN=rewrite cargo test -p banyan-proto` and review the diff before committing it.
 
 mod onem2m;
+mod registry;
 
 use super::files;
 use crate::{convert::*, release::Feature, v1};
@@ -109,7 +110,7 @@ fn key_records_are_written_byte_for_byte() {
 #[test]
 fn key_commands_are_written_byte_for_byte() {
     for (name, kind) in keys_commands() {
-        let command = v1::KeysCommand { at_ms: AT.0, kind: Some(kind) };
+        let command = v1::KeysCommand { at_ms: AT.0, kind: Some(kind), audit: None };
         message(&format!("keys_command.{name}"), &command);
     }
 }
@@ -130,6 +131,8 @@ fn keys_commands() -> Vec<(&'static str, v1::keys_command::Kind)> {
         Kind::BindNode(_) => "bind_node",
         Kind::AddToken(_) => "add_token",
         Kind::RevokeToken(_) => "revoke_token",
+        Kind::DeviceNotices(_) => "device_notices",
+        Kind::RecordAudit(_) => "record_audit",
     };
     let bind = || v1::BindNode {
         node: M2M_NODE,
@@ -146,6 +149,8 @@ fn keys_commands() -> Vec<(&'static str, v1::keys_command::Kind)> {
         Kind::BindNode(bind()),
         Kind::AddToken(v1::AddToken { digest: DIGEST, record: Some(token()) }),
         Kind::RevokeToken(DIGEST),
+        Kind::DeviceNotices(v1::DeviceNotices { notices: vec![registry::notice()] }),
+        Kind::RecordAudit(true),
     ];
     kinds.into_iter().map(|kind| (name(&kind), kind)).collect()
 }

@@ -72,6 +72,6 @@ impl Client {
         // failure. The attempt therefore gets all the remaining time, unless the stream breaks.
         let timeout = deadline.saturating_duration_since(Instant::now());
         let target = RequestTarget::Slot(channel.slot());
-        response(self.ask_with_timeout(target, what, bytes, RequestIdSource::Own, deadline, timeout).await?)
+        response(self.ask_as(target, (what, None), bytes, RequestIdSource::Own, deadline, timeout).await?)
     }
 }

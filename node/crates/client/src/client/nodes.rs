@@ -115,8 +115,16 @@ impl Client {
         let what =
             submission::What::Internal(v1::Internal { kind: Some(Kind::NodeQuestion(Box::new(question))) });
         let trace = banyan_trace::current();
-        let question =
-            OutboundRequest { shard: 0, last_slot: 0, deadline, ticket: None, trace, what, bytes: 0 };
+        let question = OutboundRequest {
+            shard: 0,
+            last_slot: 0,
+            deadline,
+            ticket: None,
+            trace,
+            actor: None,
+            what,
+            bytes: 0,
+        };
         let answer = async { shared.link(node)?.send(question)?.await };
         let answers =
             match tokio::time::timeout_at(deadline.min(Instant::now() + ATTEMPT_TIMEOUT), answer).await {

@@ -39,6 +39,15 @@ impl Identity for LinkIdentity {
         self.credentials.resolve(claim)
     }
 
+    fn review<'a>(
+        &'a self,
+        peer: &'a Peer,
+        claims: &'a Claims<'a>,
+        outcome: Result<Entity, Refusal>,
+    ) -> ResolveFuture<'a> {
+        self.credentials.review(peer, claims, outcome)
+    }
+
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
         // No credential has to be watched: a source address does not expire, and an expired key closes its whole DTLS
         // session.

@@ -1,26 +1,28 @@
-//! The pre-shared keys for DTLS: keys from the settings, keys from `banyan ctl device add`, and the connection keys of
-//! SCLs.
+//! The pre-shared keys for DTLS: keys from the settings, keys from the device registry, and the keys of the key group.
 
 use crate::{
     config::Coap,
     metrics::CoapMetrics,
     protocol::{KeyFuture, PskLookup, PskOwner},
 };
-use banyan_client::Client;
+use banyan_client::{Client, RequestError};
 use banyan_edge_core::{
     config::{ConfigError, SharedConfig},
-    guard::Guard,
+    guard::{DeviceLogin, Guard},
     inbound::EdgeContext,
 };
 use banyan_http::identity::device_key;
 use banyan_management::common::DeviceId;
-use banyan_model::{Path, security::KeyRef};
+use banyan_model::{Path, Timestamp, security::KeyRef};
+use banyan_proto::v1::LoginKind;
 use parking_lot::RwLock;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The index that marks a key from the registry. Root keys count from 1.
+const REGISTRY_INDEX: u32 = 0;
 
 pub(super) struct Keys {
     pub(super) settings: Coap,
@@ -67,6 +69,15 @@ impl Keys {
             .as_ref()
             .map(|map| map.scl.clone())
             .ok_or("the edge has not connected to the cluster yet")?;
+        if let Some((key, login)) = self.find_in_registry(identity).await? {
+            let node = login.account.node();
+            return Ok(Some(PskOwner {
+                identity: identity.to_vec(),
+                key: key.into(),
+                entity: scl.address(&login.account.path),
+                origin: Some((KeyRef::Kmr { node, index: REGISTRY_INDEX }, node, Timestamp(i64::MAX))),
+            }));
+        }
         let record =
             self.client.resolve_key(identity, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await;
         let Some(record) = record.map_err(|error| error.to_string())? else { return Ok(None) };
@@ -82,6 +93,30 @@ impl Keys {
             entity: scl.address(&Path::scl_base().child("scls").child(id)),
             origin: Some((record.key, record.node, record.expires)),
         }))
+    }
+
+    /// Returns the current key of a device. A cached account is not used, because a wrong key cannot be noticed and retried.
+    async fn find_in_registry(&self, identity: &[u8]) -> Result<Option<(Vec<u8>, DeviceLogin)>, String> {
+        let Ok(identity) = str::from_utf8(identity) else { return Ok(None) };
+        let account = self
+            .guard
+            .accounts()
+            .look_up(LoginKind::User, identity)
+            .await
+            .map_err(|error| error.to_string())?;
+        Ok(account.and_then(|account| {
+            account.secrets(false).next().map(|(secret, login)| (secret.key.to_vec(), login))
+        }))
+    }
+
+    /// Completes the login of a device whose key is in the registry.
+    async fn confirm(guard: Arc<Guard>, device: Path, key: &[u8]) -> Result<(), RequestError> {
+        let Some(account) = guard.accounts().at(&device).await? else { return Ok(()) };
+        let login = account.secrets(false).find(|(secret, _)| secret.key == key).map(|(_, login)| login);
+        match login {
+            Some(login) => guard.accounts().confirm(&login).await.map(drop),
+            None => Ok(()),
+        }
     }
 }
 
@@ -108,11 +143,15 @@ impl PskLookup for Keys {
     fn accepted(&self, owner: &PskOwner, peer: SocketAddr) {
         let Some((key @ KeyRef::Kmr { .. }, ..)) = owner.origin.clone() else { return };
         let client = self.client.clone();
+        let in_registry = self.local_path(owner).filter(|_| is_in_registry(owner));
+        let (guard, secret) = (Arc::clone(&self.guard), owner.key.clone());
         // The first use of a new key revokes the key that it replaces.
         tokio::spawn(async move {
-            if let Err(error) =
-                client.confirm_key(&key, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await
-            {
+            let confirmed = match in_registry {
+                Some(device) => Keys::confirm(guard, device, &secret).await,
+                None => client.confirm_key(&key, &peer.to_string(), Instant::now() + LOOKUP_TIMEOUT).await,
+            };
+            if let Err(error) = confirmed {
                 warn!(source = %peer, %error, "failed to record the use of a key; the next handshake retries");
             }
         });
@@ -121,6 +160,11 @@ impl PskLookup for Keys {
     fn admits(&self, peer: SocketAddr) -> bool {
         self.guard.count_source(peer).is_ok()
     }
+}
+
+/// Returns true if a session's key is in the device registry.
+pub(super) fn is_in_registry(owner: &PskOwner) -> bool {
+    matches!(owner.origin, Some((KeyRef::Kmr { index: REGISTRY_INDEX, .. }, ..)))
 }
 
 fn rejected_device_id(identity: &[u8]) -> DeviceId {

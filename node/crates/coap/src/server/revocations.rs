@@ -1,14 +1,19 @@
 //! Closes the DTLS sessions whose keys are revoked or leave the credentials file, and those of removed devices.
 
-use super::keys::Keys;
+use super::keys::{Keys, is_in_registry};
 use crate::protocol::{DtlsListener, PskOwner};
 use banyan_client::keys::{Closure, Closures};
-use banyan_edge_core::{cluster::Revocable, config::SharedConfig, guard::Removals};
+use banyan_edge_core::{
+    cluster::{KEYS_TIMEOUT, Revocable},
+    config::SharedConfig,
+    guard::Removals,
+};
 use futures_util::{StreamExt, future::BoxFuture, stream};
+use parking_lot::Mutex;
 use std::{collections::HashSet, net::Ipv4Addr, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tracing::{debug, warn};
 
@@ -16,6 +21,8 @@ use tracing::{debug, warn};
 const LOOKUPS_MAX: usize = 32;
 /// Delay before the devices whose status is unknown are looked up again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Time after which the sessions of a changed device are closed without knowing the change, which may be a block.
+const DECIDE_WITHIN: Duration = Duration::from_millis(700);
 
 /// The parts of the CoAP listeners that apply the cluster's revocations.
 pub(super) struct Revocations {
@@ -121,26 +128,35 @@ impl KeyedSessions {
             self.removal.notify_one();
         }
         if closures.closed.iter().any(|closure| !matches!(closure, Closure::Token(_))) {
-            let is_closed = |closure| closures.closed.contains(&closure);
-            self.listener.close_sessions(|owner| {
+            let is_closed = |owner: &PskOwner| {
                 owner.origin.clone().is_some_and(|(key, node, _)| {
-                    is_closed(Closure::Key(key)) || is_closed(Closure::Node(node))
+                    closures.closed.contains(&Closure::Key(key))
+                        || closures.closed.contains(&Closure::Node(node))
                 })
+            };
+            // The registry also reports changes that leave a key valid.
+            let changed = Mutex::new(Vec::new());
+            self.listener.close_sessions(|owner| match (is_closed(owner), is_in_registry(owner)) {
+                (true, true) => {
+                    changed.lock().push(owner.clone());
+                    false
+                }
+                (is_closed, _) => is_closed,
             });
+            self.look_up_again(changed.into_inner(), DECIDE_WITHIN).await;
         }
         if closures.everything {
-            self.look_up_again().await;
+            let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_some());
+            self.look_up_again(owners.collect(), KEYS_TIMEOUT).await;
         }
     }
 
-    /// Revalidates all cluster keys after revocations may have been missed, and closes the sessions whose keys cannot
-    /// be confirmed.
-    async fn look_up_again(&self) {
-        let owners = self.listener.owners().into_iter().filter(|owner| owner.origin.is_some());
+    /// Revalidates keys of the cluster, and closes the sessions whose keys cannot be confirmed in time.
+    async fn look_up_again(&self, owners: Vec<PskOwner>, within: Duration) {
         let checks = stream::iter(owners).map(|owner| async move {
-            let present = self.keys.find_in_cluster(&owner.identity, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
-            (!present.is_ok_and(|present| present.is_some_and(|present| present.key == owner.key)))
-                .then_some(owner.identity)
+            let lookup = self.keys.find_in_cluster(&owner.identity, (Ipv4Addr::UNSPECIFIED, 0).into());
+            let present = timeout(within, lookup).await.ok().and_then(Result::ok).flatten();
+            present.is_none_or(|present| present.key != owner.key).then_some(owner.identity)
         });
         let gone: Vec<Option<Vec<u8>>> = checks.buffer_unordered(LOOKUPS_MAX).collect().await;
         let gone: HashSet<Vec<u8>> = gone.into_iter().flatten().collect();

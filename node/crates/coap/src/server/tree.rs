@@ -11,14 +11,16 @@ use banyan_edge_core::{
     guard::Removals,
     inbound::{ClusterContext, EdgeContext},
     metrics::CountingService,
+    presence::SESSION_ONLINE_FOR,
     web::WebService,
 };
 use banyan_http::{
     Handler, RequestBody, Response,
-    identity::{Claims, CredentialRef, Identification, Identity},
+    identity::{self, Claims, CredentialRef, Identity},
 };
 use banyan_model::{Entity, Scl, primitive::ReferencePoint};
 use banyan_net::{Peer, Unmetered};
+use banyan_registry::Protocol;
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
 use http_body_util::Full;
@@ -108,10 +110,7 @@ impl Tree {
         let request = mapping::to_http(message).ok()?;
         let claims = Claims::from(request.headers());
         let peer = peer(link);
-        let entity = match self.identity.requester(&peer, &claims).ok()? {
-            Identification::Known(entity) => entity,
-            Identification::Token(claim) => self.identity.resolve(claim).await.ok()?,
-        };
+        let entity = identity::entity(&self.identity, &peer, &claims).await.ok()?;
         let authorization = request.headers().get(header::AUTHORIZATION);
         Some(Requester {
             credential: self.identity.credential(&peer, &claims, &entity),
@@ -220,6 +219,9 @@ impl Tree {
             request.headers_mut().insert(PROVED, entity);
         }
         let path = proved.and_then(|entity| self.scl.local_path(&entity.0));
+        if let Some(device) = &path {
+            self.forwarder.guard.presence().contact(device, Protocol::Coap, SESSION_ONLINE_FOR);
+        }
         let is_scl =
             path.is_some_and(|path| path.segments().first().is_some_and(|collection| collection == "scls"));
         let service = if is_scl { &self.for_scls } else { &self.for_applications };

@@ -7,7 +7,10 @@ use super::{
 };
 use crate::{config::DeviceLogins, metrics::DeviceMetrics};
 use banyan_client::RequestError;
-use banyan_edge_core::{config::SharedConfig, guard::REMOVED};
+use banyan_edge_core::{
+    config::SharedConfig,
+    guard::{self, DeviceLogin, REMOVED, Verdict},
+};
 use banyan_http::{Response, identity::certificate_alias};
 use banyan_management::{
     common::DeviceId,
@@ -17,11 +20,15 @@ use banyan_management::{
 use banyan_model::{Path, Scl, security::KeyRef};
 use banyan_net::{Peer, tls::certificate};
 use banyan_program::clock;
+use banyan_proto::v1::LoginKind;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use parking_lot::Mutex;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 use tokio::sync::watch;
 use tracing::warn;
+
+const UNKNOWN_USER: &str = "unknown user";
+const WRONG_PASSWORD: &str = "wrong password";
 
 /// The credential that a session was opened with. It is checked again for each request of the session.
 #[derive(Clone)]
@@ -30,7 +37,9 @@ pub(crate) enum SessionCredential {
     Open,
     /// A password in the settings.
     Listed { user: String, password: String },
-    /// A password stored in the cluster.
+    /// A password in the device registry.
+    Account(DeviceLogin),
+    /// A password that is derived from a root key.
     Registered { user: String, key: KeyRef },
     /// A client certificate, in the settings or known to the cluster by its commonName.
     Certificate(Certificate),
@@ -58,6 +67,11 @@ pub(crate) struct Authenticated {
 impl Authenticated {
     fn new(device: Path, proof: SessionCredential) -> Authenticated {
         Authenticated { device, proof, is_new_password: false }
+    }
+
+    fn by_account(login: DeviceLogin) -> Authenticated {
+        let (device, is_new_password) = (login.account.path.clone(), login.is_new());
+        Authenticated { device, proof: SessionCredential::Account(login), is_new_password }
     }
 
     /// Returns each password of a registered device, with the identity that it authenticates.
@@ -108,7 +122,9 @@ pub(crate) struct Logins {
     /// The settings with the current contents of the credentials file.
     config: watch::Receiver<Arc<SharedConfig>>,
     accounts: Mutex<Arc<Accounts>>,
-    /// Additional devices that are registered in the cluster.
+    /// The device registry.
+    devices: Arc<guard::Accounts>,
+    /// Devices that have root keys.
     registry: Arc<Registry>,
     /// True if devices need no password. The user name, or else the serial number, is then the id of the scl.
     open: bool,
@@ -121,6 +137,7 @@ pub(crate) struct Logins {
 impl Logins {
     pub(crate) fn new(
         config: watch::Receiver<Arc<SharedConfig>>,
+        devices: Arc<guard::Accounts>,
         registry: Arc<Registry>,
         metrics: Arc<DeviceMetrics>,
     ) -> Logins {
@@ -130,7 +147,7 @@ impl Logins {
         let open = current.open;
         let plaintext = current.plaintext_credentials;
         let accounts = Mutex::new(Accounts::new(current));
-        Logins { config, accounts, registry, open, plaintext, nonces, metrics }
+        Logins { config, accounts, devices, registry, open, plaintext, nonces, metrics }
     }
 
     fn accounts(&self) -> Arc<Accounts> {
@@ -151,7 +168,7 @@ impl Logins {
         peer: &Peer,
     ) -> Result<Authenticated, Box<Response>> {
         let strangers = &self.metrics.strangers;
-        let result = match self.authenticate(scl, head, peer).await {
+        let result = match self.authenticate(scl, head, peer, is_reset(inform)).await {
             Err(AuthFailure::Unknown) if self.open => self.device_of_inform(inform, peer),
             result => result,
         };
@@ -209,6 +226,9 @@ impl Logins {
         source: SocketAddr,
     ) -> Result<bool, Box<Response>> {
         let Authenticated { device, proof, is_new_password } = authenticated;
+        if let SessionCredential::Account(login) = proof {
+            return self.devices.confirm(login).await.map_err(cluster_unavailable);
+        }
         if let SessionCredential::Registered { key, .. } = proof {
             if *is_new_password {
                 self.registry.confirm(key, source).await.map_err(cluster_unavailable)?;
@@ -242,6 +262,9 @@ impl Logins {
                     listed.0 == *password && scl.local_path(&scl.entity(&listed.1).0).as_ref() == Some(device)
                 })
             }
+            SessionCredential::Account(login) => {
+                return self.devices.is_valid(device, &login.id).await.map_err(cluster_unavailable);
+            }
             SessionCredential::Registered { user, key } => {
                 let registered = self.find_device(user, source).await?;
                 return Ok(registered.is_some_and(|registered| {
@@ -273,7 +296,8 @@ impl Logins {
         head: &Parts,
         peer: &Peer,
     ) -> Result<Option<Path>, Box<Response>> {
-        match self.authenticate(scl, head, peer).await {
+        match self.authenticate(scl, head, peer, false).await {
+            Ok(Authenticated { device, proof: SessionCredential::Account(_), .. }) => Ok(Some(device)),
             Ok(Authenticated { device, .. }) if self.is_removed(&device).await? => {
                 Err(self.challenge(false).into())
             }
@@ -303,8 +327,15 @@ impl Logins {
         }
     }
 
-    /// Authenticates a request by its client certificate or its Authorization header.
-    async fn authenticate(&self, scl: &Scl, head: &Parts, peer: &Peer) -> Result<Authenticated, AuthFailure> {
+    /// Authenticates a request by its client certificate or its Authorization header. `is_reset` also accepts the
+    /// device's factory password.
+    async fn authenticate(
+        &self,
+        scl: &Scl,
+        head: &Parts,
+        peer: &Peer,
+        is_reset: bool,
+    ) -> Result<Authenticated, AuthFailure> {
         let header = head.headers.get(header::AUTHORIZATION).and_then(|header| header.to_str().ok());
         let login = header.and_then(Login::read);
         if self.open {
@@ -337,27 +368,40 @@ impl Logins {
             let mut passwords = Authenticated::by_password(login.user(), device);
             passwords.find(|(password, _)| proves(password)).map(|(_, authenticated)| authenticated)
         };
-        let why = match self.accounts().logins.users.get(login.user()) {
-            Some((password, entity)) if proves(password) => {
-                let proof = SessionCredential::Listed { user: user(), password: password.clone() };
-                return Ok(Authenticated::new(self.device_of_entity(scl, entity)?, proof));
+        let accounts = self.accounts();
+        let listed = accounts.logins.users.get(login.user());
+        if let Some((password, entity)) = listed.filter(|(password, _)| proves(password)) {
+            let proof = SessionCredential::Listed { user: user(), password: password.clone() };
+            return Ok(Authenticated::new(self.device_of_entity(scl, entity)?, proof));
+        }
+        let mut why = match self
+            .devices
+            .by_password(login.user(), is_reset, proves)
+            .await
+            .map_err(cluster_unavailable)?
+        {
+            Verdict::Accepted(login) if is_device(&login.account.path) => {
+                return Ok(Authenticated::by_account(login));
             }
-            Some(_) => "wrong password",
-            None => match self.find_device(login.user(), peer.address).await? {
-                Some(cached) => {
-                    if let Some(authenticated) = proved(&cached) {
-                        return Ok(authenticated);
-                    }
-                    // The cached account may predate a password change.
-                    let current = self.find_device_uncached(login.user(), peer.address).await?;
-                    if let Some(authenticated) = current.and_then(|current| proved(&current)) {
-                        return Ok(authenticated);
-                    }
-                    "wrong password"
-                }
-                None => "unknown user",
-            },
+            Verdict::Accepted(_) => "the device was added for a protocol without device management",
+            Verdict::Blocked => REMOVED,
+            Verdict::Unknown if listed.is_none() => UNKNOWN_USER,
+            _ => WRONG_PASSWORD,
         };
+        if listed.is_none()
+            && why != REMOVED
+            && let Some(cached) = self.find_device(login.user(), peer.address).await?
+        {
+            if let Some(authenticated) = proved(&cached) {
+                return Ok(authenticated);
+            }
+            // The cached account may predate a password change.
+            let current = self.find_device_uncached(login.user(), peer.address).await?;
+            if let Some(authenticated) = current.and_then(|current| proved(&current)) {
+                return Ok(authenticated);
+            }
+            why = WRONG_PASSWORD;
+        }
         self.metrics.sessions.refused.inc();
         warn!(user = login.user(), source = %peer.address, why, "device authentication failed");
         Err(AuthFailure::Refused(user(), why))
@@ -379,6 +423,11 @@ impl Logins {
         let listed = listed.or_else(|| accounts.logins.entity_of_name(name));
         if listed.is_some() || name.is_empty() {
             return Ok(listed);
+        }
+        if let Verdict::Accepted(login) =
+            self.devices.by_name(LoginKind::Certificate, name).await.map_err(cluster_unavailable)?
+        {
+            return Ok(Some(scl.address(&login.account.path)));
         }
         let registered = self.find_device(&certificate_alias(name), source).await?;
         Ok(registered.map(|device| scl.address(&path_of(&device))))
@@ -427,19 +476,30 @@ impl Logins {
             let proof = SessionCredential::Listed { user: user.to_owned(), password: password.clone() };
             Some((password.clone(), Authenticated::new(device, proof)))
         });
-        let why = match listed {
-            Some((_, Authenticated { device, .. })) if self.is_removed(&device).await? => REMOVED,
-            Some(listed) => return Ok(vec![listed]),
-            None => match self.find_device_uncached(user, source).await? {
-                Some(device) => {
-                    let passwords = Authenticated::by_password(user, &device);
-                    return Ok(passwords
-                        .map(|(text, authenticated)| (text.clone(), authenticated))
-                        .collect());
+        let account = self.devices.look_up(LoginKind::User, user).await.map_err(cluster_unavailable)?;
+        let account = account.filter(|account| is_device(&account.path));
+        let secrets = account.iter().flat_map(|account| account.secrets(false));
+        let mut passwords: Vec<_> = secrets
+            .map(|(secret, login)| (secret.password.clone(), Authenticated::by_account(login)))
+            .collect();
+        let mut is_removed = account.as_ref().is_some_and(|account| account.is_blocked());
+        match listed {
+            Some((_, Authenticated { device, .. })) if self.is_removed(&device).await? => is_removed = true,
+            Some(listed) => passwords.insert(0, listed),
+            // The device has used a password from the registry, which has revoked any root key.
+            None if account.as_ref().is_some_and(|account| account.current_password().is_some()) => {}
+            None => {
+                if let Some(device) = self.find_device_uncached(user, source).await? {
+                    let older = Authenticated::by_password(user, &device)
+                        .map(|(text, authenticated)| (text.clone(), authenticated));
+                    passwords.splice(..0, older);
                 }
-                None => "unknown user",
-            },
-        };
+            }
+        }
+        if !passwords.is_empty() {
+            return Ok(passwords);
+        }
+        let why = if is_removed { REMOVED } else { UNKNOWN_USER };
         self.metrics.sessions.refused.inc();
         warn!(user, why, "device rejected");
         self.metrics.strangers.add(&dm_device(user), user, source, why);
@@ -469,6 +529,20 @@ impl Logins {
         Some(login::for_connection_requests(&user, &password))
     }
 
+    /// Returns the new password that a device must be given in its session.
+    pub(crate) async fn password_to_send(&self, device: &Path, peer: &Peer) -> Option<String> {
+        if self.open {
+            return None;
+        }
+        let log = |error: &RequestError| warn!(%device, %error, "failed to look up the password of a device");
+        let password = self.devices.at(device).await.inspect_err(log).ok()??.password_to_send()?.to_owned();
+        if !peer.secure && !self.plaintext {
+            warn!(%device, "did not send a device its new password, which requires HTTPS or plaintext_credentials");
+            return None;
+        }
+        Some(password)
+    }
+
     /// Returns the user name and password of a device.
     pub(crate) async fn password_of(&self, device: &Path) -> Option<(String, String)> {
         let accounts = self.accounts();
@@ -479,11 +553,13 @@ impl Logins {
         let [_, scl] = device.segments() else { return None };
         // In open mode, devices have no passwords.
         let name = Some(scl.as_str()).filter(|_| !self.open)?;
-        let response = self.registry.find(name, SocketAddr::from(([0, 0, 0, 0], 0))).await;
-        let device = response.unwrap_or_else(|error| {
-            warn!(scl, %error, "failed to look up the password of a device");
-            None
-        })?;
+        let log = |error: &RequestError| warn!(scl, %error, "failed to look up the password of a device");
+        let account = self.devices.at(device).await.inspect_err(log).ok()?;
+        if let Some(password) = account.as_ref().and_then(|account| account.current_password()) {
+            return Some((name.to_owned(), password.to_owned()));
+        }
+        let device =
+            self.registry.find(name, SocketAddr::from(([0, 0, 0, 0], 0))).await.inspect_err(log).ok()??;
         let in_use = device.passwords.first().filter(|_| device.scl == name)?;
         Some((name.to_owned(), in_use.text.clone()))
     }
@@ -507,6 +583,11 @@ impl From<Box<Response>> for AuthFailure {
     fn from(response: Box<Response>) -> AuthFailure {
         AuthFailure::Other(response)
     }
+}
+
+/// Returns true if a device contacts the server for the first time, or after a factory reset.
+pub(crate) fn is_reset(inform: &Inform) -> bool {
+    inform.events.iter().any(|event| event.code == "0 BOOTSTRAP")
 }
 
 /// Identifies a device by its name alone, in open mode.

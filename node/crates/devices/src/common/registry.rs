@@ -1,4 +1,4 @@
-//! Devices registered in the cluster with `banyan ctl device add` (decisions 55 and 86).
+//! Devices that `banyan ctl device add` registered before the cluster had the device registry (decisions 55 and 86).
 //!
 //! The key group stores a root key for each device, from which its password is derived. An edge caches an account for
 //! an hour, or until one of its keys is revoked. While the edge receives no revocation updates, it queries the cluster

@@ -1,8 +1,8 @@
 //! Records a session's operations before they are sent to the device, and stores their results.
 
-use super::{CREDENTIALS, commands, now, stored::TreeClient, trace::Trace};
+use super::{CREDENTIALS, NEW_PASSWORD, commands, now, stored::TreeClient, trace::Trace};
 use crate::metrics::DeviceMetrics;
-use banyan_client::Client;
+use banyan_client::{Client, registry::Registry};
 use banyan_edge_core::{config::millis, inbound::EdgeContext};
 use banyan_management::edit::Outcome;
 use banyan_model::{Path, Scl, Timestamp, query::DeviceState};
@@ -13,15 +13,17 @@ use tracing::{info, warn};
 /// Writes session results to the tree, for all protocols.
 pub(crate) struct ResultRecorder {
     client: Client,
+    pub(super) registry: Registry,
     /// Timeout for requests to the tree.
     pub(crate) timeout: Duration,
-    metrics: Arc<DeviceMetrics>,
+    pub(super) metrics: Arc<DeviceMetrics>,
 }
 
 impl ResultRecorder {
     pub(crate) fn new(edge: &EdgeContext, metrics: Arc<DeviceMetrics>) -> ResultRecorder {
         let timeout = millis(edge.config.request_timeout_ms);
-        ResultRecorder { client: edge.client.clone(), timeout, metrics }
+        let registry = Registry::new(edge.client.clone(), timeout);
+        ResultRecorder { client: edge.client.clone(), registry, timeout, metrics }
     }
 
     pub(crate) fn deadline(&self) -> Instant {
@@ -101,7 +103,11 @@ impl ResultRecorder {
                     .await
                     .map_err(|error| error.to_string())?;
                 }
-                Outcome::Changed(CREDENTIALS, Ok(())) => {}
+                Outcome::Changed(CREDENTIALS | NEW_PASSWORD, Ok(())) => {}
+                Outcome::Changed(NEW_PASSWORD, Err(fault)) => {
+                    // The text may quote the password.
+                    warn!(%device, code = fault.code, "a device rejected its new password; the next session sends it again");
+                }
                 Outcome::Changed(CREDENTIALS, Err(fault)) => {
                     let fault = format!("{} {}", fault.code, fault.text);
                     info!(%device, fault, "failed to set the connection request credentials; the device keeps its own");

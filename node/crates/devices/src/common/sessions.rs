@@ -4,7 +4,7 @@
 //! The connection does not identify a device, because a proxy multiplexes many devices over a few connections. It is
 //! used only if the operator has declared that there is no proxy (decision 61).
 
-use super::{login::SessionCredential, trace::Trace};
+use super::{login::SessionCredential, presets::PresetRound, trace::Trace};
 use banyan_management::{
     common::DeviceId,
     cwmp::{NAMES_MAX, Session},
@@ -87,6 +87,7 @@ pub(crate) struct OpenSession {
     /// True if this session queries the device's description.
     pub(crate) describes: bool,
     pub(crate) trace: Trace,
+    pub(crate) presets: PresetRound,
     last_used: Instant,
 }
 
@@ -98,6 +99,7 @@ pub(crate) struct NewSession {
     pub(crate) state: DeviceState,
     pub(crate) describes: bool,
     pub(crate) trace: Trace,
+    pub(crate) presets: PresetRound,
 }
 
 impl Sessions {
@@ -116,7 +118,7 @@ impl Sessions {
             return None;
         }
         let number = rand::random();
-        let NewSession { device, proof, session, state: device_state, describes, trace } = new;
+        let NewSession { device, proof, session, state: device_state, describes, trace, presets } = new;
         let last_used = Instant::now();
         state.add(OpenSession {
             number,
@@ -127,6 +129,7 @@ impl Sessions {
             state: device_state,
             describes,
             trace,
+            presets,
             last_used,
         });
         Some(format!("{COOKIE}={number:016x}; Path=/; HttpOnly"))
@@ -296,6 +299,7 @@ mod tests {
             state,
             describes: false,
             trace,
+            presets: PresetRound::new(banyan_registry::Protocol::Tr069, false),
         }
     }
 

@@ -5,6 +5,7 @@ use super::{LwM2m, registrations::short_name};
 use banyan_coap::protocol::{Answer, Code, Link, Message, option};
 use banyan_management::lwm2m::{Registration, TLV, Value, tlv};
 use banyan_model::Entity;
+use banyan_registry::Protocol;
 use std::sync::Arc;
 use tracing::{info, warn};
 
@@ -26,14 +27,23 @@ impl LwM2m {
             return self.refuse(&registration.endpoint, link, Code::BAD_REQUEST, &error.to_string());
         }
         let endpoint = registration.endpoint;
-        if let Err(why) = self.device_of(&short_name(&endpoint), entity) {
-            return self.refuse(&endpoint, link, Code::BAD_REQUEST, why);
-        }
+        let device = match self.device_of(&short_name(&endpoint), entity) {
+            Ok(device) => device,
+            Err(why) => return self.refuse(&endpoint, link, Code::BAD_REQUEST, why),
+        };
         let server = Arc::clone(self);
         let link = link.clone();
         let work = async move {
             let Ok(_permit) = server.permits.try_acquire() else { return };
-            match server.write_account(&link).await {
+            let bootstrap = async {
+                server
+                    .results
+                    .record_reset(&device, Protocol::Lwm2m)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                server.write_account(&link).await
+            };
+            match bootstrap.await {
                 Ok(()) => {
                     server.metrics.lwm2m.bootstrapped.inc();
                     info!(endpoint, source = %link.address(), "bootstrapped an LwM2M device");

@@ -12,7 +12,9 @@ use banyan_model::{
     Body, Entity, Method, Path, Representation, ResourceType, StatusCode, Timestamp, Value, value::Element,
 };
 use banyan_program::clock;
+use banyan_registry::Protocol;
 use data_encoding::HEXLOWER;
+use std::time::Duration;
 use tracing::info;
 
 const NAME: &str = "registration";
@@ -20,7 +22,7 @@ const NAMESPACE: &str = "urn:banyan:lwm2m";
 /// Maximum length of a registration id that Zephyr accepts.
 const ID_CHARACTERS_MAX: usize = 32;
 /// Grace period after a registration's lifetime, which covers the retransmissions of an update.
-const GRACE_SECONDS: i64 = 93;
+const GRACE_SECONDS: u64 = 93;
 /// Replaces a lifetime of 0, which means unlimited.
 const LIFETIME_MAX: u32 = 365 * 86_400;
 
@@ -101,6 +103,7 @@ impl LwM2m {
         check_status(&response)?;
         info!(device = %path, source = %link.address(), "LwM2M device deregistered");
         self.metrics.lwm2m.deregistered.inc();
+        self.guard.presence().contact(&path, Protocol::Lwm2m, Duration::ZERO);
         self.memory.lock().devices.pop(&path);
         Ok(Message::new(Code::DELETED).into())
     }
@@ -162,13 +165,9 @@ impl LwM2m {
             ..Element::default()
         };
         let children = registration.parameters().into_iter().chain(contact).map(element).collect();
-        let lifetime =
-            if registration.lifetime == 0 { LIFETIME_MAX } else { registration.lifetime.min(LIFETIME_MAX) };
+        let expires = Timestamp(now.saturating_add_unsigned(1_000 * valid_for(registration).as_secs()));
         let mut object = Representation::new(ResourceType::MgmtObj);
-        object.set(
-            "expirationTime",
-            Value::Datetime(Timestamp(now + 1_000 * (i64::from(lifetime) + GRACE_SECONDS))),
-        );
+        object.set("expirationTime", Value::Datetime(expires));
         object.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
         let update = tree
             .send_request(Method::Update, &resource(device), Body::Representation(object.clone()))
@@ -210,6 +209,13 @@ impl LwM2m {
             .await?;
         if response.status == StatusCode::Conflict { Ok(()) } else { check_status(&response) }
     }
+}
+
+/// Returns the time for which a registration lasts without an update.
+pub(super) fn valid_for(registration: &Registration) -> Duration {
+    let lifetime =
+        if registration.lifetime == 0 { LIFETIME_MAX } else { registration.lifetime.min(LIFETIME_MAX) };
+    Duration::from_secs(u64::from(lifetime) + GRACE_SECONDS)
 }
 
 /// Returns a name that is valid both for an scl and as a registration id: the text itself if possible, or else a hash.

@@ -9,6 +9,7 @@ use banyan_management::{
     cwmp::ObjectReport,
     edit::Outcome,
     lwm2m::{self, Entry, Registration, ResourcePath, TLV, Value, objects, tlv},
+    mapping::Object,
 };
 use banyan_model::{
     Timestamp,
@@ -109,14 +110,14 @@ impl<'a> Lwm2mSession<'a> {
         // without a trigger address has not been described yet.
         let is_woken = !self.trace.change_numbers.is_empty() || self.state.changes.iter().any(is_empty);
         let lacks_address = self.state.trigger_address.is_none() && self.device.path.segments().len() == 2;
-        if has_registered || is_woken || lacks_address {
-            self.describe().await?;
-        }
-        self.needs.description = false;
+        let description =
+            if has_registered || is_woken || lacks_address { self.describe().await? } else { Vec::new() };
         for change in self.state.changes.clone() {
             let result = self.change(&change).await?;
             self.store(Outcome::Changed(change.number, result)).await?;
         }
+        self.apply_presets(&description).await?;
+        self.needs.description = false;
         for addition in self.state.additions.clone() {
             self.add(&addition).await?;
         }
@@ -129,7 +130,8 @@ impl<'a> Lwm2mSession<'a> {
         self.run_commands(has_registered).await
     }
 
-    async fn describe(&mut self) -> Result<(), SessionError> {
+    /// Reads, stores and returns the description of the device.
+    async fn describe(&mut self) -> Result<Vec<Object>, SessionError> {
         let entries = self.read_device().await?;
         let mut location = Vec::new();
         if self.registration.has(&[6, 0]) {
@@ -152,8 +154,10 @@ impl<'a> Lwm2mSession<'a> {
             parameters: Vec::new(),
             described_software: None,
         };
+        let description = statement.objects.clone();
         self.server.writer.write(self.server.scl.clone(), statement, self.server.results.timeout).await;
-        self.server.tree().add_command(path, EXECUTE).await.map_err(SessionError::Tree)
+        self.server.tree().add_command(path, EXECUTE).await.map_err(SessionError::Tree)?;
+        Ok(description)
     }
 
     /// Reads the Device object, falling back to single resources if the device supports only plain text.
@@ -172,7 +176,7 @@ impl<'a> Lwm2mSession<'a> {
         Ok(entries)
     }
 
-    async fn change(&mut self, change: &ParameterChange) -> Reply<()> {
+    pub(super) async fn change(&mut self, change: &ParameterChange) -> Reply<()> {
         for (name, text) in &change.parameters {
             let path = ResourcePath::parse(name).filter(|path| path.ids().len() >= 3);
             let Some((value, path)) = path.and_then(|path| Some((self.value(&path, text)?, path))) else {
@@ -328,7 +332,7 @@ impl<'a> Lwm2mSession<'a> {
         }))
     }
 
-    fn value(&self, path: &ResourcePath, text: &str) -> Option<Value> {
+    pub(super) fn value(&self, path: &ResourcePath, text: &str) -> Option<Value> {
         Value::parse(text, self.server.resources.kind(path))
     }
 }

@@ -30,12 +30,13 @@ const LOOKUPS_MAX: usize = 1_024;
 const LOOKUP_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// Result of a lookup; `Err` if it failed.
-type LookUpResult = Result<Option<Token>, ()>;
+type LookUpResult = Result<Option<(Token, String)>, ()>;
 
 /// A token that is neither expired nor revoked.
 #[derive(Clone)]
 pub(crate) struct ValidToken {
     entity: Entity,
+    label: Arc<str>,
     pub(crate) expires: Option<Timestamp>,
 }
 
@@ -85,6 +86,13 @@ impl Tokens {
         Ok(question.finish(token))
     }
 
+    /// Returns the label of a token that was just accepted, or else the start of its digest.
+    pub(crate) fn label(&self, digest: &Digest) -> Option<String> {
+        let label = Arc::clone(&self.memory.lock().entities.values.get(digest)?.0.label);
+        let digits = || digest[..4].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        Some(if label.is_empty() { format!("token {}", digits()) } else { label.to_string() })
+    }
+
     /// Evicts revoked tokens, or all tokens if the revoked ones are unknown.
     pub(crate) fn forget(&self, closures: &Closures) {
         let mut memory = self.memory.lock();
@@ -117,7 +125,7 @@ impl Tokens {
     async fn ask(&self, digest: Digest, cell: &OnceCell<LookUpResult>) -> LookUpResult {
         let deadline = Instant::now() + self.timeout;
         let lookup = cell.get_or_init(|| async {
-            let response = self.client.resolve_token(digest, deadline).await;
+            let response = self.client.resolve_labeled_token(digest, deadline).await;
             response.map_err(|failure| match failure {
                 RequestError::Refused(_) | RequestError::Answer(_) => {
                     warn!(%failure, "token lookup failed")
@@ -152,11 +160,15 @@ impl LookupWaiter<'_> {
     }
 
     /// Caches the result, unless the token was evicted in the meantime.
-    fn finish(&self, token: Option<Token>) -> Option<ValidToken> {
-        let time_left = token.as_ref().map(|token| time_left(token, clock::since_1970()));
-        let valid = token
-            .filter(|_| time_left.is_some_and(|time_left| !time_left.is_zero()))
-            .map(|token| ValidToken { entity: self.tokens.entity(&token), expires: token.expires });
+    fn finish(&self, token: Option<(Token, String)>) -> Option<ValidToken> {
+        let time_left = token.as_ref().map(|(token, _)| time_left(token, clock::since_1970()));
+        let valid = token.filter(|_| time_left.is_some_and(|time_left| !time_left.is_zero())).map(
+            |(token, label)| ValidToken {
+                entity: self.tokens.entity(&token),
+                label: label.into(),
+                expires: token.expires,
+            },
+        );
         let mut memory = self.tokens.memory.lock();
         if self.is_current(&memory) {
             let now = Instant::now();

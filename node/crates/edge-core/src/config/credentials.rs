@@ -201,19 +201,19 @@ impl SharedConfig {
         Ok(config)
     }
 
-    /// Returns the ids of the scls that have a credential in these settings.
-    pub(crate) fn listed_scls(&self, scl: &Scl) -> HashSet<String> {
+    /// Returns the IDs of the scls and applications that have a credential in these settings.
+    pub(crate) fn listed_devices(&self, scl: &Scl) -> HashSet<String> {
         let further = self.further.iter().flat_map(|further| &further.credentials);
-        self.credentials.iter().chain(further).filter_map(|entry| scl_id(entry, scl)).collect()
+        self.credentials.iter().chain(further).filter_map(|entry| device_id(entry, scl)).collect()
     }
 
-    /// Returns these settings without the credentials of some scls.
-    pub(crate) fn without_scls(&self, ids: &HashSet<String>, scl: &Scl) -> Cow<'_, SharedConfig> {
+    /// Returns these settings without the credentials of some devices.
+    pub(crate) fn without_devices(&self, ids: &HashSet<String>, scl: &Scl) -> Cow<'_, SharedConfig> {
         let mut config = Cow::Borrowed(self);
         if !ids.is_empty() {
             let SharedConfig { credentials, further, .. } = config.to_mut();
             for entries in further.iter_mut().map(|further| &mut further.credentials).chain([credentials]) {
-                entries.retain(|entry| scl_id(entry, scl).is_none_or(|id| !ids.contains(&id)));
+                entries.retain(|entry| device_id(entry, scl).is_none_or(|id| !ids.contains(&id)));
             }
         }
         config
@@ -281,10 +281,7 @@ impl SharedConfig {
     }
 }
 
-/// Returns the id of the scl that a credential authenticates.
-fn scl_id(entry: &CredentialEntry, scl: &Scl) -> Option<String> {
-    match scl.local_path(&entry.entity)?.segments() {
-        [scls, id] if scls == "scls" => Some(id.clone()),
-        _ => None,
-    }
+/// Returns the ID under which the key group knows the device of a credential.
+fn device_id(entry: &CredentialEntry, scl: &Scl) -> Option<String> {
+    banyan_registry::device::id_at(&scl.local_path(&scl.entity(&entry.entity).0)?)
 }

@@ -1,24 +1,30 @@
 //! Identifies clients by the current credentials, and checks whether a previously accepted credential is still valid.
 
-use super::{CredentialWatch, Guard, token_watches::TokenWatches};
+use super::{
+    CredentialWatch, Guard,
+    accounts::UNLESS_BLOCKED,
+    device_identity::{DeviceIdentity, unavailable},
+    token_watches::TokenWatches,
+};
 use crate::config::{ConfigError, SharedConfig};
 use banyan_http::identity::{
-    Claims, CredentialRef, Credentials, Identification, Identity, OpenMode, ResolveFuture, TokenClaim,
-    no_longer_valid,
+    Claims, CredentialRef, Credentials, Identification, Identity, OpenMode, Presented, ResolveFuture,
+    TokenClaim, no_longer_valid,
 };
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
 use banyan_net::Peer;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The listed credentials (those in the settings and in the `--credentials` file, which can change), and the cluster's
-/// tokens.
+/// The listed credentials (those in the settings and in the `--credentials` file, which can change), the cluster's
+/// tokens, and the device registry.
 pub(super) struct CurrentCredentials {
     pub(super) listed: watch::Sender<Arc<Credentials>>,
     /// An authenticator with an empty list, used to resolve the cluster's tokens, so that a lookup does not borrow from
     /// `listed`.
     resolver: Credentials,
     tokens: Option<Arc<TokenWatches>>,
+    pub(super) devices: DeviceIdentity,
 }
 
 impl Guard {
@@ -31,6 +37,12 @@ impl Guard {
             listed: watch::Sender::new(Arc::new(self.listed(&self.config, scl)?)),
             resolver: self.with_tokens(Credentials::new(scl.clone(), Vec::new())?),
             tokens: self.tokens.clone(),
+            devices: DeviceIdentity {
+                scl: scl.clone(),
+                accounts: Arc::clone(&self.accounts),
+                watches: Arc::clone(&self.account_watches),
+                presence: Arc::clone(&self.presence),
+            },
         };
         Ok(Arc::clone(self.identity.get_or_init(|| Arc::new(identity))) as _)
     }
@@ -60,10 +72,26 @@ impl Guard {
             (Some(digest), Some(tokens)) => tokens.cache.find(digest).await?.is_some(),
             (Some(_), None) => false,
         };
-        if is_token_valid && credential.is_valid_in(&identity.listed.borrow()) {
+        let is_device_valid =
+            match credential.device().map(|(id, entity)| (id, identity.devices.path_of(entity))) {
+                None => true,
+                Some((id, Some(device))) => self.accounts.is_valid(&device, id).await.map_err(unavailable)?,
+                Some((_, None)) => false,
+            };
+        if is_token_valid && is_device_valid && credential.is_valid_in(&identity.listed.borrow()) {
             Ok(())
         } else {
             Err(no_longer_valid())
+        }
+    }
+
+    /// Returns the name under which the audit log shows the sender of a request that was authenticated.
+    pub(crate) fn actor_name(&self, peer: &Peer, claims: &Claims<'_>) -> Option<String> {
+        match Presented::of(peer, claims)? {
+            Presented::Password { mut users, .. } => users.pop(),
+            Presented::Token { digest, .. } => self.tokens.as_ref()?.cache.label(&digest),
+            Presented::Certificate(name) => Some(name),
+            _ => None,
         }
     }
 
@@ -89,16 +117,52 @@ impl Identity for CurrentCredentials {
         self.resolver.resolve(claim)
     }
 
+    fn review<'a>(
+        &'a self,
+        peer: &'a Peer,
+        claims: &'a Claims<'a>,
+        outcome: Result<Entity, Refusal>,
+    ) -> ResolveFuture<'a> {
+        Box::pin(async move {
+            let refusal = match outcome {
+                Ok(entity) => return self.devices.check_not_blocked(&entity).await.map(|()| entity),
+                Err(refusal) if refusal.status == StatusCode::PermissionDenied => refusal,
+                Err(refusal) => return Err(refusal),
+            };
+            let Some(presented) = Presented::of(peer, claims) else { return Err(refusal) };
+            let entity = self.devices.find(&presented).await?.ok_or(refusal)?;
+            self.listed.borrow().agree(peer, claims, entity)
+        })
+    }
+
     fn credential(&self, peer: &Peer, claims: &Claims<'_>, entity: &Entity) -> CredentialRef {
-        self.listed.borrow().reference(peer, claims, entity)
+        let listed = self.listed.borrow();
+        let reference = listed.reference(peer, claims, entity);
+        let Some(id) =
+            Presented::of(peer, claims).and_then(|presented| self.devices.id_of(&presented, entity))
+        else {
+            return reference;
+        };
+        match listed.requester(peer, claims) {
+            // The certificate names the entity by itself, so only a block ends it early.
+            Ok(Identification::Known(_)) if reference.is_unlisted() => {
+                reference.of_device(UNLESS_BLOCKED, entity.clone())
+            }
+            Ok(Identification::Known(_)) => reference,
+            Ok(Identification::Token(_)) if !self.devices.is_known(&id, entity) => reference,
+            _ => reference.of_device(id, entity.clone()),
+        }
     }
 
     fn watch(&self, credential: &CredentialRef) -> CredentialWatch {
-        let token_ended = credential.token().map(|digest| match &self.tokens {
-            Some(tokens) => tokens.watch(digest),
-            None => watch::channel(true).1,
+        let ended = || watch::channel(true).1;
+        let token_ended = credential
+            .token()
+            .map(|digest| self.tokens.as_ref().map_or_else(ended, |tokens| tokens.watch(digest)));
+        let device_ended = credential.device().map(|(id, entity)| {
+            self.devices.path_of(entity).map_or_else(ended, |device| self.devices.watches.watch(device, *id))
         });
-        CredentialWatch::new(credential.clone(), self.listed.subscribe(), token_ended)
+        CredentialWatch::new(credential.clone(), self.listed.subscribe(), token_ended.or(device_ended))
     }
 
     fn is_proved(&self) -> bool {

@@ -62,7 +62,7 @@ impl Guard {
         (self.reload_check)(&config)?;
         let removed = self.removed_devices.lock();
         if let Some(identity) = self.identity.get() {
-            identity.listed.send_replace(Arc::new(self.listed(&config.without_scls(&removed, scl), scl)?));
+            identity.listed.send_replace(Arc::new(self.listed(&config.without_devices(&removed, scl), scl)?));
         }
         self.reloaded.send_replace(Arc::new(config));
         info!(entries, "reloaded the credentials file");

@@ -1,11 +1,12 @@
-//! Devices that `banyan ctl device remove` has removed (decision 86).
+//! Devices that are blocked or removed (decisions 86 and 95).
 //!
 //! The cluster revokes the keys and tokens that it holds. This check covers the credentials in the settings of an edge.
 
 use super::RevocableCache;
 use crate::cluster::Revocable;
-use banyan_client::{Client, RequestError, keys::Closures};
+use banyan_client::{Client, RequestError, keys::Closures, registry::Registry};
 use banyan_model::Path;
+use banyan_registry::device;
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Reason for the rejection of a removed device, for operators.
-pub const REMOVED: &str = "the device was removed; run `banyan ctl device add` to accept it again";
+pub const REMOVED: &str = "the device was removed or blocked; `banyan ctl device add` or `banyan ctl device unblock` accepts it again";
 
 /// Cached removal status of devices.
 pub struct Removals {
@@ -29,14 +30,17 @@ impl Removals {
         Removals { client, cache: Mutex::default() }
     }
 
-    /// Returns true if this is the scl of a removed device.
+    /// Returns true if this is the scl or the application of a blocked or removed device.
     ///
     /// # Errors
     /// The cluster did not respond.
     pub async fn is_removed(&self, device: &Path) -> Result<bool, RequestError> {
-        let [scls, id] = device.segments() else { return Ok(false) };
-        // A gateway has no key group.
-        if scls != "scls" || self.client.map().borrow().as_ref().is_some_and(|map| map.keys.is_none()) {
+        let Some(id) = &device::id_at(device) else { return Ok(false) };
+        // A gateway has no key group, and only the registry blocks applications.
+        if self.client.map().borrow().as_ref().is_some_and(|map| map.keys.is_none())
+            || device.segments()[0] != "scls"
+                && !Registry::new(self.client.clone(), ANSWER_WITHIN).is_in_use()
+        {
             return Ok(false);
         }
         let generation = {

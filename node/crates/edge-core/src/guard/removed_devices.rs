@@ -23,19 +23,19 @@ const HOLD: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between rounds.
 const ROUND_MIN: Duration = Duration::from_millis(100);
-/// Interval at which the status of removed devices is queried again, because no event reports that a device was added
-/// back.
+/// Interval at which the status of removed devices is queried again, because only the registry reports that a device
+/// was added back.
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
 /// Maximum number of status queries in one round, so that a long list does not delay revocations.
 const QUERIES_MAX: usize = 1_024;
 const CONCURRENT_MAX: usize = 32;
 
-/// The status of the devices that have listed credentials, by sclId.
+/// The status of the devices that have listed credentials, by their IDs.
 #[derive(Default)]
 struct ListedDevices {
     /// Number of the latest known revocation; initially 0.
     last_closure: u64,
-    /// The devices that are or were accepted, by the M2M node whose revocation signals their removal.
+    /// The devices, by the M2M node whose revocation signals a change of their status.
     by_node: HashMap<M2mNodeId, String>,
     /// The devices whose status must be queried, the most urgent last.
     due: Vec<String>,
@@ -47,12 +47,12 @@ impl Guard {
     /// Follows the removal of devices until the future is dropped. The edge calls it after [`Guard::open`].
     pub async fn follow_removals(self: Arc<Self>, scl: Scl) {
         let mut config = self.credentials();
-        let mut ids = config.borrow_and_update().listed_scls(&scl);
+        let mut ids = config.borrow_and_update().listed_devices(&scl);
         let mut devices = ListedDevices { due: ids.iter().cloned().collect(), ..ListedDevices::default() };
         loop {
             let started_at = Instant::now();
             if config.has_changed().unwrap_or_default() {
-                let current = config.borrow_and_update().listed_scls(&scl);
+                let current = config.borrow_and_update().listed_devices(&scl);
                 devices.due.extend(current.difference(&ids).cloned());
                 devices.by_node.retain(|_, id| current.contains(id));
                 devices.removed.retain(|id| current.contains(id));
@@ -96,9 +96,12 @@ impl Guard {
         let mut result = Ok(());
         while let Some((status, id)) = responses.next().await {
             match status {
-                Ok(status) if status.is_removed => drop(devices.removed.insert(id)),
                 Ok(status) => {
-                    devices.removed.remove(&id);
+                    if status.is_removed {
+                        devices.removed.insert(id.clone());
+                    } else {
+                        devices.removed.remove(&id);
+                    }
                     devices.by_node.insert(status.node, id);
                 }
                 Err(failure) => {
@@ -116,7 +119,7 @@ impl Guard {
         let Some(identity) = self.identity.get().filter(|_| *withheld != *removed) else { return };
         withheld.clone_from(removed);
         let config = Arc::clone(&self.reloaded.borrow());
-        match self.listed(&config.without_scls(removed, scl), scl) {
+        match self.listed(&config.without_devices(removed, scl), scl) {
             Ok(listed) => drop(identity.listed.send_replace(Arc::new(listed))),
             Err(error) => {
                 warn!(error = &error as &dyn Error, "failed to disable the credentials of removed devices")

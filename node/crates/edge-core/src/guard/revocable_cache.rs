@@ -45,8 +45,14 @@ struct Acceptance<T> {
 
 impl<T> Default for RevocableCache<T> {
     fn default() -> Self {
+        RevocableCache::with_capacity(ACCEPTED_MAX)
+    }
+}
+
+impl<T> RevocableCache<T> {
+    pub(super) fn with_capacity(acceptances: NonZeroUsize) -> RevocableCache<T> {
         RevocableCache {
-            accepted: LruCache::sparse(ACCEPTED_MAX),
+            accepted: LruCache::sparse(acceptances),
             rejected: LruCache::sparse(REJECTED_MAX),
             closed: LruCache::sparse(ACCEPTED_MAX),
             generation: Generation::default(),

@@ -3,9 +3,9 @@
 use banyan_console::SclAccess;
 use banyan_edge_core::{
     inbound::{EdgeBinding, OnceOpen},
-    web::cluster_unknown,
+    web::{DevicesApi, HttpApi, cluster_unknown},
 };
-use banyan_http::{Binding, Response, Service};
+use banyan_http::{Binding, RequestBody, Response};
 use banyan_net::Peer;
 use http::Request;
 use hyper::body::Incoming;
@@ -16,6 +16,7 @@ pub(crate) struct OperatorHandler(OnceOpen<OperatorBinding>);
 
 pub(super) struct OperatorBinding {
     pub(super) binding: EdgeBinding,
+    pub(super) devices: DevicesApi,
     /// Scheme and authority at which others reach the SCL.
     pub(super) uri: String,
     /// True if the edge itself is in open mode.
@@ -30,7 +31,7 @@ impl OperatorHandler {
 
 impl banyan_console::SclHandler for OperatorHandler {
     fn reached(&self) -> Option<SclAccess<'_>> {
-        self.0.get().map(|OperatorBinding { binding, uri, open }| SclAccess {
+        self.0.get().map(|OperatorBinding { binding, uri, open, .. }| SclAccess {
             scl: Binding::scl(binding),
             uri,
             open: *open,
@@ -38,8 +39,12 @@ impl banyan_console::SclHandler for OperatorHandler {
     }
 
     async fn call(&self, request: Request<Incoming>, peer: &Peer) -> Response {
+        let request = request.map(RequestBody::Left);
         match self.0.get() {
-            Some(operator) => operator.binding.call(request, peer).await,
+            Some(OperatorBinding { binding, devices, .. }) if devices.handles(&request) => {
+                devices.respond(binding, request, peer).await
+            }
+            Some(operator) => operator.binding.respond(request, peer).await,
             None => cluster_unknown(&request),
         }
     }

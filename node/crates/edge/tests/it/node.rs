@@ -187,7 +187,7 @@ impl Node {
 
     /// Adds a token that expires at this Unix time in milliseconds.
     pub(crate) fn expiring_token(&self, token: &str, entity: &str, expires_ms: i64) {
-        let record = v1::Token { entity: entity.to_owned(), expires_ms };
+        let record = v1::Token { entity: entity.to_owned(), expires_ms, label: String::new() };
         self.tokens.lock().expect("no panic").insert(sha256(token), record);
     }
 

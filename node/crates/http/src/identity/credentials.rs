@@ -158,6 +158,17 @@ impl Credentials {
         reference
     }
 
+    /// Returns an entity that was authenticated elsewhere, if the request's certificate and `From` agree with it.
+    ///
+    /// # Errors
+    /// They name another entity.
+    pub fn agree(&self, peer: &Peer, claims: &Claims<'_>, entity: Entity) -> Result<Entity, Refusal> {
+        let from = claimed_entity(claims)?.map(|from| self.scl.entity(from));
+        let certified =
+            peer.certificates.first().map(|leaf| self.certificates.entity(&self.scl, leaf)).transpose()?;
+        agreed(entity, certified.flatten().as_ref(), from.as_ref())
+    }
+
     pub(super) fn contains(&self, fingerprint: &Fingerprint) -> bool {
         self.fingerprints.contains(fingerprint)
     }

@@ -24,6 +24,8 @@ pub struct CredentialRef {
     pub(super) listed: Vec<Fingerprint>,
     /// Expiry of the client certificate.
     pub(super) expires: Option<Timestamp>,
+    /// A credential of a device in the registry, with its entity. The text form omits the entity.
+    device: Option<Box<(Fingerprint, Entity)>>,
 }
 
 impl CredentialRef {
@@ -35,6 +37,9 @@ impl CredentialRef {
             match part.split_at_checked(1)? {
                 ("t", digest) => reference.token = Some(decode(digest)?.try_into().ok()?),
                 ("l", fingerprint) => reference.listed.push(decode(fingerprint)?.try_into().ok()?),
+                ("d", id) => {
+                    reference.device = Some(Box::new((decode(id)?.try_into().ok()?, Entity(String::new()))))
+                }
                 ("e", time) => reference.expires = Some(Timestamp(time.parse().ok()?)),
                 _ => return None,
             }
@@ -47,8 +52,35 @@ impl CredentialRef {
         self.token
     }
 
+    /// Returns a reference to a credential of a device in the registry instead, which keeps the certificate's expiry.
+    #[must_use]
+    pub fn of_device(self, id: [u8; 16], entity: Entity) -> CredentialRef {
+        CredentialRef {
+            expires: self.expires,
+            device: Some(Box::new((id, entity))),
+            ..CredentialRef::default()
+        }
+    }
+
+    /// Completes a parsed reference with the entity that it belongs to.
+    #[must_use]
+    pub fn with_entity(mut self, entity: &Entity) -> CredentialRef {
+        self.device.iter_mut().for_each(|device| device.1 = entity.clone());
+        self
+    }
+
+    /// Returns the credential of a device in the registry and its entity, if the request had one.
+    pub fn device(&self) -> Option<(&[u8; 16], &Entity)> {
+        self.device.as_deref().map(|(id, entity)| (id, entity))
+    }
+
+    /// Returns true if the request had neither a token nor a credential from the list.
+    pub fn is_unlisted(&self) -> bool {
+        self.token.is_none() && self.listed.is_empty()
+    }
+
     /// Returns true if the listed credentials are in `credentials` and the certificate has not expired. The caller
-    /// checks [`CredentialRef::token`] with the cluster.
+    /// checks [`CredentialRef::token`] and [`CredentialRef::device`] with the cluster.
     pub fn is_valid_in(&self, credentials: &Credentials) -> bool {
         self.listed.iter().all(|fingerprint| credentials.contains(fingerprint))
             && self.expires.is_none_or(|expires| clock::now_ms() < expires.0)
@@ -60,7 +92,10 @@ impl fmt::Display for CredentialRef {
         let token = self.token.map(|digest| format!("t{}", BASE64_URL_SAFE_NO_PAD.encode(digest)));
         let listed = self.listed.iter().map(|listed| format!("l{}", BASE64_URL_SAFE_NO_PAD.encode(listed)));
         let expires = self.expires.map(|time| format!("e{}", time.0));
-        f.write_str(&token.into_iter().chain(listed).chain(expires).collect::<Vec<_>>().join("."))
+        let device = self.device().map(|(id, _)| format!("d{}", BASE64_URL_SAFE_NO_PAD.encode(id)));
+        f.write_str(
+            &token.into_iter().chain(listed).chain(device).chain(expires).collect::<Vec<_>>().join("."),
+        )
     }
 }
 
@@ -76,7 +111,7 @@ struct Watched {
 
 impl CredentialWatch {
     /// Watches a credential. `credentials` has the current list, and `token_ended` becomes true when the cluster's token
-    /// expires or is revoked.
+    /// or the device's credential expires or is revoked.
     pub fn new(
         credential: CredentialRef,
         credentials: watch::Receiver<Arc<Credentials>>,
@@ -208,8 +243,10 @@ mod tests {
     #[test]
     fn a_reference_survives_its_text_form() {
         let expires = Some(Timestamp(253_402_300_799_000));
-        let longest = CredentialRef { token: Some([255; 32]), listed: vec![[251; 16]], expires };
-        for reference in [CredentialRef::default(), reference(&list("p", METER)), longest] {
+        let longest =
+            CredentialRef { token: Some([255; 32]), listed: vec![[251; 16]], expires, device: None };
+        let device = longest.clone().of_device([7; 16], Entity(String::new()));
+        for reference in [CredentialRef::default(), device, reference(&list("p", METER)), longest] {
             let text = reference.to_string();
             assert!(text.len() <= 100, "{text}");
             assert_eq!(CredentialRef::parse(&text), Some(reference));

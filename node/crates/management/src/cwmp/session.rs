@@ -81,6 +81,8 @@ pub struct Session {
     outcomes: Vec<Outcome>,
     /// True if the device has responded to the request for active notification.
     is_notifying: bool,
+    /// True if the device has accepted a reboot or a reset.
+    has_restarted: bool,
     messages: u32,
 }
 
@@ -113,6 +115,8 @@ enum PendingRpc {
     Names(String, Selection),
     Values(Vec<String>),
     Set(Change),
+    /// Sets those of the parameters that have other values.
+    Ensure(Change),
     Delete(Change),
     Add(Addition),
     /// Sets the parameters of an object that was added.
@@ -169,6 +173,7 @@ impl Session {
             sent_commands: Vec::new(),
             outcomes: Vec::new(),
             is_notifying: false,
+            has_restarted: false,
             messages: 0,
         };
         session.plan = Some(session.settle_by_inform(plan));
@@ -215,7 +220,7 @@ impl Session {
         match question {
             Some(PendingRpc::Names(path, selection)) => self.names(&path, &selection, reply),
             Some(PendingRpc::Values(names)) => self.values(names, reply),
-            Some(PendingRpc::Set(change)) => {
+            Some(PendingRpc::Set(change) | PendingRpc::Ensure(change)) => {
                 let result = self.keep_if_accepted(&change.parameters, reply);
                 self.outcomes.push(Outcome::Changed(change.number, result));
             }
@@ -259,6 +264,7 @@ impl Session {
             None => {}
         }
         if is_restarting && !matches!(reply, Message::Fault(_)) {
+            self.has_restarted = true;
             return Step::End;
         }
         self.next()
@@ -409,6 +415,15 @@ impl Session {
                         continue;
                     }
                 },
+                PendingRpc::Ensure(mut change) => {
+                    change.parameters.retain(|(name, value)| !self.findings.has_value(name, value));
+                    if change.parameters.is_empty() {
+                        self.outcomes.push(Outcome::Changed(change.number, Ok(())));
+                    } else {
+                        self.questions.push_front(PendingRpc::Set(change));
+                    }
+                    continue;
+                }
                 PendingRpc::Fill(ref addition, ref object) => {
                     match self.findings.to_parameters(&in_object(object, &addition.parameters)) {
                         Ok(parameters) => request::set_values(self.version, &parameters),

@@ -51,6 +51,10 @@ impl Edits {
         (Edits { waiting, ..Edits::default() }, outcomes)
     }
 
+    pub(super) fn add(&mut self, change: Change) {
+        self.waiting.push_back(Edit::Change(change));
+    }
+
     /// Returns the key of the next new object, if it must be recorded first.
     pub(super) fn to_record(&self) -> Option<String> {
         match (&self.running, self.waiting.front()) {

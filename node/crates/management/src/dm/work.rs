@@ -16,7 +16,7 @@ use super::{
 use crate::{
     common::{self, CommandEnd, CommandKind, DeviceId, Fault},
     cwmp::SessionPlan,
-    edit::Outcome,
+    edit::{Change, Outcome, is_secret},
     location::Position,
     mapping::{Mapping, Object},
 };
@@ -49,6 +49,8 @@ pub struct Work {
     /// Nodes whose leaves are read as well.
     objects: Vec<String>,
     edits: Edits,
+    /// Changes whose nodes are set only if they have other values.
+    ensured: Vec<Change>,
     waiting: VecDeque<common::Command>,
     /// Commands from earlier sessions whose result the device has not reported.
     earlier_commands: Vec<common::Command>,
@@ -125,6 +127,7 @@ impl Work {
             questions,
             objects: plan.objects,
             edits,
+            ensured: Vec::new(),
             waiting,
             earlier_commands,
             running: None,
@@ -205,6 +208,18 @@ impl Work {
         self.unsent = unsent;
     }
 
+    /// Returns true once the device has been asked for all nodes of its description.
+    pub fn is_described(&self) -> bool {
+        self.unsent.is_empty() && self.questions.iter().all(|node| self.values.contains_key(node))
+    }
+
+    /// Reads the nodes of each change, and sets those that have other values.
+    pub fn ensure(&mut self, changes: Vec<Change>) {
+        self.questions
+            .extend(changes.iter().flat_map(|change| &change.parameters).map(|(node, _)| node.clone()));
+        self.ensured.extend(changes);
+    }
+
     /// Returns the next step.
     pub fn next_step(&mut self) -> NextStep {
         if !self.unsent.is_empty() {
@@ -218,6 +233,14 @@ impl Work {
             .collect();
         if !questions.is_empty() {
             return NextStep::Send(questions);
+        }
+        for mut change in std::mem::take(&mut self.ensured) {
+            change.parameters.retain(|(node, value)| is_secret(node) || self.value(node) != Some(value));
+            if change.parameters.is_empty() {
+                self.outcomes.push(Outcome::Changed(change.number, Ok(())));
+            } else {
+                self.edits.add(change);
+            }
         }
         if let Some(key) = self.edits.to_record() {
             return NextStep::Record(key);

@@ -1,4 +1,4 @@
-//! Campaigns: the staged rollout of a command to every device in a group, which stops on too many failures
+//! Campaigns: the staged rollout of a command to every device of a group or a selector, which stops on too many failures
 //! (docs/device-management.md).
 //!
 //! A campaign is a management object with the searchString [`SEARCH_STRING`]. Its elements hold the operator's
@@ -13,6 +13,7 @@
 mod document;
 mod plan;
 mod roster;
+mod selection;
 mod turn;
 
 use crate::{
@@ -25,7 +26,7 @@ use banyan_model::{
     StatusCode, Value, group, index::Term, placement::ShardId, primitive::Listing, record::Resource,
 };
 use document::{Campaign, Failure, State};
-use futures_util::{StreamExt, future::ready, stream};
+use futures_util::{StreamExt, TryStreamExt, future::ready, stream};
 use plan::{Run, TurnEnd};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -112,6 +113,17 @@ impl Driver {
     /// Advances the progress by one step, or returns why the campaign cannot continue.
     async fn advance(&self, progress: &mut document::Progress) -> Result<(), String> {
         let campaign = Campaign::read(&self.stored.representation)?;
+        let registry = self.router.registry();
+        let conditions = campaign.conditions.as_deref();
+        if conditions.is_some() && self.router.scl().is_none_or(|scl| scl.base != self.stored.creator) {
+            return Err("where: only the SCL itself may select devices from the registry".to_owned());
+        }
+        if let Some(conditions) = conditions.filter(|_| !progress.has_roster) {
+            let devices = progress.selection.start(&registry, conditions).await;
+            progress.plan.devices =
+                devices.map_err(|error| format!("failed to count the devices: {error}"))?;
+            progress.has_roster = true;
+        }
         if !progress.has_roster {
             let members = self.members(&campaign).await?;
             for (name, page) in roster::pages(&members) {
@@ -122,6 +134,12 @@ impl Driver {
             progress.has_roster = true;
         }
         let offline = self.take_turns(&campaign, progress).await?;
+        if let Some(conditions) = conditions.filter(|_| progress.plan.end.is_none()) {
+            // One more than a step can start, so that the plan never ends before the registry does.
+            let wanted = campaign.order.at_once.max(1) + 1;
+            let refilled = progress.selection.refill(&registry, conditions, &mut progress.plan, wanted).await;
+            refilled.map_err(|error| format!("failed to find the next devices: {error}"))?;
+        }
         if campaign.state == State::Running {
             let devices = progress.plan.next(&campaign.order, &offline, clock::now().0);
             if devices > 0 {
@@ -147,20 +165,19 @@ impl Driver {
         progress: &mut document::Progress,
     ) -> Result<BTreeSet<usize>, String> {
         let running = progress.plan.running.clone();
-        let roster = &roster::members(&self.shard, &self.path, running.iter().map(|run| run.device))
-            .map_err(|error| format!("failed to read the campaign's device list: {error}"))?;
-        let mut in_group = HashSet::new();
-        if running.iter().any(|run| run.instance.is_empty()) {
-            in_group.extend(self.members(campaign).await?);
-        }
-        let in_group = &in_group;
+        let (roster, excluded) = &self.members_of_turns(campaign, progress).await?;
         let is_closed =
             progress.plan.is_closed(&campaign.order, campaign.state == State::Paused, clock::now().0);
         let turns = stream::iter(running).map(|run| async move {
             let member = roster.get(&run.device).map_or("", String::as_str);
             let turn = Turn { driver: self, campaign, member, run: &run };
-            let state = if member.is_empty() || (run.instance.is_empty() && !in_group.contains(member)) {
-                TurnState::Skipped("no longer a member of the group")
+            let state = if member.is_empty() || excluded.contains(&run.device) {
+                let is_group = campaign.conditions.is_none();
+                TurnState::Skipped(if is_group {
+                    "no longer a member of the group"
+                } else {
+                    "blocked, or no longer selected"
+                })
             } else if run.instance.is_empty() {
                 turn.execute().await
             } else {
@@ -192,6 +209,45 @@ impl Driver {
             }
         }
         Ok(offline)
+    }
+
+    /// Returns the address of each device that has its turn, and the devices that must not receive the command after all.
+    async fn members_of_turns(
+        &self,
+        campaign: &Campaign,
+        progress: &document::Progress,
+    ) -> Result<(BTreeMap<usize, String>, BTreeSet<usize>), String> {
+        let running = progress.plan.running.iter();
+        let waiting: Vec<usize> =
+            running.clone().filter(|run| run.instance.is_empty()).map(|run| run.device).collect();
+        let Some(conditions) = &campaign.conditions else {
+            let roster = roster::members(&self.shard, &self.path, running.map(|run| run.device))
+                .map_err(|error| format!("failed to read the campaign's device list: {error}"))?;
+            let in_group: HashSet<String> = if waiting.is_empty() {
+                HashSet::new()
+            } else {
+                self.members(campaign).await?.into_iter().collect()
+            };
+            let has_left =
+                |device: &usize| roster.get(device).is_none_or(|member| !in_group.contains(member));
+            let excluded = waiting.into_iter().filter(has_left).collect();
+            return Ok((roster, excluded));
+        };
+        let names = &progress.selection.names;
+        let registry = &self.router.registry();
+        let check = |device: usize| async move {
+            let name = names.get(&device).map_or("", String::as_str);
+            selection::matches(registry, conditions, name).await.map(|matches| (!matches).then_some(device))
+        };
+        let excluded: Vec<Option<usize>> = stream::iter(waiting)
+            .map(check)
+            .buffer_unordered(CONCURRENCY_MAX)
+            .try_collect()
+            .await
+            .map_err(|error| format!("failed to read a device's record: {error}"))?;
+        let address = |name: &str| self.shard.scl().address(&Path::scl_base().child("scls").child(name));
+        let roster = running.filter_map(|run| Some((run.device, address(names.get(&run.device)?)))).collect();
+        Ok((roster, excluded.into_iter().flatten().collect()))
     }
 
     /// Creates or replaces a child resource of the campaign on behalf of the SCL.

@@ -39,6 +39,7 @@ impl NodeMonitor {
         self.of_groups(page)?;
         self.of_clocks(page)?;
         self.of_requests(page)?;
+        self.of_registry(page)?;
         self.of_storage(page)?;
         self.of_deliveries(page)?;
         self.certificates.tell(page)
@@ -118,6 +119,15 @@ impl NodeMonitor {
         page.counts("requests_refused", help, "limit", refused)?;
         let help = "Lookups of accessRights from other shards and SCLs, by cache result.";
         page.counts("rights_lookups", help, "result", self.rights.looked_up().all())
+    }
+
+    fn of_registry(&self, page: &mut Page<'_>) -> fmt::Result {
+        let (connected, with_notices) = self.router.registry_totals();
+        page.gauge("devices_connected", "Connected devices in the shards that this node leads.", connected)?;
+        let help = "Shards with a block or a revoked secret that the edges may not know about yet.";
+        page.gauge("registry_shards_behind", help, with_notices)?;
+        let help = "Queries to the device registry, by purpose.";
+        page.counts("registry_queries", help, "purpose", self.router.registry_reads().all())
     }
 
     fn of_storage(&self, page: &mut Page<'_>) -> fmt::Result {

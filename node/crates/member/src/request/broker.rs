@@ -37,7 +37,7 @@ const CREATIONS_MAX: usize = 64;
 const IDS_PER_BATCH: u64 = 8_192;
 
 /// The outcome of an ordinary write. The outer error is the response to the whole batch, which the edge then repeats.
-type Written = Result<Result<(), Refusal>, What>;
+pub(super) type Written = Result<Result<(), Refusal>, What>;
 
 struct RoutedBatch {
     subtree: Path,
@@ -185,7 +185,7 @@ impl RequestRouter {
     }
 
     /// Executes an ordinary write at this node.
-    fn write_locally(
+    pub(super) fn write_locally(
         &self,
         request: RequestPrimitive,
         shard: ShardId,

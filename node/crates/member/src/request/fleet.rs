@@ -1,6 +1,6 @@
 //! Routes the internal queries for readings and for pages of a discovery to the shard that owns their position.
 
-use super::{Kind, RequestRouter, ResponsibleShard, pending};
+use super::{Kind, RequestRouter, pending};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{Path, path::Slot, placement::ShardId, query::Position};
 use banyan_proto::{
@@ -66,14 +66,9 @@ impl RequestRouter {
         respond: pending::Answer,
         read: impl FnOnce(ShardHandle) -> F + Send + 'static,
     ) {
-        let responsible = self.inner.views.borrow().as_ref().and_then(|view| {
-            Some(ResponsibleShard { shard: view.map.shards.shard_of(slot)?.id, epoch: view.map.shards.epoch })
-        });
-        let Some(responsible) = responsible else {
-            return respond(What::NotLeader(v1::NotLeader { shard: claimed.0, leader: 0, map_epoch: 0 }));
-        };
-        let Some(shard) = self.inner.shards.get(responsible.shard) else {
-            return respond(responsible.not_leader(None));
+        let (responsible, shard) = match self.replica_of_slot(slot, claimed) {
+            Ok(replica) => replica,
+            Err(elsewhere) => return respond(elsewhere),
         };
         let Some(ticket) = self.register(slot, deadline, Kind::Read, respond) else { return };
         let proof = if self.inner.config.majority_reads { ReadProof::Majority } else { ReadProof::Lease };

@@ -35,9 +35,16 @@ pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
         Some(Kind::Command(command)) => matches!(command.operation, Some(v1::command::Operation::Update(_))),
         Some(Kind::Poll(_) | Kind::Taken(_) | Kind::Through(_) | Kind::Route(_) | Kind::NameTimes(_)) => true,
         Some(Kind::Device(_) | Kind::ParametersChanged(_) | Kind::Broker(_) | Kind::Fleet(_)) => true,
+        Some(Kind::RegistryBatch(_) | Kind::RegistryQuery(_)) => true,
         Some(Kind::NodeQuestion(question)) => question.question.as_deref().is_some_and(is_for_edges),
         _ => false,
     }
+}
+
+/// Returns true if a submission needs its shard to be awake.
+pub(super) fn wakes(submission: &v1::Submission) -> bool {
+    use v1::submission::What::Internal;
+    !matches!(&submission.what, Some(Internal(v1::Internal { kind: Some(internal::Kind::RegistryQuery(_)) })))
 }
 
 /// Returns true for the parts of a RETRIEVE that other shards serve.
@@ -147,7 +154,13 @@ impl RequestRouter {
             Some(internal::Kind::Through(through)) => {
                 self.through(through, claimed.shard, id, deadline, answer)
             }
-            Some(internal::Kind::Keys(question)) => self.keys(question, deadline, answer),
+            Some(internal::Kind::RegistryBatch(batch)) => {
+                self.registry_batch(batch, claimed.shard, id, deadline, answer)
+            }
+            Some(internal::Kind::RegistryQuery(query)) => {
+                self.registry_query(query, claimed.shard, deadline, answer)
+            }
+            Some(internal::Kind::Keys(question)) => self.keys(question, None, deadline, answer),
             Some(internal::Kind::Explain(request)) => self.explain(request, claimed, deadline, answer),
             None => answer(What::Refused("unknown query type".to_owned())),
         }
@@ -229,7 +242,13 @@ impl RequestRouter {
         });
     }
 
-    fn keys(&self, question: v1::KeysQuestion, deadline: Instant, answer: pending::Answer) {
+    pub(super) fn keys(
+        &self,
+        question: v1::KeysQuestion,
+        actor: Option<Box<v1::Actor>>,
+        deadline: Instant,
+        answer: pending::Answer,
+    ) {
         let not_leader = |leader: Option<NodeId>| {
             let leader = leader.map_or(0, |leader| leader.0);
             What::NotLeader(v1::NotLeader { shard: KEYS_GROUP, leader, map_epoch: 0 })
@@ -240,7 +259,7 @@ impl RequestRouter {
         };
         let retry_after = self.inner.config.retry_after;
         crate::task::spawn(async move {
-            ticket.answer(match keys.answer(question, deadline).await {
+            ticket.answer(match keys.answer_for(question, actor.map(|actor| *actor), deadline).await {
                 Ok(answer) => What::Keys(answer.into()),
                 Err(KeysError::NotLeader { leader }) => not_leader(leader),
                 Err(KeysError::Busy(why)) => busy(retry_after, why),

@@ -12,7 +12,7 @@ use banyan_model::{
 };
 use banyan_proto::{
     convert::ConversionError,
-    v1::{self, answer::What, keys_question},
+    v1::{self, answer::What, keys_question, registry_operation},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tracing::warn;
@@ -25,7 +25,7 @@ const ATTEMPTS: usize = 3;
 
 /// A step that precedes a write.
 enum Preparation {
-    /// An scl is deleted: revoke its credentials, so that the device cannot register again.
+    /// An scl or an application is deleted: revoke its credentials, so that the device cannot register again.
     Revocation,
     /// The accessRight of the device at this path may change: make resources that duplicate the current accessRightID
     /// inherit it instead.
@@ -38,6 +38,13 @@ enum Preparation {
 fn preparation(request: &RequestPrimitive) -> Option<Preparation> {
     let segments = request.target.segments();
     let (device, below) = match segments {
+        [applications, id]
+            if applications == "applications"
+                && request.method == Method::Delete
+                && !is_reserved(ResourceType::Applications, id) =>
+        {
+            return Some(Preparation::Revocation);
+        }
         [scls, _, attached, _, ..] if scls == "scls" && attached == "attachedDevices" => segments.split_at(4),
         [scls, id, ..] if scls == "scls" && !is_reserved(ResourceType::Scls, id) => segments.split_at(2),
         _ => return None,
@@ -112,8 +119,8 @@ impl RequestRouter {
         }
     }
 
-    /// Revokes the credentials of a device that `banyan ctl device add` created. Returns a response if the scl must not
-    /// be deleted.
+    /// Revokes the credentials that the registry or `banyan ctl device add` has given a device. Returns a response if its
+    /// resource must not be deleted.
     async fn revoke_credentials(
         &self,
         open: &OpenRequest,
@@ -123,9 +130,24 @@ impl RequestRouter {
         if let Some(refusal) = shard.refusal_of(request, admission)? {
             return Ok(Some(response_of(&refusal.into())));
         }
+        let name = request.target.name().unwrap_or_default();
+        let entity = shard.scl().address(&request.target);
+        if self.has_registry() {
+            let delete = registry_operation::Kind::Delete(v1::DeleteDevice { entity: Some(entity.clone()) });
+            if let Err(error) = self.registry().apply(name, delete).await {
+                warn!(device = %request.target, %error, "failed to revoke credentials; the device was not deleted");
+                return Ok(Some(busy(
+                    self.inner.config.retry_after,
+                    "failed to revoke the device's credentials",
+                )));
+            }
+        }
+        if request.target.segments()[0] != "scls" {
+            return Ok(None);
+        }
         let remove = keys_question::Kind::RemoveDevice(v1::RemoveDevice {
-            scl_id: request.target.name().unwrap_or_default().to_owned(),
-            entity: shard.scl().address(&request.target),
+            scl_id: name.to_owned(),
+            entity,
             only_if_added: true,
             source: request.requesting_entity.0.clone(),
         });

@@ -1,8 +1,12 @@
 //! The service behind `banyan ctl`.
 
-use super::{role::Guard, stopped};
+use super::{
+    changes::{self, actor_of},
+    role::Guard,
+    stopped,
+};
 use crate::directory::{ChangeRefused, Directory};
-use banyan_client::{Client, RequestError};
+use banyan_client::{Actor, Client, RequestError};
 use banyan_model::{Entity, Path, RequestPrimitive};
 use banyan_proto::{
     convert::{self, ConversionError},
@@ -77,11 +81,17 @@ impl Admin for Service {
 
     async fn place(&self, request: Request<v1::PlaceQuestion>) -> Result<Response<v1::PlaceAnswer>, Status> {
         self.guard.node(&request)?;
+        let actor = actor_of(&request);
         let question = request.into_inner();
+        let change = question.kind.as_ref().map(changes::placement);
         let changed = match question.kind {
             Some(place_question::Kind::Leave(members)) => self.directory.leave(members).await,
             _ => self.directory.change(question).await.map(|()| 0),
         };
+        // A member that leaves is recorded once, when the request reports that it is done.
+        if let (Ok(0), Some(change)) = (&changed, change) {
+            changes::record(&self.client, actor, change).await;
+        }
         let response = match changed {
             Ok(remaining) => v1::PlaceAnswer {
                 remaining: u32::try_from(remaining).unwrap_or(u32::MAX),
@@ -118,9 +128,11 @@ impl Admin for Service {
 
     async fn keys(&self, request: Request<v1::KeysQuestion>) -> Result<Response<v1::KeysAnswer>, Status> {
         self.guard.node(&request)?;
+        let v1::Actor { name, source } = actor_of(&request);
         let kind =
             request.into_inner().kind.ok_or_else(|| Status::invalid_argument("the key request is empty"))?;
-        match self.client.operate_keys(kind, tokio::time::Instant::now() + KEYS_TIMEOUT).await {
+        let operation = self.client.operate_keys(kind, tokio::time::Instant::now() + KEYS_TIMEOUT);
+        match Actor::operator(name, &source).run(operation).await {
             Ok(response) => Ok(Response::new(response)),
             Err(RequestError::Refused(why)) => Err(Status::failed_precondition(why)),
             Err(error) => Err(Status::unavailable(error.to_string())),

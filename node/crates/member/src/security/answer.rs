@@ -3,6 +3,7 @@
 use super::{
     Inner, Keys, KeysError,
     audit::Event,
+    changes,
     closures::NONE_YET,
     kek::Secret,
     ledger,
@@ -43,6 +44,7 @@ impl Keys {
                     | Kind::ResolveDevice(_)
                     | Kind::ConfirmKey(_)
                     | Kind::DeviceStatus(_)
+                    | Kind::SearchAudit(_)
             )
         )
     }
@@ -52,6 +54,24 @@ impl Keys {
     /// # Errors
     /// [`KeysError`].
     pub async fn answer(
+        &self,
+        question: v1::KeysQuestion,
+        deadline: Instant,
+    ) -> Result<v1::KeysAnswer, KeysError> {
+        self.answer_for(question, None, deadline).await
+    }
+
+    /// Like [`Keys::answer`], and records a change under the name of its actor.
+    pub(crate) async fn answer_for(
+        &self,
+        question: v1::KeysQuestion,
+        actor: Option<v1::Actor>,
+        deadline: Instant,
+    ) -> Result<v1::KeysAnswer, KeysError> {
+        changes::RECORD.scope(changes::record(&question, actor), self.execute(question, deadline)).await
+    }
+
+    async fn execute(
         &self,
         question: v1::KeysQuestion,
         deadline: Instant,
@@ -96,6 +116,16 @@ impl Keys {
             Kind::CreateToken(create) => Some(Answer::TokenMade(inner.create_token(create).await?)),
             Kind::ListTokens(list) => Some(Answer::TokensListed(inner.list_tokens(&list)?)),
             Kind::RevokeToken(revoke) => Some(Answer::TokenRevoked(inner.revoke_token(revoke).await?)),
+            Kind::DataKey(_) => Some(Answer::DataKey(inner.wrapped_data_key()?)),
+            Kind::SearchAudit(search) => Some(Answer::AuditPage(inner.search_audit(&search)?)),
+            Kind::DeviceNotices(notices) => {
+                inner.propose(keys_command::Kind::DeviceNotices(notices)).await?;
+                None
+            }
+            Kind::RecordAudit(_) => {
+                inner.propose(keys_command::Kind::RecordAudit(true)).await?;
+                None
+            }
         };
         Ok(v1::KeysAnswer { kind })
     }
@@ -211,7 +241,7 @@ impl Inner {
             KeyRef::Certificate(_) => return Ok(None),
         };
         let of_node: v1::NodeRecord = self.find(&storage_keys::node(node))?.unwrap_or_default();
-        if of_node.barred {
+        if of_node.barred || self.is_blocked(&of_node.scl_id)? {
             return Ok(None);
         }
         let secret = self.open(key, &sealed)?;
@@ -222,6 +252,14 @@ impl Inner {
             scl_id: Some(of_node.scl_id).filter(|scl| !scl.is_empty()),
             expires_ms,
         }))
+    }
+
+    fn check_not_blocked(&self, node: M2mNodeId) -> Result<(), KeysError> {
+        let of_node: v1::NodeRecord = self.find(&storage_keys::node(node))?.unwrap_or_default();
+        if self.is_blocked(&of_node.scl_id)? {
+            return Err(KeysError::Refused("the device is blocked".to_owned()));
+        }
+        Ok(())
     }
 
     async fn bootstrap(&self, question: v1::Bootstrap) -> Result<v1::Bootstrapped, KeysError> {
@@ -245,7 +283,11 @@ impl Inner {
             created_by: format!("bootstrap {certificate}"),
             bind: None,
         };
-        let record = self.audited(event, self.add_kmr(new)).await?;
+        let add = async {
+            self.check_not_blocked(node)?;
+            self.add_kmr(new).await
+        };
+        let record = self.audited(event, add).await?;
         let of_node: v1::NodeRecord = self.find(&storage_keys::node(node))?.unwrap_or_default();
         Ok(v1::Bootstrapped {
             index: record.index,
@@ -325,6 +367,7 @@ impl Inner {
         by: Option<KeyRef>,
         kmc: &Secret,
     ) -> Result<v1::OpenedConnection, KeysError> {
+        self.check_not_blocked(node)?;
         let wraps = match &by {
             Some(key) => {
                 let resolved = self.usable(key)?;

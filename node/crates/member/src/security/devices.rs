@@ -1,4 +1,4 @@
-//! Accounts of managed devices: password rotation and removal (decisions 55 and 86).
+//! Accounts of managed devices from before the device registry: password rotation and removal (decisions 55 and 86).
 //!
 //! Both are composed of commands that every release can apply. A new password is an additional root key, and its first
 //! use revokes the earlier ones. A removed device is represented by an M2M node that is blocked (`barred`) and owns the
@@ -14,16 +14,19 @@ use super::{
     storage_keys,
 };
 use crate::clock;
-use aws_lc_rs::digest;
-use banyan_model::security::{KeyRef, M2mNodeId};
+use banyan_model::{
+    Path,
+    security::{KeyRef, M2mNodeId},
+};
 use banyan_proto::{
     convert::{self, ConversionError, node_id},
     v1::{self, KmrState, keys_command},
 };
+use banyan_registry::device::{id_at, node as device_node};
 
 /// The `created_by` value of a key that leaves the previous key valid until the new one is first used. Any other key
 /// supersedes the previous one immediately, so passwords that were replaced before release 0.4.0 stay invalid.
-const DEVICE_ADD: &str = "device add";
+pub(super) const DEVICE_ADD: &str = "device add";
 
 impl Inner {
     /// Returns the keys that a device may authenticate with, oldest first.
@@ -67,8 +70,23 @@ impl Inner {
         Ok(v1::DeviceStatus {
             node: device_node(scl).0.to_vec().into(),
             is_known: owner.is_some(),
-            is_removed: owner.is_some_and(|(_, record)| record.barred),
+            is_removed: owner.is_some_and(|(_, record)| record.barred) || self.is_blocked(scl)?,
         })
+    }
+
+    /// Returns true if the registry has blocked the device with this ID.
+    pub(super) fn is_blocked(&self, id: &str) -> Result<bool, KeysError> {
+        Ok(self.find::<v1::DeviceAccess>(&storage_keys::access(id))?.is_some_and(|access| access.is_blocked))
+    }
+
+    /// Returns true if the registry has blocked the device with this address.
+    pub(super) fn is_entity_blocked(&self, entity: &str) -> Result<bool, KeysError> {
+        let entity = entity.trim_end_matches('/');
+        // The key group does not know the path of sclBase, so it tries the last two segments.
+        let below_base = entity.rmatch_indices('/').nth(1).and_then(|(at, _)| Path::parse(&entity[at..]));
+        let Some(id) = below_base.as_ref().and_then(id_at) else { return Ok(false) };
+        let access: Option<v1::DeviceAccess> = self.find(&storage_keys::access(&id))?;
+        Ok(access.is_some_and(|access| access.is_blocked && access.entity == entity))
     }
 
     /// Gives a device a new root key. Of its other keys, only the one that the device uses stays valid.
@@ -179,14 +197,6 @@ impl Inner {
 fn accepted(active: &[v1::KmrRecord]) -> &[v1::KmrRecord] {
     let oldest = active.iter().rposition(|record| record.created_by != DEVICE_ADD);
     &active[oldest.unwrap_or(0)..]
-}
-
-/// Returns the id of a device's M2M node, which is derived from its sclId.
-fn device_node(scl: &str) -> M2mNodeId {
-    let digest = digest::digest(&digest::SHA256, format!("managed device {scl}").as_bytes());
-    let mut node = [0; 16];
-    node.copy_from_slice(&digest.as_ref()[..16]);
-    M2mNodeId(node)
 }
 
 fn device_event(what: &str, node: M2mNodeId, scl: &str, source: &str) -> Event {

@@ -63,7 +63,7 @@ pub(super) fn find<R: Records + ?Sized, M: Message + Default>(
 /// # Errors
 /// The command or a record cannot be read: this replica must stop.
 pub(super) fn apply<R: Records>(records: &mut R, command: Bytes) -> Result<Outcome, ConversionError> {
-    let v1::KeysCommand { at_ms, kind } = whole::<v1::KeysCommand>("keys command", command)?;
+    let v1::KeysCommand { at_ms, kind, audit } = whole::<v1::KeysCommand>("keys command", command)?;
     let mut ledger = Ledger { records, now: at_ms, closed: Vec::new() };
     let outcome = match kind.ok_or(ConversionError::Missing("keys command"))? {
         Kind::PutDataKey(key) => ledger.put_data_key(&key)?,
@@ -75,7 +75,14 @@ pub(super) fn apply<R: Records>(records: &mut R, command: Bytes) -> Result<Outco
         Kind::BindNode(bind) => ledger.bind(&bind)?,
         Kind::AddToken(add) => ledger.add_token(add)?,
         Kind::RevokeToken(digest) => ledger.revoke_token(digest)?,
+        Kind::DeviceNotices(notices) => ledger.device_notices(notices)?,
+        Kind::RecordAudit(_) => OutcomeKind::Done(0),
     };
+    if let Some(record) =
+        audit.filter(|_| !matches!(outcome, OutcomeKind::Refused(_) | OutcomeKind::Taken(_)))
+    {
+        ledger.record_audit(&record)?;
+    }
     let Ledger { closed, .. } = ledger;
     Ok(Outcome { said: v1::KeysOutcome { kind: Some(outcome) }, closed })
 }
@@ -447,6 +454,7 @@ pub(super) fn has_ended(record: &v1::KmrRecord, now: i64) -> bool {
     !matches!(record.state(), KmrState::Pending | KmrState::Active) || deletable_at(record) <= now
 }
 
+mod devices;
 mod tokens;
 
 #[cfg(test)]

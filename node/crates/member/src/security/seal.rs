@@ -20,6 +20,11 @@ fn cipher(key: &[u8; 32]) -> Result<LessSafeKey, SealError> {
 
 /// Seals 32 bytes for `owner`.
 pub(super) fn seal(key: &[u8; 32], owner: &[u8], secret: &[u8; 32]) -> Result<Vec<u8>, SealError> {
+    seal_bytes(key, owner, secret)
+}
+
+/// Like [`seal`], for a secret of any length.
+pub(super) fn seal_bytes(key: &[u8; 32], owner: &[u8], secret: &[u8]) -> Result<Vec<u8>, SealError> {
     let nonce: [u8; NONCE_LEN] = rand::random();
     let mut text = Zeroizing::new(secret.to_vec());
     let sealing = cipher(key)?;
@@ -31,16 +36,22 @@ pub(super) fn seal(key: &[u8; 32], owner: &[u8], secret: &[u8; 32]) -> Result<Ve
 
 /// Opens a secret that was sealed for `owner`.
 pub(super) fn open(key: &[u8; 32], owner: &[u8], sealed: &[u8]) -> Result<Secret, SealError> {
+    let opened = open_bytes(key, owner, sealed)?;
+    Ok(Secret::new(opened.as_slice().try_into().map_err(|_| SealError)?))
+}
+
+/// Like [`open`], for a secret of any length.
+pub(super) fn open_bytes(
+    key: &[u8; 32],
+    owner: &[u8],
+    sealed: &[u8],
+) -> Result<Zeroizing<Vec<u8>>, SealError> {
     let (nonce, text) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(SealError)?;
     let mut text = Zeroizing::new(text.to_vec());
     let nonce = Nonce::assume_unique_for_key(*nonce);
-    let opened = cipher(key)?.open_in_place(nonce, Aad::from(owner), &mut text).map_err(|_| SealError)?;
-    let mut secret = Secret::default();
-    if opened.len() != secret.len() {
-        return Err(SealError);
-    }
-    secret.copy_from_slice(opened);
-    Ok(secret)
+    let length = cipher(key)?.open_in_place(nonce, Aad::from(owner), &mut text).map_err(|_| SealError)?.len();
+    text.truncate(length);
+    Ok(text)
 }
 
 /// Identifies a key without revealing anything about it to readers who lack the data key.

@@ -89,6 +89,21 @@ pub(super) fn alias(identity: &[u8]) -> Vec<u8> {
     key(b'a', &[identity])
 }
 
+/// Returns the storage key of a device's `DeviceAccess`.
+pub(super) fn access(id: &str) -> Vec<u8> {
+    key(b'A', &[id.as_bytes()])
+}
+
+/// Returns the storage key of an `AuditRecord`.
+pub(super) fn audit(at_ms: i64, id: u64) -> Vec<u8> {
+    key(b'L', &[&at_ms.max(0).to_be_bytes(), &id.to_be_bytes()])
+}
+
+/// Returns the range of the audit records from one time up to another.
+pub(super) fn audit_between(since_ms: i64, until_ms: i64) -> KeyRange {
+    (audit(since_ms, 0), audit(until_ms.max(since_ms), 0))
+}
+
 /// Returns the index key of a fingerprint, whose value is the storage key of its root key or connection.
 pub(super) fn fingerprint(fingerprint: &[u8]) -> Vec<u8> {
     key(b'f', &[fingerprint])

@@ -281,7 +281,10 @@ async fn a_token_authenticates_its_entity_until_it_is_revoked_or_expires() {
     let short = bench.create_token(2, "short", 300).await;
     assert!(short.expires_ms > short.created_ms && short.created_by == "ctl", "{short:?}");
     let entity = "/m2m/applications/na".to_owned();
-    assert_eq!(bench.resolve_token(1).await, Some(v1::Token { entity, expires_ms: 0 }));
+    assert_eq!(
+        bench.resolve_token(1).await,
+        Some(v1::Token { entity, expires_ms: 0, label: "dashboard".to_owned() })
+    );
     assert!(bench.resolve_token(2).await.is_some_and(|token| token.expires_ms == short.expires_ms));
     tokio::time::sleep(Duration::from_millis(350)).await;
     assert_eq!(bench.resolve_token(2).await, None, "before it is swept");

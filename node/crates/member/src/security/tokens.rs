@@ -23,7 +23,8 @@ impl Inner {
         let record: Option<v1::TokenRecord> = self.find(&storage_keys::token(&question.digest))?;
         let now = clock::now().0;
         let record = record.filter(|record| record.expires_ms == 0 || record.expires_ms > now);
-        Ok(record.map(|record| v1::Token { entity: record.entity, expires_ms: record.expires_ms }))
+        let Some(v1::TokenRecord { entity, expires_ms, label, .. }) = record else { return Ok(None) };
+        Ok((!self.is_entity_blocked(&entity)?).then_some(v1::Token { entity, expires_ms, label }))
     }
 
     pub(super) async fn create_token(&self, create: v1::CreateToken) -> Result<v1::ListedToken, KeysError> {

@@ -33,7 +33,7 @@ pub enum ShardError {
 }
 
 impl ShardError {
-    pub(super) fn busy(why: &'static str) -> ShardError {
+    pub(crate) fn busy(why: &'static str) -> ShardError {
         ShardError::Busy { retry_after: RETRY_AFTER, why }
     }
 }

@@ -5,6 +5,7 @@ use super::{
     metrics::Metrics,
     queues::signals::Signals,
     requests::{
+        audit::Actors,
         registry::SubtreeRegistry,
         write::{Work, WriteJob},
     },
@@ -50,7 +51,8 @@ pub(super) struct Inner {
     pub(super) signals: Arc<Signals>,
     pub(super) rights: Arc<dyn Rights>,
     pub(super) subtrees: SubtreeRegistry,
-    /// `listings` and `metrics` are shared by all shards of the node.
+    /// `actors`, `listings` and `metrics` are shared by all shards of the node.
+    pub(super) actors: Arc<Actors>,
     pub(super) listings: Arc<Semaphore>,
     pub(super) metrics: Arc<Metrics>,
     /// Set when this replica cannot read its own state.

@@ -1,6 +1,7 @@
 //! Requests to a shard that this node leads. Writes pass through their subtree's actor and enter the log; reads use a
 //! view of the state on the caller's thread.
 
+pub(super) mod audit;
 pub(super) mod authorise;
 pub(super) mod broker;
 mod onem2m;
@@ -10,6 +11,7 @@ pub(super) mod write;
 
 mod actor;
 mod aggregation;
+mod device_records;
 mod discover;
 mod explain;
 mod fleet;

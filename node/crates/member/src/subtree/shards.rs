@@ -5,6 +5,7 @@ use super::{
     handle::Inner,
     metrics::Metrics,
     queues::signals::Signals,
+    requests::audit::Actors,
     requests::registry::SubtreeRegistry,
     state::{
         read_cache::ReadCache,
@@ -58,6 +59,7 @@ struct Node {
     groups: Arc<Groups>,
     store: Store,
     rights: Arc<dyn Rights>,
+    actors: Arc<Actors>,
     listings: Arc<Semaphore>,
     metrics: Arc<Metrics>,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
@@ -77,6 +79,7 @@ impl Shards {
                 groups,
                 store,
                 rights,
+                actors: Arc::default(),
                 listings,
                 metrics: Arc::default(),
                 shards: RwLock::default(),
@@ -124,6 +127,7 @@ impl Shards {
             signals,
             rights: node.rights.clone(),
             subtrees: SubtreeRegistry::new(&node.config),
+            actors: node.actors.clone(),
             listings: node.listings.clone(),
             metrics: node.metrics.clone(),
             failed: OnceLock::new(),
@@ -202,6 +206,11 @@ impl Shards {
         let voters = shard.replicas.iter().copied().collect();
         let ranges = view::ranges(shard.id, &Territory::founded(shard));
         self.node.groups.load(GroupId(shard.id.0), ranges, file, voters).await
+    }
+
+    /// Returns the actors of the administrative changes that are in progress.
+    pub(crate) fn actors(&self) -> &Arc<Actors> {
+        &self.node.actors
     }
 
     /// Returns the metrics of all shards together.

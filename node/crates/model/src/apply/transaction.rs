@@ -1,4 +1,4 @@
-//! A log entry whose steps another crate defines. The MQTT broker uses it to store messages and sessions atomically.
+//! A log entry whose steps another crate defines. The MQTT broker and the device registry use it.
 
 use super::{Journal, Outcome, create_instance::Target, delete, measured, reply, writer::CommandContext};
 use crate::{
@@ -52,6 +52,11 @@ impl<'a, V: TreeView> Transaction<'a, V> {
         writer.journal.order.get_or_insert(order_at(Timestamp(at.0.saturating_add(1))));
         writer.journal.next_order(at);
         Transaction { writer }
+    }
+
+    /// Like [`Transaction::new`], for an entry that stores no message and takes no order.
+    pub fn unordered(view: &'a V, scl: &'a Scl, at: Timestamp, journal: &Journal) -> Transaction<'a, V> {
+        Transaction { writer: CommandContext::new(view, scl, at, journal) }
     }
 
     /// Returns the time of the entry.

@@ -95,6 +95,7 @@ const KEPT_OF_SHARD: u8 = b'e';
 const LANE: u8 = b'f';
 const STORED: u8 = b'g';
 const BROKER_INDEX: u8 = b'z';
+const REGISTRY: u8 = b'Z';
 
 /// Separates a parent from its child's name; lower than the first byte of any segment.
 const CHILD: u8 = 1;
@@ -327,6 +328,17 @@ impl Key {
         Some((u64::from_be_bytes(*rank), Slot(u64::from_be_bytes(*slot)), suffix))
     }
 
+    /// A record in one of the device registry's tables. Records sort by `rank`, and move with `slot`.
+    pub fn registry(table: u8, rank: u64, slot: Slot, suffix: &[u8]) -> Key {
+        let bytes = [&[REGISTRY, table][..], &rank.to_be_bytes(), &slot.0.to_be_bytes(), suffix].concat();
+        Key { space: Space::Shard, bytes }
+    }
+
+    /// Returns the rank, the slot and the suffix of a record of the device registry.
+    pub fn registry_parts(bytes: &[u8]) -> Option<(u64, Slot, &[u8])> {
+        Key::broker_index_parts(bytes)
+    }
+
     /// Returns the link and the SCL of an entry; `None` for other kinds or invalid bytes.
     pub fn link_entry(bytes: &[u8]) -> Option<(String, String)> {
         let (LINK, rest) = bytes.split_first().map(|(kind, rest)| (*kind, rest))? else { return None };
@@ -437,6 +449,7 @@ impl RecordOwner {
             },
             INDEX => RecordOwner::Slot(slot(rest.get(8..)?)?),
             BROKER_INDEX => RecordOwner::Slot(Key::broker_index_parts(bytes)?.1),
+            REGISTRY => RecordOwner::Slot(Key::registry_parts(bytes)?.1),
             _ => RecordOwner::Shard,
         })
     }
@@ -492,6 +505,12 @@ impl Range {
     pub fn broker_index(index: u8, rank: u64) -> Range {
         let from = Key::broker_index(index, rank, Slot(0), &[]).bytes;
         Range { from, ..Range::prefix(Space::Shard, vec![BROKER_INDEX, index]) }
+    }
+
+    /// The records of one of the device registry's tables: all of them, or those with one rank.
+    pub fn registry(table: u8, rank: Option<u64>) -> Range {
+        let rank = rank.into_iter().flat_map(u64::to_be_bytes);
+        Range::prefix(Space::Shard, [REGISTRY, table].into_iter().chain(rank).collect())
     }
 
     /// The instances of a container with `from <= sequence < to`.

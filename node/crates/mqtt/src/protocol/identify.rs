@@ -2,7 +2,7 @@
 
 use super::LoginRefusal;
 use banyan_http::{
-    identity::{CredentialRef, Identification, Identity, TokenClaim},
+    identity::{self, CredentialRef, Identification, Identity, TokenClaim},
     request::claims::{Claims, Field},
 };
 use banyan_model::{Entity, Refusal, Scl, StatusCode};
@@ -68,13 +68,12 @@ async fn resolve<I: Identity>(
     claims: &Claims<'_>,
     user: Option<String>,
 ) -> Result<Authentication, Refusal> {
-    let client = match identity.requester(peer, claims)? {
-        Identification::Known(entity) => Client { entity, token: None },
-        Identification::Token(claim) => {
-            let entity = identity.resolve(claim.clone()).await?;
-            Client { entity, token: Some(claim) }
-        }
+    let entity = identity::entity(identity, peer, claims).await?;
+    let token = match identity.requester(peer, claims) {
+        Ok(Identification::Token(claim)) => Some(claim),
+        _ => None,
     };
+    let client = Client { entity, token };
     let credential = identity.credential(peer, claims, &client.entity);
     Ok(Authentication { client, credential, user: user.filter(|_| identity.is_proved()) })
 }

@@ -23,7 +23,7 @@ use crate::{
     protocol::{DisconnectReason, Packet, Wire},
     topics::ClientTopics,
 };
-use banyan_edge_core::guard::CredentialWatch;
+use banyan_edge_core::{guard::CredentialWatch, presence::Connected};
 use banyan_model::Entity;
 use banyan_net::{Channel, NewConnection, Share};
 use socket2::SockRef;
@@ -73,6 +73,8 @@ struct Session {
     origin: Arc<Origin>,
     entity: Entity,
     credential: CredentialWatch,
+    /// Set if the entity is an application, once the client is accepted.
+    presence: Option<Connected>,
     topics: ClientTopics,
     client: ClientRegistration,
     feed: Registration,

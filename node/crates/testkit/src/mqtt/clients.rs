@@ -72,10 +72,20 @@ pub struct Connection {
 impl Connection {
     /// Sends CONNECT and waits for CONNACK.
     pub async fn open(stream: TcpStream, login: Login<'_>) -> io::Result<Connection> {
+        Connection::start(stream, &login.to_packet()).await
+    }
+
+    /// Connects with a clean session and a password. The user name is also the client identifier.
+    pub async fn log_in(address: &str, user: &str, password: &str) -> io::Result<Connection> {
+        let connect = connect_packet(&[4, 0xc2, 0, 0], &[user, user, password]);
+        Connection::start(TcpStream::connect(address).await?, &connect).await
+    }
+
+    async fn start(stream: TcpStream, connect: &[u8]) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
         let mut connection =
             Connection { has_session: false, stream, id: 0, input: Vec::new(), messages: VecDeque::new() };
-        connection.stream.write_all(&login.to_packet()).await?;
+        connection.stream.write_all(connect).await?;
         let (first, body) = connection.read().await?;
         match (first, &body[..]) {
             (CONNACK, &[flags @ (0 | 1), 0]) => Ok(Connection { has_session: flags == 1, ..connection }),
@@ -103,6 +113,12 @@ impl Connection {
         self.expect(PUBREC, &id).await?;
         self.stream.write_all(&packet(PUBREL, &[&id])).await?;
         self.expect(PUBCOMP, &id).await
+    }
+
+    /// Sends PINGREQ and waits for PINGRESP.
+    pub async fn ping(&mut self) -> io::Result<()> {
+        self.stream.write_all(&[0xc0, 0]).await?;
+        self.expect(0xd0, &[]).await
     }
 
     /// Waits for the next message, without acknowledging it.

@@ -62,8 +62,9 @@ impl Observers {
         link_to: impl Fn(SocketAddr) -> Option<Link>,
         limit: Duration,
     ) -> Delivery {
-        let Some(contact) = Contact::parse(&job.contact) else { return gone(job) };
+        let Some(mut contact) = Contact::parse(&job.contact) else { return gone(job) };
         let entity = self.tree.scl.entity(&job.creator);
+        contact.credential = contact.credential.with_entity(&entity);
         let is_last = convert::status(job.status) != Ok(StatusCode::Ok);
         self.absences.record_retry(&job.subscription);
         let own = self.observations.lock().get(&(entity.clone(), contact.name())).cloned();

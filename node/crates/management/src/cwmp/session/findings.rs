@@ -126,6 +126,25 @@ impl Findings {
         parameters.iter().map(to_parameter).collect()
     }
 
+    /// Returns true if the device has reported this value for a parameter. A secret is never known.
+    pub(super) fn has_value(&self, name: &str, wanted: &str) -> bool {
+        let name = self.full_name(name);
+        let truth = |text: &str| {
+            ["0", "1", "false", "true"]
+                .iter()
+                .position(|word| text.eq_ignore_ascii_case(word))
+                .map(|at| at % 2)
+        };
+        let actual =
+            self.values.iter().rev().find(|parameter| parameter.name == name).filter(|_| !is_secret(&name));
+        actual.is_some_and(|actual| {
+            actual.value == wanted
+                || actual.kind == "boolean"
+                    && truth(wanted).is_some()
+                    && truth(&actual.value) == truth(wanted)
+        })
+    }
+
     /// Returns the newest value of a parameter below the root.
     pub(super) fn value(&self, name: &str) -> Option<&str> {
         let has_name = |parameter: &&Parameter| parameter.name.strip_prefix(self.root) == Some(name);

@@ -3,10 +3,10 @@
 //! Applications wait for changes and commands, so those are sent before the description queries, of which there can be
 //! hundreds. A reboot comes last, because the device would lose any later request.
 
-use super::{PendingRpc, Selection, Session, SessionPlan, UNKNOWN_NAME};
+use super::{MESSAGES_MAX, PendingRpc, Selection, Session, SessionPlan, Step, UNKNOWN_NAME};
 use crate::{
     common::{Command, Fault},
-    edit::Outcome,
+    edit::{Change, Outcome},
 };
 use std::{collections::BTreeMap, mem};
 
@@ -72,6 +72,25 @@ impl Session {
             }
             self.descriptions.push_back(PendingRpc::Names(path, Selection::All));
         }
+    }
+
+    /// Continues a session after [`Step::End`]: reads the parameters of each change, and sets those that have other
+    /// values. Does nothing if the device is restarting.
+    pub fn ensure(&mut self, changes: Vec<Change>) -> Step {
+        if self.has_restarted || self.messages > MESSAGES_MAX {
+            return Step::End;
+        }
+        for mut change in changes {
+            // A change may have the names of both data models, of which a device has one.
+            let is_own = |(name, _): &(String, String)| name.starts_with(self.findings.root);
+            if change.parameters.iter().any(is_own) {
+                change.parameters.retain(is_own);
+            }
+            let names = self.queries_for(change.parameters.iter().map(|(name, _)| name));
+            self.questions.extend(names);
+            self.questions.push_back(PendingRpc::Ensure(change));
+        }
+        self.next()
     }
 
     /// Completes the commands that have timed out, and queues CancelTransfer for canceled transfers.

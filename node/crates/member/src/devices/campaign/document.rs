@@ -1,7 +1,11 @@
 //! A campaign and its progress as elements of management objects.
 
-use super::plan::{self, End, Order, Run};
+use super::{
+    plan::{self, End, Order, Run},
+    selection::Selection,
+};
 use banyan_model::{Body, Representation, ResourceType, Timestamp, Value, command_values, value::Element};
+use banyan_registry::Selector;
 
 /// Namespace of the elements.
 const NAMESPACE: &str = "urn:banyan:campaign";
@@ -17,8 +21,10 @@ const MINUTES_MAX: usize = 7 * 24 * 60;
 /// A campaign as specified by the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Campaign {
-    /// Address of the group.
+    /// Address of the group; empty if the campaign has `conditions`.
     pub(super) group: String,
+    /// The selector of the devices, if they are not a group.
+    pub(super) conditions: Option<Vec<String>>,
     /// Name of the mgmtCmd below each device's mgmtObjs; empty if the members are mgmtCmds themselves.
     command: String,
     /// Arguments for the command.
@@ -43,8 +49,9 @@ pub(super) struct Progress {
     pub(super) plan: plan::Progress,
     /// Reason why the campaign is blocked; otherwise the result of `remark`.
     pub(super) why: String,
-    /// True once the members of the group are stored below the campaign.
+    /// True once the members of the group are stored below the campaign, or the selected devices are counted.
     pub(super) has_roster: bool,
+    pub(super) selection: Selection,
     failures: Vec<Failure>,
     skips: Vec<Failure>,
 }
@@ -83,8 +90,17 @@ impl Campaign {
             "paused" => State::Paused,
             other => return Err(format!("state: {other:?} is neither running nor paused")),
         };
+        let conditions = elements.iter().filter(|element| element.name == "where");
+        let conditions: Vec<String> = conditions.map(|element| element.text.trim().to_owned()).collect();
+        Selector::parse_stored(&conditions).map_err(|why| format!("where: {why}"))?;
+        let group = match (text("group"), conditions.is_empty()) {
+            (None, true) => return Err("group: missing".to_owned()),
+            (Some(_), false) => return Err("where: cannot be combined with group".to_owned()),
+            (group, _) => group.unwrap_or_default().to_owned(),
+        };
         Ok(Campaign {
-            group: text("group").ok_or("group: missing")?.to_owned(),
+            group,
+            conditions: (!conditions.is_empty()).then_some(conditions),
             command: text("command").unwrap_or_default().to_owned(),
             arguments: arguments.collect::<Result<_, _>>()?,
             version: text("version").map(str::to_owned),
@@ -192,12 +208,17 @@ impl Progress {
             ("upToDate", up_to_date),
         ];
         let counts = counts.into_iter().map(|(name, count)| (name, count.to_string()));
+        // No name contains a slash.
+        let names: String =
+            self.selection.names.iter().map(|(device, name)| format!("{device}/{name}/")).collect();
         let texts = [
             ("end", end.to_owned()),
             ("why", self.why.clone()),
             ("roster", if self.has_roster { "stored" } else { "" }.to_owned()),
             ("running", running.join(" ")),
             ("again", retries.join(" ")),
+            ("cursor", self.selection.cursor.as_ref().map(|cursor| format!("@{cursor}")).unwrap_or_default()),
+            ("names", names),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
         parameters(counts.chain(texts).chain(failures).chain(skips))
@@ -240,7 +261,13 @@ pub(super) fn progress(representation: &Representation) -> Progress {
         let (device, why) = element.text.split_once(": ")?;
         Some(Failure { device: device.to_owned(), why: why.to_owned() })
     };
+    let mut names = text(elements, "names").unwrap_or_default().split('/');
+    let name = || Some((names.next()?.parse().ok()?, names.next()?.to_owned()));
     Progress {
+        selection: Selection {
+            cursor: text(elements, "cursor").map(|cursor| cursor.trim_start_matches('@').to_owned()),
+            names: std::iter::from_fn(name).collect(),
+        },
         plan: plan::Progress {
             devices: count("devices"),
             begun: count("begun"),
@@ -346,6 +373,10 @@ mod tests {
         };
         let mut written =
             Progress { plan, why: "no group".to_owned(), has_roster: true, ..Progress::default() };
+        written.selection = Selection {
+            cursor: Some(String::new()),
+            names: [(3, "a b".to_owned()), (5, "7".to_owned())].into(),
+        };
         written.add_skip(Failure { device: "a".to_owned(), why: "it was deleted".to_owned() });
         for device in 0..30 {
             written.add_failure(Failure { device: device.to_string(), why: "9010: gone".to_owned() });

@@ -42,7 +42,7 @@ struct Applied {
 
 impl Memory {
     fn apply(&mut self, at_ms: i64, kind: Kind) -> Applied {
-        let command = v1::KeysCommand { at_ms, kind: Some(kind) }.encode_to_vec();
+        let command = v1::KeysCommand { at_ms, kind: Some(kind), audit: None }.encode_to_vec();
         let Outcome { said, closed } = apply(self, command.into()).unwrap();
         Applied { outcome: said.kind.unwrap(), closed }
     }

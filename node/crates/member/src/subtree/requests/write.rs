@@ -1,6 +1,7 @@
 //! The write path, from the actor's mailbox to the log.
 
 use super::{
+    audit::Companion,
     authorise::{self, CheckOutcome, Leases, Verdict},
     broker, reading_names, readings,
 };
@@ -133,6 +134,10 @@ impl WriteJob {
         }
         let WriteJob { subtree, work, id, arrived, deadline, leases, trace, mut reply } = self;
         reply.begun = true;
+        let companion = match &work {
+            Work::Request(request, _) => Companion::of(shard, &subtree, id, request),
+            Work::Broker(_) => None,
+        };
         let view = shard.view();
         let decision = if view.answers_for(subtree.slot()) && !shard.owned_slots.is_closed(subtree.slot()) {
             match work {
@@ -167,7 +172,11 @@ impl WriteJob {
                     }
                     _ => None,
                 };
-                propose(shard, convert::command_into_bytes(command), (step, arrived), for_device, reply);
+                let entry = match companion {
+                    Some(companion) => companion.entry(shard, command),
+                    None => convert::command_into_bytes(command),
+                };
+                propose(shard, entry, (step, arrived), for_device, reply);
             }
             Ok(Decision::ProposeEncoded(entry)) => {
                 propose(shard, entry, (commit_step(trace, arrived), arrived), None, reply);

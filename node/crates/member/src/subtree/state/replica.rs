@@ -13,8 +13,9 @@ use super::{
 };
 use crate::subtree::queues::{observer::NewInstances, signals::Signals};
 use banyan_broker::records::Hints;
+use banyan_codec::status_name;
 use banyan_model::{
-    Command, Operation, Path, RequestId, Scl, Timestamp,
+    Command, Operation, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
     apply::{self, Change, Effect, Journal, Outcome},
     key::Key,
     path::Slot,
@@ -27,6 +28,7 @@ use banyan_proto::{
     v1,
 };
 use banyan_raft::{Replica, Stop};
+use banyan_registry::apply::Place;
 use banyan_storage::{
     Batch, GroupState, KeyRange, ReadView,
     planted::{self, Bug},
@@ -87,7 +89,7 @@ impl ShardReplica {
         slots: &mut Vec<Slot>,
         bytes: Bytes,
     ) -> Result<Bytes, String> {
-        let entry = ShardEntry::decode(bytes).map_err(|error| with_causes(&error))?;
+        let (entry, companion) = ShardEntry::decode(bytes).map_err(|error| with_causes(&error))?;
         // The subtree moved to another shard before this entry, or is about to. The client must resend the request
         // there with the same id.
         let slot = entry.slot();
@@ -123,18 +125,29 @@ impl ShardReplica {
                 arrivals.extend(stored.map(|(container, first)| NewInstances { container, first }));
                 outcome
             }
+            ShardEntry::Registry(entry) => {
+                let v1::RegistryEntry { session, sequence, acked_below, batch, .. } = *entry;
+                let id = RequestId { session, sequence, acked_below };
+                let owns = |slot| staged.below().answers_for(slot);
+                let place = Place { scl: &self.scl, at: *newest, owns: &owns };
+                banyan_registry::apply::apply(&*staged, place, id, batch.unwrap_or_default(), journal)
+            }
         };
         let Outcome { response, replayed, reply: recorded, changes, effects: caused } =
             outcome.map_err(|error| with_causes(&error))?;
+        stage(staged, changes);
+        if let Some((batch, slot)) = companion.zip(slot).filter(|_| replayed.is_none()) {
+            let subtree = caused.iter().find_map(|effect| match effect {
+                Effect::SubtreeChanged(path) => Some(path),
+                _ => None,
+            });
+            let audit = batch.audit.map(|record| v1::AuditRecord { failure: failure(&response), ..record });
+            let place = Place { scl: &self.scl, at: *newest, owns: &|owned| owned == slot };
+            let outcome = banyan_registry::apply::follow(&*staged, place, (slot, subtree), audit, journal);
+            stage(staged, outcome.map_err(|error| with_causes(&error))?.changes);
+        }
         effects.extend(caused);
         let reply = replayed.unwrap_or_else(|| convert::response_into_bytes(response));
-        for change in changes {
-            match change {
-                Change::Put { key, record, new } => staged.put(&key, record, new),
-                Change::Delete(_) if planted::has(Bug::Diverges) && planted::turn(7) => {}
-                Change::Delete(key) => staged.delete(&key),
-            }
-        }
         if let Some(key) = recorded {
             staged.put(&key, Record::Reply(reply.clone()), true);
         }
@@ -166,14 +179,21 @@ impl ShardReplica {
 enum ShardEntry {
     Command(Command),
     Broker(v1::BrokerEntry),
+    Registry(Box<v1::RegistryEntry>),
 }
 
 impl ShardEntry {
-    fn decode(bytes: Bytes) -> Result<ShardEntry, ConversionError> {
-        match convert::broker_entry_from_bytes(&bytes)? {
-            Some(entry) => Ok(ShardEntry::Broker(entry)),
-            None => convert::command_from_bytes(bytes).map(ShardEntry::Command),
+    /// Returns the entry and, for a command that the device registry has wrapped, the batch with its audit record.
+    fn decode(bytes: Bytes) -> Result<(ShardEntry, Option<Box<v1::RegistryBatch>>), ConversionError> {
+        if let Some(entry) = convert::broker_entry_from_bytes(&bytes)? {
+            return Ok((ShardEntry::Broker(entry), None));
         }
+        let (command, companion) = match convert::registry_entry_from_bytes(&bytes)? {
+            Some(entry) if entry.command.is_empty() => return Ok((ShardEntry::Registry(entry), None)),
+            Some(entry) => (entry.command, entry.batch.map(Box::new)),
+            None => (bytes, None),
+        };
+        Ok((ShardEntry::Command(convert::command_from_bytes(command)?), companion))
     }
 
     fn slot(&self) -> Option<Slot> {
@@ -183,6 +203,9 @@ impl ShardEntry {
                 .batch
                 .as_ref()
                 .map(|batch| batch.subtree.clone().map(Path::from).unwrap_or_default().slot()),
+            ShardEntry::Registry(entry) => {
+                entry.batch.as_ref()?.operations.first().map(banyan_registry::apply::slot)
+            }
         }
     }
 
@@ -190,7 +213,26 @@ impl ShardEntry {
         match self {
             ShardEntry::Command(command) => command.at,
             ShardEntry::Broker(entry) => Timestamp(entry.at_ms),
+            ShardEntry::Registry(entry) => Timestamp(entry.at_ms),
         }
+    }
+}
+
+fn stage(staged: &mut StagedView<'_>, changes: Vec<Change>) {
+    for change in changes {
+        match change {
+            Change::Put { key, record, new } => staged.put(&key, record, new),
+            Change::Delete(_) if planted::has(Bug::Diverges) && planted::turn(7) => {}
+            Change::Delete(key) => staged.delete(&key),
+        }
+    }
+}
+
+/// Returns the name of a rejection's status, which is the same in every release, unlike its wording.
+fn failure(response: &ResponsePrimitive) -> String {
+    match response.status {
+        StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted => String::new(),
+        status => status_name(status).to_owned(),
     }
 }
 

@@ -15,12 +15,14 @@ use crate::{
     topics::Destination,
 };
 use banyan_broker::address;
+use banyan_edge_core::presence::Connected;
 use banyan_model::{Method, Path, Refusal, RequestPrimitive, StatusCode};
 use banyan_net::Share;
 use banyan_proto::{
     convert,
     v1::{self, BrokerStatus, broker_operation::Kind},
 };
+use banyan_registry::documents::REPORTED;
 use futures_util::FutureExt;
 use prost::Message as _;
 use std::{
@@ -287,6 +289,9 @@ impl Session {
                 (Then::Acknowledge { incoming, is_own, outcome }, written) => {
                     let is_written = matches!(written, Some(Outcome::Stored | Outcome::Repeated));
                     let outcome = written.unwrap_or(outcome);
+                    if is_written && incoming.message.topic.ends_with(REPORTED) {
+                        self.presence.iter().for_each(Connected::has_reported);
+                    }
                     match is_written.then(|| self.publish_certificate(&incoming.message)).flatten() {
                         None => self.acknowledge(incoming, is_own, outcome)?,
                         Some(certificate) => {

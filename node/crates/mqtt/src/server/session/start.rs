@@ -25,6 +25,7 @@ use banyan_model::Path;
 use banyan_net::Share;
 use banyan_program::backoff::Backoff;
 use banyan_proto::v1::{self, BrokerStatus, broker_operation::Kind};
+use banyan_registry::Protocol;
 use bytes::Bytes;
 use socket2::{Socket, TcpKeepalive};
 use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
@@ -88,6 +89,7 @@ pub(super) async fn start(
         origin,
         entity,
         credential,
+        presence: None,
         topics,
         client,
         feed,
@@ -113,6 +115,8 @@ pub(super) async fn start(
         session.reject(failure).await;
         return None;
     }
+    let device = session.cluster.scl.local_path(&session.entity.0);
+    session.presence = device.and_then(|device| service.guard.presence().connect(&device, Protocol::Mqtt));
     session.link.wire.resume(std::time::Instant::now());
     Some(session)
 }

@@ -1,0 +1,79 @@
+//! Single messages to the device registry. [`crate::registry`] builds its operations from them.
+
+use super::{Client, RequestIdSource, response};
+use crate::{RequestError, target::RequestTarget};
+use banyan_model::{Body, ResponsePrimitive, StatusCode, path::Slot};
+use banyan_program::backoff::Backoff;
+use banyan_proto::{
+    convert::ConversionError,
+    v1::{self, internal::Kind, submission},
+};
+use bytes::Bytes;
+use prost::Message;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Timeout of one attempt to write a batch.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Sends a query to the leader of the shard that owns a slot.
+    pub(crate) async fn query_registry(
+        &self,
+        slot: Slot,
+        kind: v1::registry_query::Kind,
+        deadline: Instant,
+    ) -> Result<Option<v1::registry_response::Kind>, RequestError> {
+        let query = v1::RegistryQuery { slot: slot.0, kind: Some(kind) }.encode_to_vec().into();
+        let response = self.internal(RequestTarget::Slot(slot), Kind::RegistryQuery(query), deadline).await?;
+        Ok(body::<v1::RegistryResponse>(super::response(response)?)?.kind)
+    }
+
+    /// Writes a batch whose first operation is in `slot`, and returns one result for each operation. Retries with the same
+    /// request id until the deadline.
+    pub(crate) async fn write_registry(
+        &self,
+        slot: Slot,
+        batch: &v1::RegistryBatch,
+        deadline: Instant,
+    ) -> Result<Vec<v1::RegistryResult>, RequestError> {
+        let target = RequestTarget::Slot(slot);
+        let bytes = Bytes::from(batch.encode_to_vec());
+        let ticket = self.state().sessions.ticket(self.state().shard(target, deadline).await?);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+        loop {
+            let what =
+                submission::What::Internal(v1::Internal { kind: Some(Kind::RegistryBatch(bytes.clone())) });
+            let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
+            let attempt =
+                self.ask(target, what, bytes.len(), RequestIdSource::Given(ticket.id()), until).await;
+            let delay = backoff.failed(rand::random());
+            match attempt.and_then(response).and_then(body::<v1::RegistryResults>) {
+                Ok(v1::RegistryResults { results }) if results.len() == batch.operations.len() => {
+                    return Ok(results);
+                }
+                Ok(_) => return Err(ConversionError::Limit("results").into()),
+                Err(error @ (RequestError::Refused(_) | RequestError::Answer(_))) => return Err(error),
+                Err(error) if Instant::now() + 2 * delay >= deadline => return Err(error),
+                Err(_) => sleep(delay).await,
+            }
+        }
+    }
+}
+
+fn body<M: Message + Default>(response: ResponsePrimitive) -> Result<M, RequestError> {
+    match response {
+        ResponsePrimitive { body: Body::Raw { bytes, .. }, .. } => {
+            Ok(M::decode(bytes).map_err(ConversionError::from)?)
+        }
+        ResponsePrimitive { status: StatusCode::RequestTimeout, .. } => {
+            Err(RequestError::OutcomeUnknown { waited: Duration::ZERO })
+        }
+        ResponsePrimitive { status, info, .. } if info.is_empty() => {
+            Err(RequestError::Refused(format!("{status:?}")))
+        }
+        ResponsePrimitive { info, .. } => Err(RequestError::Refused(info)),
+    }
+}

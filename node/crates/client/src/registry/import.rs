@@ -1,0 +1,153 @@
+//! Adds devices: claims their login names, then stores their records.
+//!
+//! A pointer is written before the record that it names, and is checked against that record at every login. A failure in
+//! between therefore leaves a pointer that authenticates no one, and that another device can take over.
+
+use super::{Registry, RegistryError, unexpected};
+use crate::RequestError;
+use banyan_program::clock;
+use banyan_proto::v1::{self, LoginKind, PutMode, RegistryStatus, registry_operation::Kind};
+use banyan_registry::{
+    apply::rejection,
+    device,
+    import::{DeviceFile, NewDevice, Summary},
+};
+
+/// Number of devices that are grouped into batches together.
+const CHUNK: usize = 8_192;
+/// Time within which a device whose login name is claimed gets its record.
+const CLAIM_MS: i64 = 60_000;
+
+impl Registry {
+    /// Imports devices as one change in the audit log, and passes the number of each group of finished devices to
+    /// `advance`. `origin` names the file.
+    ///
+    /// # Errors
+    /// [`RegistryError`]; the import can be repeated.
+    pub async fn import(
+        &self,
+        DeviceFile { devices, rejected, notes, .. }: DeviceFile,
+        origin: &str,
+        (mode, is_dry_run): (PutMode, bool),
+        mut advance: impl FnMut(usize),
+    ) -> Result<Summary, RegistryError> {
+        self.check_in_use()?;
+        let template =
+            v1::RegistryBatch { is_dry_run, ..self.audited("device import", "", origin.to_owned()) };
+        let mut summary = Summary::default();
+        (summary.rejected, summary.notes) = (rejected, notes);
+        let (mut blocked, mut without_credentials) = (0, 0);
+        for chunk in devices.chunks(CHUNK) {
+            for (device, result) in chunk.iter().zip(self.put(chunk, mode, &template).await?) {
+                blocked += u64::from(result.is_blocked);
+                without_credentials +=
+                    u64::from(result.status() == RegistryStatus::Created && device.lacks_credentials());
+                match result.status() {
+                    RegistryStatus::Created => summary.added += 1,
+                    RegistryStatus::Changed => summary.changed += 1,
+                    RegistryStatus::Unchanged => summary.unchanged += 1,
+                    _ => summary.rejected.push(device.rejected(result.reason)),
+                }
+            }
+            advance(chunk.len());
+        }
+        for (count, note) in [
+            (blocked, "are blocked, and stay so until `banyan ctl device unblock`"),
+            (
+                without_credentials,
+                "have no password, key, token or certificate; `banyan ctl device import --out` generates secrets",
+            ),
+        ] {
+            summary.notes.extend((count > 0).then(|| format!("{count} devices {note}")));
+        }
+        summary.rejected.sort_by_key(|rejected| rejected.line);
+        Ok(summary)
+    }
+
+    /// Adds a device, or gives an existing one a new secret.
+    ///
+    /// # Errors
+    /// [`RegistryError`].
+    pub async fn add(&self, device: NewDevice) -> Result<v1::RegistryResult, RegistryError> {
+        self.check_in_use()?;
+        let template = self.audited("device add", "", banyan_registry::values::words(&device.labels));
+        let result = self.put(&[device], PutMode::Add, &template).await?.pop().ok_or_else(unexpected)?;
+        match result.status() {
+            RegistryStatus::Rejected => Err(RegistryError::Rejected(result.reason)),
+            _ => Ok(result),
+        }
+    }
+
+    async fn put(
+        &self,
+        devices: &[NewDevice],
+        mode: PutMode,
+        template: &v1::RegistryBatch,
+    ) -> Result<Vec<v1::RegistryResult>, RequestError> {
+        let unaudited = v1::RegistryBatch { audit: None, ..template.clone() };
+        let mut claims = Vec::new();
+        for (index, new) in devices.iter().enumerate() {
+            claims.extend(
+                device::logins(&new.name, Some(&new.logins)).map(|(kind, login)| (index, kind, login)),
+            );
+        }
+        let operations =
+            claims.iter().map(|(index, kind, login)| claim(*kind, login, &devices[*index].name, ""));
+        let claimed = self.write(operations.collect(), &unaudited).await?;
+        let mut operations: Vec<_> = devices.iter().map(|device| device.operation(mode)).collect();
+        for ((index, kind, login), mut result) in claims.into_iter().zip(claimed) {
+            if let Some(holder) = result.holder.take() {
+                result = self.take_over((kind, login), &devices[index].name, holder, &unaudited).await?;
+            }
+            if result.status() == RegistryStatus::Rejected {
+                operations[index].kind = Some(Kind::Decided(result));
+            }
+        }
+        let mut results = self.write(operations, template).await?;
+        for (new, result) in devices.iter().zip(&mut results) {
+            let Some(holder) = result.holder.take() else { continue };
+            *result = self.take_over((LoginKind::User, &new.name), &new.name, holder, &unaudited).await?;
+            if result.status() != RegistryStatus::Rejected && !template.is_dry_run {
+                *result =
+                    self.write(vec![new.operation(mode)], template).await?.pop().ok_or_else(unexpected)?;
+            }
+            if result.status() == RegistryStatus::Taken {
+                *result = rejection("another device is being added with this name as its user");
+            }
+        }
+        Ok(results)
+    }
+
+    /// Claims a login name that points to another device, if that device does not have it.
+    async fn take_over(
+        &self,
+        (kind, login): (LoginKind, &str),
+        name: &str,
+        v1::LoginPointer { device: holder, at_ms }: v1::LoginPointer,
+        template: &v1::RegistryBatch,
+    ) -> Result<v1::RegistryResult, RequestError> {
+        let what = match kind {
+            LoginKind::User if login == name => "name is the user of",
+            LoginKind::User => "user belongs to",
+            LoginKind::Certificate => "certificate belongs to",
+            LoginKind::Token => "token belongs to",
+        };
+        let record = self.stored(&holder).await?.and_then(|view| view.record).unwrap_or_default();
+        if device::logins(&holder, record.logins.as_ref()).any(|own| own == (kind, login)) {
+            return Ok(rejection(format!("the {what} the device {holder}")));
+        }
+        let pending =
+            rejection(format!("the {what} {holder}, which may be being added; try again in a minute"));
+        if record.version <= at_ms && clock::now_ms() - at_ms < CLAIM_MS {
+            return Ok(pending);
+        }
+        let result = self.write(vec![claim(kind, login, name, &holder)], template).await?.pop();
+        Ok(result.filter(|result| result.status() != RegistryStatus::Taken).unwrap_or(pending))
+    }
+}
+
+fn claim(kind: LoginKind, login: &str, device: &str, replaces: &str) -> v1::RegistryOperation {
+    let claim =
+        v1::ClaimLogin { kind: kind.into(), device: device.to_owned(), replaces: replaces.to_owned() };
+    v1::RegistryOperation { name: login.to_owned(), kind: Some(Kind::Claim(claim)) }
+}

@@ -1,0 +1,105 @@
+//! `banyan ctl device block`, `remove`, `unblock`, `delete`, `label` and `set`.
+
+use super::root_keys;
+use crate::{
+    CtlError, NodeArguments,
+    edges::connected,
+    output::Output,
+    registry::{self, Edit, failed},
+};
+use banyan_client::{edges::combine, registry::RegistryError};
+use banyan_registry::apply::is_change;
+use clap::Args;
+use serde_json::json;
+
+/// The releases whose edges ignore a block for the credentials in their settings.
+const OLDER_RELEASES: [&str; 3] = ["0.1.", "0.2.", "0.3."];
+
+#[derive(Args, Debug)]
+pub(crate) struct Named {
+    /// Name of the device
+    device: String,
+    #[command(flatten)]
+    node: NodeArguments,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Edits {
+    /// Name of the device
+    device: String,
+    /// KEY=VALUE sets a key, and KEY- removes it
+    #[arg(required = true, value_name = "KEY=VALUE", value_parser = registry::edit)]
+    edits: Vec<Edit>,
+    #[command(flatten)]
+    node: NodeArguments,
+}
+
+pub(super) async fn block(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    registry.block(&device, false).await.map_err(failed)?;
+    let edges = combine(connected(&node).await?.0);
+    let older = edges.iter().filter(|edge| {
+        edge.release.is_empty() || OLDER_RELEASES.iter().any(|old| edge.release.starts_with(old))
+    });
+    let older: Vec<String> = older.map(|edge| format!("{} {}", edge.host, edge.listen)).collect();
+    let result = json!({ "blocked": device, "older_edges": older });
+    output.print(result, || format!("blocked {device}; it can no longer authenticate\n"))?;
+    if older.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "edges of an older release still accept the device's credentials in their settings: {}",
+        older.join(", ")
+    );
+    let look = "`banyan ctl edges`, and upgrade them";
+    Err(CtlError::Check {
+        step: "block the device at every edge",
+        look,
+        source: Box::new(CtlError::NotDone(why)),
+    })
+}
+
+pub(super) async fn remove(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
+    let (tree, registry) = registry::open(&node).await?;
+    match if registry.is_in_use() { Some(registry.block(&device, true).await) } else { None } {
+        // A device may have root keys and no scl.
+        None | Some(Err(RegistryError::NotFound(_))) => root_keys::remove(&tree, &device, &node).await?,
+        Some(result) => drop(result.map_err(failed)?),
+    }
+    output
+        .print(json!({ "removed": device }), || format!("removed {device}; it can no longer authenticate\n"))
+}
+
+pub(super) async fn unblock(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    let was_blocked = is_change(&registry.unblock(&device).await.map_err(failed)?);
+    output.print(json!({ "unblocked": device, "changed": was_blocked }), || {
+        if was_blocked { format!("unblocked {device}\n") } else { format!("{device} was not blocked\n") }
+    })
+}
+
+pub(super) async fn delete(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    registry.delete(&device).await.map_err(failed)?;
+    output.print(json!({ "deleted": device }), || {
+        format!("deleted {device} with its credentials and its data\n")
+    })
+}
+
+pub(super) async fn label(Edits { device, edits, node }: Edits, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    let result = registry.label(&device, registry::edits(edits)).await.map_err(failed)?;
+    print_edit(&device, is_change(&result), output)
+}
+
+pub(super) async fn set(Edits { device, edits, node }: Edits, output: Output) -> Result<(), CtlError> {
+    let (_, registry) = registry::open(&node).await?;
+    let result = registry.set(&device, registry::edits(edits)).await.map_err(failed)?;
+    print_edit(&device, is_change(&result), output)
+}
+
+fn print_edit(device: &str, is_changed: bool, output: Output) -> Result<(), CtlError> {
+    output.print(json!({ "device": device, "changed": is_changed }), || {
+        format!("{} {device}\n", if is_changed { "changed" } else { "nothing to change for" })
+    })
+}

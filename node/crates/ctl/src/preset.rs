@@ -1,0 +1,120 @@
+//! `banyan ctl preset`: desired values for all devices that match a selector.
+
+use crate::{
+    CtlError, NodeArguments,
+    output::Output,
+    registry::{self, failed},
+    table::{or_dash, table},
+};
+use banyan_proto::v1::{DeviceValue, Preset, RegistryStatus};
+use banyan_registry::{show, values};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Command {
+    /// Create or replace a preset; each device receives the values at its next contact
+    ///
+    /// Example: banyan ctl preset put time --where model=HG-1 Device.Time.NTPServer1=ntp.example.net
+    Put(Put),
+    /// Show a preset, and how many devices have its values
+    Show(Named),
+    /// List the presets; a later one overrides an earlier one
+    List(NodeArguments),
+    /// Delete a preset; devices keep the values that they have
+    Delete(Named),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Put {
+    /// Name of the preset
+    name: String,
+    /// Device.X.Y=VALUE for TR-069, ./X/Y=VALUE for OMA DM, /1/0/1=VALUE for LwM2M, and KEY=VALUE for MQTT. In a value,
+    /// {serial} is a fact or a label of the device, and {serial:4} its last four characters
+    #[arg(required = true, value_name = "NAME=VALUE", value_parser = values::parse)]
+    values: Vec<DeviceValue>,
+    /// KEY=VALUE, KEY!=VALUE or KEY=PREFIX*; can be repeated. Default: all devices
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
+    /// Share of the matching devices that get the values; raising it only adds devices
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=100))]
+    percent: u32,
+    #[command(flatten)]
+    node: NodeArguments,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Named {
+    /// Name of the preset
+    name: String,
+    #[command(flatten)]
+    node: NodeArguments,
+}
+
+pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError> {
+    match command {
+        Command::Put(Put { name, values, conditions, percent, node }) => {
+            let (_, registry) = registry::open(&node).await?;
+            let result =
+                registry.put_preset(Preset { name: name.clone(), conditions, percent, values }).await;
+            let state = match result.map_err(failed)?.status() {
+                RegistryStatus::Created => "created",
+                RegistryStatus::Changed => "replaced",
+                _ => "unchanged",
+            };
+            output.print(json!({ "preset": name, "state": state }), || {
+                format!("{state}; to see the progress, run: banyan ctl preset show {name}\n")
+            })
+        }
+        Command::Show(Named { name, node }) => {
+            let (_, registry) = registry::open(&node).await?;
+            let (preset, status) = registry.preset_status(&name).await.map_err(failed)?;
+            let status = show::preset_status(&preset, &status.counts, &status.devices);
+            output.print(&status, || shown(&preset, &status))
+        }
+        Command::List(node) => {
+            let (_, registry) = registry::open(&node).await?;
+            registry.check_in_use().map_err(failed)?;
+            let presets = registry.presets(0).await.map_err(failed)?.presets;
+            let document: Value = presets.iter().map(show::preset).collect();
+            let row = |preset: &Preset| {
+                vec![
+                    preset.name.clone(),
+                    or_dash(&preset.conditions.join(" ")),
+                    preset.percent.to_string(),
+                    values::words(&preset.values),
+                ]
+            };
+            output.print(json!({ "presets": document }), || {
+                table(&["PRESET", "WHERE", "PERCENT", "VALUES"], presets.iter().map(row).collect())
+            })
+        }
+        Command::Delete(Named { name, node }) => {
+            let (_, registry) = registry::open(&node).await?;
+            registry.delete_preset(&name).await.map_err(failed)?;
+            output.print(json!({ "preset": name, "state": "deleted" }), || "deleted\n".to_owned())
+        }
+    }
+}
+
+fn shown(preset: &Preset, status: &Value) -> String {
+    let count = |state: &str| status["devices"][state].as_u64().unwrap_or_default();
+    let mut text =
+        format!("{} in sync, {} pending, {} rejected", count("in_sync"), count("pending"), count("rejected"));
+    for (state, what) in
+        [("overridden", "overridden"), ("left_out", "left out by --percent or their protocol")]
+    {
+        if count(state) > 0 {
+            text.push_str(&format!(", {} {what}", count(state)));
+        }
+    }
+    text.push('\n');
+    for rejection in status["rejections"].as_array().into_iter().flatten() {
+        let [device, fault] = ["device", "fault"].map(|key| rejection[key].as_str().unwrap_or_default());
+        text.push_str(&format!("  {device}: {fault}\n"));
+    }
+    let conditions = preset.conditions.iter().map(|condition| vec!["where".to_owned(), condition.clone()]);
+    let values = preset.values.iter().map(|value| vec![value.key.clone(), values::shown(value).to_owned()]);
+    let rows = conditions.chain([vec!["percent".to_owned(), preset.percent.to_string()]]).chain(values);
+    text + &table(&["preset", &preset.name], rows.collect())
+}

@@ -1,0 +1,128 @@
+//! Gives a managed device its desired values in a session (docs/fleet.md).
+//!
+//! A session reports the device's facts, because presets select by them, and gets the desired values in return. It sets
+//! them once, so it cannot loop, and then reports the results. If it breaks off in between, the next session sets them
+//! again, which is harmless.
+
+use super::results::ResultRecorder;
+use banyan_client::RequestError;
+use banyan_management::{
+    edit::{Change, Outcome},
+    mapping::Object,
+};
+use banyan_model::Path;
+use banyan_program::clock;
+use banyan_proto::v1::{self, PresetState, registry_operation::Kind};
+use banyan_registry::{Protocol, device, presets, values};
+use tracing::warn;
+
+/// The `Change::number` of the first preset. The others count down from it.
+const FIRST: u64 = u64::MAX - 1;
+
+/// The presets of one session.
+pub(crate) struct PresetRound {
+    protocol: Protocol,
+    /// True if values that the device has accepted before are read again.
+    checks_drift: bool,
+    /// `None` until the session has reported the device's facts.
+    desired: Option<Vec<v1::DesiredValues>>,
+    results: Vec<v1::AppliedPreset>,
+}
+
+impl PresetRound {
+    pub(crate) fn new(protocol: Protocol, checks_drift: bool) -> PresetRound {
+        PresetRound { protocol, checks_drift, desired: None, results: Vec::new() }
+    }
+
+    pub(crate) fn has_started(&self) -> bool {
+        self.desired.is_some()
+    }
+
+    /// Keeps the outcomes of the presets' changes, and returns the others.
+    pub(crate) fn take_outcomes(&mut self, mut outcomes: Vec<Outcome>) -> Vec<Outcome> {
+        outcomes.retain(|outcome| {
+            let Outcome::Changed(number, result) = outcome else { return true };
+            let index = FIRST.checked_sub(*number).and_then(|index| usize::try_from(index).ok());
+            let Some(source) = index.and_then(|index| self.desired.as_ref()?.get(index)) else { return true };
+            let fault = result.as_ref().err().map(|fault| format!("{} {}", fault.code, fault.text));
+            if fault.is_some() || source.state() != PresetState::InSync {
+                let (preset, digest) = (source.preset.clone(), source.digest);
+                self.results.push(v1::AppliedPreset {
+                    preset,
+                    digest,
+                    fault: fault.unwrap_or_default(),
+                    at_ms: 0,
+                });
+            }
+            false
+        });
+        outcomes
+    }
+}
+
+impl ResultRecorder {
+    /// Reports the facts in a device's description, and returns the values that it must have.
+    pub(crate) async fn start_presets(
+        &self,
+        device: &Path,
+        description: &[Object],
+        round: &mut PresetRound,
+    ) -> Vec<Change> {
+        let info = description.iter().filter(|object| object.kind == "etsiDeviceInfo");
+        let attributes = || info.clone().flat_map(|object| &object.attributes);
+        let facts = values::facts_of(|wanted| {
+            attributes().find(|(name, _)| name == wanted).map(|(_, text)| text.as_str())
+        });
+        let desired =
+            self.report(device, round.protocol, v1::DeviceReport { facts, ..Default::default() }).await;
+        let desired = round.desired.insert(desired.unwrap_or_else(|error| {
+            self.metrics.presets.failed.inc();
+            warn!(%device, %error, "skipped the presets of a device until its next session: the cluster did not respond");
+            Vec::new()
+        }));
+        let change = |(index, source)| {
+            let parameters = presets::due(source, clock::now_ms(), round.checks_drift);
+            (!parameters.is_empty()).then_some(Change { number: FIRST - index, parameters, deleted: None })
+        };
+        (0..).zip(desired.iter()).filter_map(change).collect()
+    }
+
+    /// Stores which presets the device has accepted or rejected.
+    pub(crate) async fn finish_presets(&self, device: &Path, round: &mut PresetRound) {
+        let applied = std::mem::take(&mut round.results);
+        if applied.is_empty() {
+            return;
+        }
+        for result in &applied {
+            let counters = &self.metrics.presets;
+            if result.fault.is_empty() { &counters.applied } else { &counters.rejected }.inc();
+        }
+        let presets = round.desired.iter().flatten().map(|source| source.preset.clone()).collect();
+        let report = v1::DeviceReport { applied, presets, ..v1::DeviceReport::default() };
+        if let Err(error) = self.report(device, round.protocol, report).await {
+            self.metrics.presets.failed.inc();
+            warn!(%device, %error, "failed to store the results of presets; the next session applies them again");
+        }
+    }
+
+    /// Records that a device has lost its values in a factory reset.
+    pub(crate) async fn record_reset(&self, device: &Path, protocol: Protocol) -> Result<(), RequestError> {
+        self.report(device, protocol, v1::DeviceReport { is_reset: true, ..Default::default() })
+            .await
+            .map(drop)
+    }
+
+    async fn report(
+        &self,
+        device: &Path,
+        protocol: Protocol,
+        report: v1::DeviceReport,
+    ) -> Result<Vec<v1::DesiredValues>, RequestError> {
+        // An attached device has no record.
+        let Some(name) = device::name_at(device).filter(|_| self.registry.is_in_use()) else {
+            return Ok(Vec::new());
+        };
+        let report = v1::DeviceReport { protocol: protocol.name().to_owned(), ..report };
+        Ok(self.registry.apply(name, Kind::Report(report)).await?.desired)
+    }
+}

@@ -1,0 +1,290 @@
+//! Authenticates devices against the registry, for all listeners (docs/decisions/0095).
+//!
+//! An account is cached until the key group reports a change to that device. A credential that does not match is looked
+//! up again, so a new device or secret works immediately. The cache is small, because a connection does not need it.
+
+use super::{ANSWER_WITHIN, RevocableCache};
+use aws_lc_rs::digest;
+use banyan_client::{Client, RequestError, registry::Registry};
+use banyan_model::{Path, security::M2mNodeId};
+use banyan_proto::v1::{self, LoginKind, RegistryStatus, registry_operation::Kind};
+use banyan_registry::{Protocol, device};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::{num::NonZeroUsize, sync::Arc};
+use tokio::{sync::Semaphore, time::timeout};
+
+const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("more than 0");
+/// Maximum number of concurrent lookups, so that devices which reconnect together leave capacity for the connected ones.
+const LOOKUPS_MAX: usize = 256;
+
+/// Names a credential of a device without revealing it. All edges compute the same value.
+pub type CredentialId = [u8; 16];
+
+/// Stands for a credential from elsewhere, which is valid unless the device is blocked.
+pub(super) const UNLESS_BLOCKED: CredentialId = [0; 16];
+
+/// The accounts of the registry, as one edge knows them.
+pub struct Accounts {
+    registry: Registry,
+    /// `None` is cached only for a resource that is no device.
+    pub(super) cache: Mutex<RevocableCache<Option<Arc<Account>>>>,
+    lookups: Semaphore,
+}
+
+/// A device with its credentials.
+pub struct Account {
+    /// The device's scl or application.
+    pub path: Path,
+    stored: v1::DeviceAccount,
+}
+
+/// A credential that a device has presented.
+#[derive(Clone)]
+pub struct DeviceLogin {
+    /// The device.
+    pub account: Arc<Account>,
+    /// The credential.
+    pub id: CredentialId,
+    /// The digest of a secret that is not the device's current one yet.
+    unconfirmed: Option<Bytes>,
+}
+
+/// The outcome of a login.
+#[non_exhaustive]
+pub enum Verdict {
+    /// The credential is valid. [`Accounts::confirm`] completes the login.
+    Accepted(DeviceLogin),
+    /// The device is blocked.
+    Blocked,
+    /// The device has other credentials.
+    Wrong,
+    /// The registry has no credential under this name.
+    Unknown,
+}
+
+impl Accounts {
+    pub(super) fn new(client: Client) -> Accounts {
+        Accounts {
+            registry: Registry::new(client, ANSWER_WITHIN),
+            cache: Mutex::new(RevocableCache::with_capacity(CACHED_MAX)),
+            lookups: Semaphore::new(LOOKUPS_MAX),
+        }
+    }
+
+    /// Checks a password with `is_presented`. `is_reset` also accepts the password that the device had from its factory.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn by_password(
+        &self,
+        user: &str,
+        is_reset: bool,
+        is_presented: impl Fn(&str) -> bool,
+    ) -> Result<Verdict, RequestError> {
+        let find = |account: &Arc<Account>| {
+            let mut secrets = account.secrets(is_reset);
+            secrets.find(|(secret, _)| is_presented(&secret.password)).map(|(_, login)| login)
+        };
+        self.log_in(LoginKind::User, user, find).await
+    }
+
+    /// Finds the device that has a certificate's commonName, or a token's login name.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn by_name(&self, kind: LoginKind, login: &str) -> Result<Verdict, RequestError> {
+        let find = |account: &Arc<Account>| {
+            let id = credential_id(&account.path, kind, login);
+            account.accepts(&id).then(|| DeviceLogin { account: Arc::clone(account), id, unconfirmed: None })
+        };
+        self.log_in(kind, login, find).await
+    }
+
+    async fn log_in(
+        &self,
+        kind: LoginKind,
+        login: &str,
+        find: impl Fn(&Arc<Account>) -> Option<DeviceLogin>,
+    ) -> Result<Verdict, RequestError> {
+        let cached = self.cache.lock().get(&cache_key(kind, login)).flatten().flatten();
+        if let Some(login) = cached.as_ref().and_then(&find) {
+            return Ok(Verdict::Accepted(login));
+        }
+        Ok(match self.look_up(kind, login).await? {
+            Some(account) if account.is_blocked() => Verdict::Blocked,
+            Some(account) if account.secrets(false).next().is_some() || kind != LoginKind::User => {
+                find(&account).map_or(Verdict::Wrong, Verdict::Accepted)
+            }
+            _ => Verdict::Unknown,
+        })
+    }
+
+    /// Reads the account that has a login name from the cluster.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn look_up(&self, kind: LoginKind, login: &str) -> Result<Option<Arc<Account>>, RequestError> {
+        if !device::may_be_login(login) || !self.registry.is_in_use() {
+            return Ok(None);
+        }
+        let generation = self.cache.lock().generation();
+        let Some(account) = self.limited(self.registry.login(kind, login)).await?.map(Account::new) else {
+            return Ok(None);
+        };
+        let mut cache = self.cache.lock();
+        for key in [cache_key(kind, login), path_key(&account.path)] {
+            cache.put(&key, generation, Some((account.node(), Some(Arc::clone(&account)))));
+        }
+        Ok(Some(account))
+    }
+
+    /// Returns the account of the device that a resource represents.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn at(&self, path: &Path) -> Result<Option<Arc<Account>>, RequestError> {
+        let Some((name, node)) =
+            device::name_at(path).zip(node_at(path)).filter(|_| self.registry.is_in_use())
+        else {
+            return Ok(None);
+        };
+        if let Some(cached) = self.cached_at(path) {
+            return Ok(cached);
+        }
+        let generation = self.cache.lock().generation();
+        let account = self.limited(self.registry.account(name)).await?.map(Account::new);
+        let account = account.filter(|account| account.path == *path);
+        self.cache.lock().put(&path_key(path), generation, Some((node, account.clone())));
+        Ok(account)
+    }
+
+    pub(super) fn cached_at(&self, path: &Path) -> Option<Option<Arc<Account>>> {
+        self.cache.lock().get(&path_key(path)).flatten()
+    }
+
+    /// Returns true if a credential that was accepted earlier is still valid.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn is_valid(&self, path: &Path, id: &CredentialId) -> Result<bool, RequestError> {
+        if accepts(self.at(path).await?.as_deref(), id) {
+            return Ok(true);
+        }
+        // A first secret causes no revocation, so the cached account may be older than the credential.
+        self.forget(path);
+        Ok(accepts(self.at(path).await?.as_deref(), id))
+    }
+
+    /// Completes a login: the first use of a new secret revokes the old one. Returns false if the secret itself was
+    /// revoked in the meantime.
+    ///
+    /// # Errors
+    /// The cluster did not respond.
+    pub async fn confirm(&self, login: &DeviceLogin) -> Result<bool, RequestError> {
+        let Some(digest) = login.unconfirmed.clone() else { return Ok(true) };
+        let result = self.registry.apply(&login.account.stored.name, Kind::Confirm(digest)).await;
+        // The revocation may arrive after the device's next request.
+        self.forget(&login.account.path);
+        Ok(matches!(result?.status(), RegistryStatus::Changed | RegistryStatus::Unchanged))
+    }
+
+    fn forget(&self, path: &Path) {
+        node_at(path).into_iter().for_each(|node| self.cache.lock().close(node));
+    }
+
+    async fn limited<T>(
+        &self,
+        lookup: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let permit = timeout(ANSWER_WITHIN, self.lookups.acquire()).await;
+        let _permit = permit.map_err(|_| RequestError::Busy { retry_after: ANSWER_WITHIN })?;
+        lookup.await
+    }
+}
+
+impl Account {
+    fn new(stored: v1::DeviceAccount) -> Arc<Account> {
+        Arc::new(Account { path: Protocol::stored(&stored.protocol).path(&stored.name), stored })
+    }
+
+    /// Returns the M2M node whose revocation reports a change to the account.
+    pub fn node(&self) -> M2mNodeId {
+        node_at(&self.path).expect("the path is that of a device")
+    }
+
+    /// Returns true if the device must be rejected, whichever credential it presents.
+    pub fn is_blocked(&self) -> bool {
+        self.stored.is_blocked
+    }
+
+    /// Returns the protocol that the device was added with.
+    pub fn protocol(&self) -> Protocol {
+        Protocol::stored(&self.stored.protocol)
+    }
+
+    /// Returns the valid secrets, the current one first, each with the login that it results in.
+    pub fn secrets(
+        self: &Arc<Self>,
+        is_reset: bool,
+    ) -> impl Iterator<Item = (&v1::DeviceSecret, DeviceLogin)> {
+        let v1::DeviceAccount { current, next, factory, .. } = &self.stored;
+        let secrets = [current.as_ref(), next.as_ref(), factory.as_ref().filter(|_| is_reset)];
+        secrets.into_iter().enumerate().filter_map(|(position, stored)| {
+            let secret = stored?.secret.as_ref()?;
+            let id = credential_id(&self.path, LoginKind::User, &secret.password);
+            let unconfirmed = stored.filter(|_| position > 0).map(|stored| stored.digest.clone());
+            Some((secret, DeviceLogin { account: Arc::clone(self), id, unconfirmed }))
+        })
+    }
+
+    /// Returns the password that the device is known to have.
+    pub fn current_password(&self) -> Option<&str> {
+        Some(&self.stored.current.as_ref()?.secret.as_ref()?.password)
+    }
+
+    /// Returns the password that a session must give the device.
+    pub fn password_to_send(&self) -> Option<&str> {
+        Some(&self.stored.next.as_ref().filter(|_| self.stored.sends_next)?.secret.as_ref()?.password)
+    }
+
+    fn accepts(&self, id: &CredentialId) -> bool {
+        let v1::DeviceAccount { name, logins, current, next, .. } = &self.stored;
+        let secrets = [current, next].into_iter().filter_map(|stored| stored.as_ref()?.secret.as_ref());
+        let names = device::logins(name, logins.as_ref()).filter(|(kind, _)| *kind != LoginKind::User);
+        let mut credentials = secrets.map(|secret| (LoginKind::User, secret.password.as_str())).chain(names);
+        !self.is_blocked()
+            && (*id == UNLESS_BLOCKED
+                || credentials.any(|(kind, text)| credential_id(&self.path, kind, text) == *id))
+    }
+}
+
+impl DeviceLogin {
+    /// Returns true if the device has not used this secret before.
+    pub fn is_new(&self) -> bool {
+        self.unconfirmed.is_some()
+    }
+}
+
+/// Returns true if a credential is valid for a resource that has this account, or none.
+pub(super) fn accepts(account: Option<&Account>, id: &CredentialId) -> bool {
+    account.map_or(*id == UNLESS_BLOCKED, |account| account.accepts(id))
+}
+
+/// Returns the ID of a password, a certificate's commonName or a token's login name.
+pub(super) fn credential_id(device: &Path, kind: LoginKind, text: &str) -> CredentialId {
+    let digest = digest::digest(&digest::SHA256, format!("{device}\0{}\0{text}", kind as i32).as_bytes());
+    std::array::from_fn(|at| digest.as_ref()[at])
+}
+
+pub(super) fn node_at(path: &Path) -> Option<M2mNodeId> {
+    device::id_at(path).map(|id| device::node(&id))
+}
+
+fn cache_key(kind: LoginKind, login: &str) -> String {
+    format!("{}{login}", kind as i32)
+}
+
+fn path_key(path: &Path) -> String {
+    format!("/{path}")
+}

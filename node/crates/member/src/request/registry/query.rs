@@ -1,0 +1,302 @@
+//! Reads of the registry, and the edges' reports about their devices. They do not wake a sleeping shard.
+
+use super::Failure;
+use crate::{
+    clock,
+    request::{Kind, RequestRouter, pending, response_of},
+    subtree::{ShardError, ShardHandle},
+};
+use banyan_model::{Body, Path, ResponsePrimitive, Value, path::Slot, placement::ShardId};
+use banyan_proto::v1::{
+    self, answer::What, registry_query::Kind as Query, registry_response::Kind as Response,
+};
+use banyan_raft::ReadProof;
+use banyan_registry::{
+    Protocol, Selector, apply, audit, device,
+    presets::Presets,
+    records,
+    search::{self, Position, Subject},
+};
+use bytes::Bytes;
+use prost::Message;
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// Maximum number of devices, or of different values, in one response.
+const PAGE_MAX: usize = 1_000;
+/// Time after which a search responds with what it has, because a node that is silent for a second counts as frozen.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(200);
+
+impl RequestRouter {
+    pub(in crate::request) fn registry_query(
+        &self,
+        query: Bytes,
+        claimed: ShardId,
+        deadline: Instant,
+        respond: pending::Answer,
+    ) {
+        let (slot, query) = match v1::RegistryQuery::decode(query) {
+            Ok(v1::RegistryQuery { slot, kind: Some(query) }) => (Slot(slot), query),
+            _ => return respond(What::Refused("unknown query to the device registry".to_owned())),
+        };
+        let (responsible, shard) = match self.replica_of_slot(slot, claimed) {
+            Ok(replica) => replica,
+            Err(elsewhere) => return respond(elsewhere),
+        };
+        let Some(ticket) = self.register(slot, deadline, Kind::Read, respond) else { return };
+        let proof = if self.inner.config.majority_reads { ReadProof::Majority } else { ReadProof::Lease };
+        let router = self.clone();
+        crate::task::spawn(async move {
+            let confirmed = router.inner.shards.confirmed(vec![shard.clone()], proof).await.pop();
+            let response = match confirmed.unwrap_or(Err(ShardError::NotLeader { leader: None })) {
+                Ok(shard) => router.answer_query(&shard, slot, query, deadline).await,
+                Err(error) => {
+                    // The leader may have failed while the shard was asleep.
+                    if shard.group().is_asleep() && shard.group().leader().is_none() {
+                        shard.group().wake().await;
+                    }
+                    Err(error.into())
+                }
+            };
+            ticket.answer(match response {
+                Ok(kind) => response_of(&apply::raw(&v1::RegistryResponse { kind })),
+                Err(failure) => failure.encode(responsible),
+            });
+        });
+    }
+
+    async fn answer_query(
+        &self,
+        shard: &ShardHandle,
+        slot: Slot,
+        query: Query,
+        deadline: Instant,
+    ) -> Result<Option<Response>, Failure> {
+        let reads = self.registry_reads();
+        Ok(match query {
+            Query::Login(login) => {
+                reads.logins.inc();
+                let (record, pointer) = shard.read_records(device::slot(&login.name), |view| {
+                    let is_user = login.kind() == v1::LoginKind::User;
+                    let record = if is_user { records::device(view, &login.name)? } else { None };
+                    let has_secret = record
+                        .as_ref()
+                        .is_some_and(|record| record.current.is_some() || record.next.is_some());
+                    Ok((
+                        record,
+                        if has_secret { None } else { records::login(view, login.kind(), &login.name)? },
+                    ))
+                })?;
+                match pointer {
+                    Some(pointer) => Some(Response::Holder(pointer.device)),
+                    None => self.account(record, deadline).await?,
+                }
+            }
+            Query::Account(name) => {
+                reads.logins.inc();
+                self.account(
+                    shard.read_records(device::slot(&name), |view| records::device(view, &name))?,
+                    deadline,
+                )
+                .await?
+            }
+            Query::Device(name) => {
+                let presets = self.presets().await?;
+                let record = shard.read_records(device::slot(&name), |view| records::device(view, &name))?;
+                let state = self.leader_state(shard);
+                record.map(|record| {
+                    let (is_online, contact_ms) = state.lock().presence.of(&record, clock::now().0);
+                    Response::Device(Box::new(
+                        Subject { record: &record, is_online, contact_ms, presets: &presets }.view(),
+                    ))
+                })
+            }
+            Query::Search(search) => {
+                reads.searches.inc();
+                Some(Response::Devices(self.search_devices(shard, slot, search).await?))
+            }
+            Query::Presets(known) => Some(Response::Presets(
+                shard.read_records(records::presets_slot(), |view| records::presets(view, known))?,
+            )),
+            Query::Audit(search) => {
+                let page = shard.read_records(slot, |view| audit::search(view, &search))?;
+                // Read afterward, so that the client also queries a shard that was split off in the meantime.
+                Some(Response::Audit(v1::AuditPage { last_slot: shard.slots().last.0, ..page }))
+            }
+            Query::Presence(report) => {
+                reads.presence.inc();
+                Some(Response::Presence(self.take_presence(shard, report, deadline).await?))
+            }
+        })
+    }
+
+    async fn account(
+        &self,
+        record: Option<v1::DeviceRecord>,
+        deadline: Instant,
+    ) -> Result<Option<Response>, Failure> {
+        let Some(v1::DeviceRecord {
+            name,
+            protocol,
+            logins,
+            current,
+            next,
+            factory,
+            sends_next,
+            is_blocked,
+            version,
+            ..
+        }) = record
+        else {
+            return Ok(None);
+        };
+        let mut opened = [None, None, None];
+        for (sealed, opened) in [current, next, factory].into_iter().zip(&mut opened) {
+            if let Some(sealed) = sealed.filter(|_| !is_blocked) {
+                *opened = Some(self.device_secrets(deadline).await?.open(&name, sealed)?);
+            }
+        }
+        let [current, next, factory] = opened;
+        let account = v1::DeviceAccount {
+            name,
+            protocol,
+            logins,
+            is_blocked,
+            version,
+            current,
+            next,
+            factory,
+            sends_next,
+        };
+        Ok(Some(Response::Account(Box::new(account))))
+    }
+
+    async fn search_devices(
+        &self,
+        shard: &ShardHandle,
+        slot: Slot,
+        search: v1::DeviceSearch,
+    ) -> Result<v1::DevicePage, Failure> {
+        let selector = Selector::parse(&search.conditions).map_err(Failure::Rejected)?;
+        let needs_presets =
+            selector.needs_presets() || search.count_by.iter().any(|key| search::needs_presets(key));
+        let presets: Arc<Presets> = if needs_presets { self.presets().await? } else { Arc::default() };
+        let started = Instant::now();
+        let now_ms = clock::now().0;
+        let inactive_since = search.inactive_ms.map(|inactive| now_ms.saturating_sub_unsigned(inactive));
+        let last = shard.slots().last.min(Slot(search.last_slot));
+        let limit = (search.limit as usize).clamp(1, PAGE_MAX);
+        let state = self.leader_state(shard);
+        let mut page = v1::DevicePage {
+            is_incomplete: state.lock().presence.is_incomplete(started),
+            ..Default::default()
+        };
+        let mut counts: BTreeMap<(&str, String), u64> = BTreeMap::new();
+        let mut next = Some(Position::new(slot, search.from.clone()));
+        while let Some(from) = next.take() {
+            let found;
+            (found, next) = shard.read_records(slot, |view| search::step(view, &selector, from))?;
+            for record in &found {
+                if device::slot(&record.name) > last {
+                    next = None;
+                    break;
+                }
+                let (is_online, contact_ms) = state.lock().presence.of(record, now_ms);
+                let subject = Subject { record, is_online, contact_ms, presets: &presets };
+                if !subject.matches(&selector, inactive_since) {
+                    continue;
+                }
+                for key in &search.count_by {
+                    *counts.entry((key, subject.value(key).into_owned())).or_default() += 1;
+                }
+                if search.count_by.is_empty() {
+                    page.devices.push(subject.view());
+                    if page.devices.len() == limit {
+                        next = Some(Position::after(&record.name));
+                        break;
+                    }
+                }
+            }
+            next = next.filter(|next| next.slot() <= last);
+            if page.devices.len() == limit || counts.len() >= PAGE_MAX || started.elapsed() >= SEARCH_TIME_MAX
+            {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        if !shard.reaches(last) {
+            return Err(ShardError::NotLeader { leader: None }.into());
+        }
+        let following = || last.0.checked_add(1).map(|slot| Position::new(Slot(slot), String::new()));
+        page.next = next.or_else(following).map(Into::into);
+        page.counts = counts
+            .into_iter()
+            .map(|((key, value), count)| v1::DeviceCount { key: key.to_owned(), value, count })
+            .collect();
+        Ok(page)
+    }
+
+    async fn take_presence(
+        &self,
+        shard: &ShardHandle,
+        mut report: v1::PresenceReport,
+        deadline: Instant,
+    ) -> Result<u64, Failure> {
+        let slots = shard.slots();
+        if !shard.reaches(Slot(report.last_slot)) {
+            return Err(ShardError::NotLeader { leader: None }.into());
+        }
+        report.contacts.retain(|contact| (slots.first..=slots.last).contains(&device::slot(&contact.name)));
+        let now_ms = clock::now().0;
+        let contacts = report.contacts.iter().map(|contact| {
+            (
+                contact.name.clone(),
+                Protocol::stored(&contact.protocol),
+                now_ms.saturating_sub_unsigned(contact.ago_ms),
+            )
+        });
+        // First, because the edge repeats a report that fails, and a new epoch in the response must not be lost.
+        self.store_contacts(shard, contacts.collect(), deadline).await?;
+        let state = self.leader_state(shard);
+        let mut state = state.lock();
+        for contact in
+            report.contacts.iter().filter(|contact| !Protocol::stored(&contact.protocol).is_managed())
+        {
+            *state.unchecked.entry(contact.name.clone()).or_default() |= contact.has_reported;
+        }
+        Ok(state.presence.report(&report, Instant::now(), now_ms))
+    }
+
+    /// Sets the onlineStatus in the response about a managed device's scl. The stored one follows only its m2mPocs.
+    pub(in crate::request) fn add_online_status(
+        &self,
+        shard: &ShardHandle,
+        target: &Path,
+        response: &mut ResponsePrimitive,
+    ) {
+        const STATUS: &str = "onlineStatus";
+        let name = match target.segments() {
+            [scls, name] if scls == "scls" => name,
+            [scls, name, attribute] if scls == "scls" && attribute == STATUS => name,
+            _ => return,
+        };
+        let Ok(Some(record)) = shard.read_records(device::slot(name), |view| records::device(view, name))
+        else {
+            return;
+        };
+        if !Protocol::stored(&record.protocol).is_managed()
+            || !self.leader_state(shard).lock().presence.of(&record, clock::now().0).0
+        {
+            return;
+        }
+        let online = Value::Text("ONLINE".to_owned());
+        match &mut response.body {
+            Body::Representation(scl) if scl.get(STATUS).is_some() => scl.set(STATUS, online),
+            Body::Attribute { value, .. } => *value = online,
+            _ => {}
+        }
+    }
+}

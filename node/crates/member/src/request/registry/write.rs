@@ -1,0 +1,275 @@
+//! Executes a batch: seals its secrets, creates the scls of new devices, applies it, and tells the key group.
+//!
+//! Invariant: a batch is acknowledged only after the key group has its notices, so the edges learn of a block before the
+//! operator does. A notice is stored with its change, so the next leader sends one that this leader could not.
+
+use super::Failure;
+use crate::{
+    request::{Kind, RequestRouter, pending, response_of},
+    subtree::{ShardError, ShardHandle},
+};
+use banyan_model::{Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, placement::ShardId};
+use banyan_proto::{
+    convert,
+    v1::{
+        self, RegistryStatus, answer::What, keys_question, new_secret, registry_operation::Kind as Operation,
+    },
+};
+use banyan_registry::{
+    OPERATIONS_MAX, Protocol,
+    apply::{self, is_change, rejection},
+    device, records,
+    search::CONTACT_PRECISION_MS,
+};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use prost::Message;
+use std::time::Instant;
+
+/// Maximum number of scls that are created concurrently for one batch.
+const CREATIONS_MAX: usize = 64;
+
+impl RequestRouter {
+    pub(in crate::request) fn registry_batch(
+        &self,
+        batch: Bytes,
+        claimed: ShardId,
+        id: RequestId,
+        deadline: Instant,
+        respond: pending::Answer,
+    ) {
+        let batch = v1::RegistryBatch::decode(batch).ok();
+        let Some(batch) = batch.filter(|batch| (1..=OPERATIONS_MAX).contains(&batch.operations.len())) else {
+            return respond(What::Refused("invalid batch for the device registry".to_owned()));
+        };
+        let slot = apply::slot(&batch.operations[0]);
+        let (responsible, shard) = match self.replica_of_slot(slot, claimed) {
+            Ok(replica) => replica,
+            Err(elsewhere) => return respond(elsewhere),
+        };
+        let Some(ticket) = self.register(slot, deadline, Kind::Write, respond) else { return };
+        let router = self.clone();
+        crate::task::spawn(async move {
+            ticket.answer(match router.execute(&shard, id, batch, deadline).await {
+                Ok(results) => response_of(&apply::response(results)),
+                Err(failure) => failure.encode(responsible),
+            });
+        });
+    }
+
+    async fn execute(
+        &self,
+        shard: &ShardHandle,
+        id: RequestId,
+        mut batch: v1::RegistryBatch,
+        deadline: Instant,
+    ) -> Result<Vec<v1::RegistryResult>, Failure> {
+        self.check_registry(shard)?;
+        let operations = &mut batch.operations;
+        let recorded = shard.recorded(id)?;
+        self.seal_secrets(operations, deadline).await?;
+        let mut results = match recorded {
+            Some(recorded) => results_of(recorded)?,
+            None => {
+                let expected = shard.try_operations(operations.clone())?;
+                if batch.is_dry_run {
+                    return Ok(expected);
+                }
+                let has_created = self.create_scls(shard, operations, &expected, deadline).await?;
+                if has_created || expected.iter().any(is_change) {
+                    results_of(shard.apply_batch(id, batch.clone()).await?)?
+                } else {
+                    expected
+                }
+            }
+        };
+        let mut notices = Vec::new();
+        for (v1::RegistryOperation { name, kind }, result) in batch.operations.iter().zip(&mut results) {
+            let slot = device::slot(name);
+            match kind {
+                _ if result.protocol.is_empty() && !matches!(kind, Some(Operation::Delete(_))) => {}
+                _ if result.status() == RegistryStatus::Elsewhere => {}
+                Some(Operation::Report(_)) => {
+                    let presets = self.presets().await?;
+                    let record = shard.read_records(slot, |view| records::device(view, name))?;
+                    result.desired = record.map(|record| presets.desired(&record)).unwrap_or_default();
+                }
+                Some(Operation::Label(_) | Operation::Set(_))
+                    if !Protocol::stored(&result.protocol).is_managed() =>
+                {
+                    self.leader_state(shard).lock().unchecked.entry(name.clone()).or_default();
+                }
+                _ => {
+                    if matches!(kind, Some(Operation::Delete(_))) && is_change(result) {
+                        self.leader_state(shard).lock().presence.forget(name);
+                    }
+                    notices.extend(shard.read_records(slot, |view| records::notices_of(view, name))?);
+                }
+            }
+        }
+        if let Err(failure) = self.send_notices(shard, notices, deadline).await {
+            self.leader_state(shard).lock().has_notices = true;
+            return Err(failure);
+        }
+        Ok(results)
+    }
+
+    async fn seal_secrets(
+        &self,
+        operations: &mut [v1::RegistryOperation],
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        for v1::RegistryOperation { name, kind } in operations {
+            let secret = match kind {
+                Some(Operation::Put(put)) => put.secret.as_mut(),
+                Some(Operation::Rotate(rotate)) => rotate.secret.as_mut(),
+                _ => None,
+            };
+            if let Some(v1::NewSecret { kind: Some(secret) }) = secret
+                && let new_secret::Kind::Plain(plain) = secret
+            {
+                *secret = new_secret::Kind::Sealed(self.device_secrets(deadline).await?.seal(name, plain)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the missing scls of managed devices with ordinary requests. Returns true if there were any.
+    async fn create_scls(
+        &self,
+        shard: &ShardHandle,
+        operations: &mut [v1::RegistryOperation],
+        expected: &[v1::RegistryResult],
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let mut requests = Vec::new();
+        for (index, (operation, result)) in operations.iter().zip(expected).enumerate() {
+            let protocol = Protocol::stored(&result.protocol);
+            if matches!(operation.kind, Some(Operation::Put(_)))
+                && protocol.is_managed()
+                && shard.resource(&protocol.path(&operation.name))?.is_none()
+            {
+                requests.push((index, creation(&operation.name, protocol, Entity(shard.scl().base.clone()))));
+            }
+        }
+        let has_created = !requests.is_empty();
+        let create = |(index, request)| {
+            let written = self.write_locally(request, shard.id(), RequestId::default(), deadline);
+            async move { (index, written.await) }
+        };
+        let mut outcomes = stream::iter(requests).map(create).buffer_unordered(CREATIONS_MAX);
+        while let Some((index, written)) = outcomes.next().await {
+            let operation: &mut v1::RegistryOperation = &mut operations[index];
+            match (
+                written.map_err(|_| ShardError::busy("failed to create the scl of a device"))?,
+                &mut operation.kind,
+            ) {
+                (Ok(()), Some(Operation::Put(put))) => put.created_scl = true,
+                (Err(refusal), kind) => {
+                    // A concurrent attempt of the same batch may have created it.
+                    if refusal.status != StatusCode::Conflict
+                        || shard.resource(&Protocol::Tr069.path(&operation.name))?.is_none()
+                    {
+                        *kind = Some(Operation::Decided(rejection(format!(
+                            "cannot create the scl: {}",
+                            refusal.info
+                        ))));
+                    }
+                }
+                (Ok(()), _) => {}
+            }
+        }
+        Ok(has_created)
+    }
+
+    /// Sends notices to the key group, and deletes them.
+    pub(crate) async fn send_notices(
+        &self,
+        shard: &ShardHandle,
+        notices: Vec<v1::DeviceNotice>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if notices.is_empty() {
+            return Ok(());
+        }
+        let done = |notice: &v1::DeviceNotice| (notice.name.clone(), Operation::Notified(notice.version));
+        let done = notices.iter().map(done).collect();
+        let question = keys_question::Kind::DeviceNotices(v1::DeviceNotices { notices });
+        if let Err(error) = self.client().operate_keys(question, deadline.into()).await {
+            tracing::warn!(shard = shard.id().0, %error, "failed to tell the key group about changed devices; retrying");
+            return Err(ShardError::busy(
+                "the change is stored, but the key group has not told the edges yet",
+            )
+            .into());
+        }
+        self.apply_own(shard, done).await
+    }
+
+    /// Stores the contact times that are the first of their devices, or much newer than the stored ones.
+    pub(crate) async fn store_contacts(
+        &self,
+        shard: &ShardHandle,
+        contacts: Vec<(String, Protocol, i64)>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let mut due = Vec::new();
+        for (name, protocol, at_ms) in contacts {
+            let is_due = match shard.peek_records(|view| records::device(view, &name))? {
+                Some(record)
+                    if record.is_deleted
+                        || Protocol::stored(&record.protocol).is_managed() != protocol.is_managed() =>
+                {
+                    false
+                }
+                Some(record) => record.contact_ms == 0 || at_ms - record.contact_ms >= CONTACT_PRECISION_MS,
+                // An scl gets its record when it is created.
+                None => !protocol.is_managed(),
+            };
+            if is_due {
+                due.push((
+                    name,
+                    Operation::Contact(v1::DeviceContact { protocol: protocol.name().to_owned(), at_ms }),
+                ));
+            }
+            tokio::task::consume_budget().await;
+        }
+        let timeout = tokio::time::timeout_at(deadline.into(), self.apply_own(shard, due));
+        timeout.await.unwrap_or(Err(ShardError::busy("timed out storing contact times").into()))
+    }
+
+    /// Applies operations of the leader itself, which can all be repeated.
+    pub(crate) async fn apply_own(
+        &self,
+        shard: &ShardHandle,
+        operations: Vec<(String, Operation)>,
+    ) -> Result<(), Failure> {
+        let operation = |(name, kind): &(String, Operation)| v1::RegistryOperation {
+            name: name.clone(),
+            kind: Some(kind.clone()),
+        };
+        for chunk in operations.chunks(OPERATIONS_MAX) {
+            self.check_registry(shard)?;
+            shard.group().wake().await;
+            let batch =
+                v1::RegistryBatch { operations: chunk.iter().map(operation).collect(), ..Default::default() };
+            shard.apply_batch(RequestId::default(), batch).await?;
+        }
+        Ok(())
+    }
+}
+
+fn results_of(response: Bytes) -> Result<Vec<v1::RegistryResult>, ShardError> {
+    let results = match convert::response_from_bytes(response).map(|response| response.body) {
+        Ok(Body::Raw { bytes, .. }) => v1::RegistryResults::decode(bytes).ok(),
+        _ => None,
+    };
+    results
+        .map(|all| all.results)
+        .ok_or(ShardError::OutcomeUnknown("cannot decode the shard's response to the write"))
+}
+
+/// Returns the request that creates a device's scl.
+fn creation(name: &str, protocol: Protocol, entity: Entity) -> RequestPrimitive {
+    let request = RequestPrimitive::new(Method::Create, Path::scl_base().child("scls"), entity);
+    RequestPrimitive { body: Body::Representation(device::new_scl(name, protocol)), ..request }
+}

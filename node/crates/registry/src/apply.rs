@@ -1,0 +1,328 @@
+//! The state machine for a batch: the same changes and results on every replica.
+//!
+//! Each operation succeeds or fails by itself, and a failed one changes nothing. An operation that is repeated changes
+//! nothing either, so the leader can skip the log for it.
+
+mod access;
+mod details;
+mod put;
+
+use crate::{Protocol, audit, device, presets, records};
+use banyan_model::{
+    Body, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
+    apply::{Journal, Outcome, Transaction, repeated},
+    key::Key,
+    path::Slot,
+    record::Record,
+};
+use banyan_proto::v1::{self, RegistryStatus, registry_operation::Kind};
+use prost::Message;
+
+/// The shard and the time of a log entry.
+#[derive(Clone, Copy)]
+pub struct Place<'a> {
+    /// The names of the SCL.
+    pub scl: &'a Scl,
+    /// The time of the entry.
+    pub at: Timestamp,
+    /// Returns true for the slots of the shard.
+    pub owns: &'a dyn Fn(Slot) -> bool,
+}
+
+/// Returns the slot that an operation changes.
+pub fn slot(operation: &v1::RegistryOperation) -> Slot {
+    match &operation.kind {
+        Some(Kind::PutPreset(_) | Kind::DeletePreset(_)) => records::presets_slot(),
+        Some(Kind::Adopted(slots)) => Slot(slots.first),
+        _ => device::slot(&operation.name),
+    }
+}
+
+/// Applies a batch.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn apply<V: TreeView>(
+    view: &V,
+    place: Place<'_>,
+    id: RequestId,
+    batch: v1::RegistryBatch,
+    journal: &mut Journal,
+) -> Result<Outcome, V::Error> {
+    if let Some(outcome) = repeated(view, id)? {
+        return Ok(outcome);
+    }
+    let mut context = Context::new(view, place, journal);
+    let results = context.run_all(batch)?;
+    context.tree.finish(id, response(results), journal)
+}
+
+/// Returns the results that a batch would have.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn dry_run<V: TreeView>(
+    view: &V,
+    place: Place<'_>,
+    operations: Vec<v1::RegistryOperation>,
+) -> Result<Vec<v1::RegistryResult>, V::Error> {
+    Context::new(view, place, &Journal::default())
+        .run_all(v1::RegistryBatch { operations, ..Default::default() })
+}
+
+/// Returns the changes that accompany a command which has changed the resource at `subtree`, or has failed to: its audit
+/// record, and the record of an scl that was created or deleted. `view` includes the command's changes.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn follow<V: TreeView>(
+    view: &V,
+    place: Place<'_>,
+    (slot, changed_subtree): (Slot, Option<&Path>),
+    audit: Option<v1::AuditRecord>,
+    journal: &mut Journal,
+) -> Result<Outcome, V::Error> {
+    let mut context = Context::new(view, place, journal);
+    if let Some([collection, name]) = changed_subtree.map(Path::segments)
+        && collection == "scls"
+    {
+        context.follow_scl(name)?;
+    }
+    if let Some(record) = audit {
+        audit::store(&mut context.tree, slot, record)?;
+    }
+    context.tree.finish(RequestId::default(), ResponsePrimitive::status(StatusCode::Ok), journal)
+}
+
+/// Returns the response that carries the results of a batch.
+pub fn response(results: Vec<v1::RegistryResult>) -> ResponsePrimitive {
+    raw(&v1::RegistryResults { results })
+}
+
+/// Returns a response whose body is a message of the registry.
+pub fn raw(message: &impl Message) -> ResponsePrimitive {
+    let body = Body::Raw { content_type: String::new(), bytes: message.encode_to_vec().into() };
+    ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }
+}
+
+/// Returns a result that consists of a status.
+pub fn result(status: RegistryStatus) -> v1::RegistryResult {
+    v1::RegistryResult { status: status.into(), ..v1::RegistryResult::default() }
+}
+
+/// Returns the result of a rejected operation.
+pub fn rejection(reason: impl Into<String>) -> v1::RegistryResult {
+    v1::RegistryResult { reason: reason.into(), ..result(RegistryStatus::Rejected) }
+}
+
+/// Returns true if an operation has changed something.
+pub fn is_change(result: &v1::RegistryResult) -> bool {
+    matches!(result.status(), RegistryStatus::Created | RegistryStatus::Changed)
+}
+
+/// The result of an operation, unless the state cannot be read.
+type Applied<V> = Result<v1::RegistryResult, <V as TreeView>::Error>;
+
+struct Context<'a, V> {
+    tree: Transaction<'a, V>,
+    place: Place<'a>,
+}
+
+impl<'a, V: TreeView> Context<'a, V> {
+    fn new(view: &'a V, place: Place<'a>, journal: &Journal) -> Context<'a, V> {
+        Context { tree: Transaction::unordered(view, place.scl, place.at, journal), place }
+    }
+
+    fn run_all(&mut self, batch: v1::RegistryBatch) -> Result<Vec<v1::RegistryResult>, V::Error> {
+        let mut results = Vec::with_capacity(batch.operations.len());
+        let mut first_change = None;
+        let mut devices = Vec::new();
+        for operation in batch.operations {
+            let slot = slot(&operation);
+            let is_preset = matches!(operation.kind, Some(Kind::PutPreset(_) | Kind::DeletePreset(_)));
+            let result = match operation.kind {
+                _ if !(self.place.owns)(slot) => result(RegistryStatus::Elsewhere),
+                Some(kind) => self.run(&operation.name, kind)?,
+                None => rejection("unknown operation"),
+            };
+            if is_change(&result) {
+                first_change.get_or_insert(slot);
+                devices.extend((!is_preset).then_some(operation.name));
+            }
+            results.push(result);
+        }
+        if let Some((record, slot)) = batch.audit.zip(first_change) {
+            audit::store(&mut self.tree, slot, v1::AuditRecord { devices, ..record })?;
+        }
+        Ok(results)
+    }
+
+    fn run(&mut self, name: &str, kind: Kind) -> Applied<V> {
+        match kind {
+            Kind::Put(put) => self.put(name, *put),
+            Kind::Claim(claim) => self.claim(name, claim),
+            Kind::Block(block) => self.block(name, block),
+            Kind::Unblock(_) => self.unblock(name),
+            Kind::Rotate(rotate) => self.rotate(name, rotate),
+            Kind::Confirm(digest) => self.confirm(name, &digest),
+            Kind::Delete(delete) => self.delete(name, delete),
+            Kind::Notified(version) => self.notified(name, version),
+            Kind::Label(edit) => self.label(name, edit),
+            Kind::Set(edit) => self.set(name, edit),
+            Kind::Report(report) => self.report(name, report),
+            Kind::Contact(contact) => self.contact(name, &contact),
+            Kind::Adopt(is_removed) => self.adopt(name, is_removed),
+            Kind::Adopted(slots) => {
+                self.tree.put(records::adopted_key(Slot(slots.first)), records::encode(&slots));
+                Ok(result(RegistryStatus::Changed))
+            }
+            Kind::PutPreset(preset) => self.put_preset(preset),
+            Kind::DeletePreset(_) => self.replace_preset(name, None),
+            Kind::Decided(result) => Ok(result),
+        }
+    }
+
+    fn now(&self) -> i64 {
+        self.place.at.0
+    }
+
+    /// Returns the record of a device, which may be deleted.
+    fn stored(&self, name: &str) -> Result<Option<v1::DeviceRecord>, V::Error> {
+        records::device(self.tree.view(), name)
+    }
+
+    /// Changes a device that is not deleted. `edit` returns what the key group must learn, or the reason for a rejection.
+    fn change(
+        &mut self,
+        name: &str,
+        edit: impl FnOnce(&mut v1::DeviceRecord) -> Result<Option<v1::DeviceNotice>, String>,
+    ) -> Applied<V> {
+        let Some(before) = self.stored(name)?.filter(|record| !record.is_deleted) else {
+            return Ok(result(RegistryStatus::NotFound));
+        };
+        let mut after = before.clone();
+        match edit(&mut after) {
+            Ok(notice) => self.store(Some(&before), after, notice),
+            Err(why) => Ok(rejection(why)),
+        }
+    }
+
+    /// Writes a record with its index entries. Records must be written only here.
+    fn store(
+        &mut self,
+        before: Option<&v1::DeviceRecord>,
+        mut after: v1::DeviceRecord,
+        notice: Option<v1::DeviceNotice>,
+    ) -> Applied<V> {
+        let status = match before {
+            Some(before) if *before == after && notice.is_none() => RegistryStatus::Unchanged,
+            Some(_) => RegistryStatus::Changed,
+            None => RegistryStatus::Created,
+        };
+        if status != RegistryStatus::Unchanged {
+            if let Some(notice) = notice {
+                // A time, because a counter would restart when a record is removed and created again.
+                after.version = self.now().max(after.version + 1);
+                self.add_notice(&after, notice)?;
+            }
+            self.index(&after.name, before, Some(&after));
+            self.tree.put(records::device_key(&after.name), records::encode(&after));
+        }
+        Ok(v1::RegistryResult { protocol: after.protocol, is_blocked: after.is_blocked, ..result(status) })
+    }
+
+    fn remove(&mut self, record: &v1::DeviceRecord) {
+        self.index(&record.name, Some(record), None);
+        self.tree.delete(records::device_key(&record.name));
+    }
+
+    fn index(&mut self, name: &str, before: Option<&v1::DeviceRecord>, after: Option<&v1::DeviceRecord>) {
+        let [before, after] = [before, after].map(|record| record.map(records::terms).unwrap_or_default());
+        let slot = device::slot(name);
+        let key = |term: &u64| Key::registry(records::TERMS, *term, slot, name.as_bytes());
+        before.difference(&after).for_each(|term| self.tree.delete(key(term)));
+        after.difference(&before).for_each(|term| self.tree.put(key(term), Record::Pointer(0)));
+    }
+
+    /// Stores a notice, together with the requests of an earlier one that the key group may not have received.
+    fn add_notice(&mut self, record: &v1::DeviceRecord, new: v1::DeviceNotice) -> Result<(), V::Error> {
+        let key = records::notice_key(&record.name, Protocol::stored(&record.protocol).is_managed());
+        let earlier: v1::DeviceNotice = records::get(self.tree.view(), &key)?.unwrap_or_default();
+        let path = device::path(record);
+        let notice = v1::DeviceNotice {
+            name: record.name.clone(),
+            id: device::id_at(&path).unwrap_or_default(),
+            entity: self.place.scl.address(&path),
+            version: record.version,
+            is_blocked: record.is_blocked,
+            closes: new.closes || earlier.closes,
+            revokes_added_keys: new.revokes_added_keys || earlier.revokes_added_keys,
+            revokes_all: new.revokes_all || earlier.revokes_all,
+            accepts: new.accepts || earlier.accepts,
+        };
+        self.tree.put(key, records::encode(&notice));
+        Ok(())
+    }
+
+    fn notified(&mut self, name: &str, version: i64) -> Applied<V> {
+        let mut status = RegistryStatus::Unchanged;
+        for key in [false, true].map(|is_managed| records::notice_key(name, is_managed)) {
+            let notice: Option<v1::DeviceNotice> = records::get(self.tree.view(), &key)?;
+            if notice.is_some_and(|notice| notice.version == version) {
+                self.tree.delete(key);
+                status = RegistryStatus::Changed;
+            }
+        }
+        Ok(result(status))
+    }
+
+    fn put_preset(&mut self, mut preset: v1::Preset) -> Applied<V> {
+        if let Err(why) = presets::check(&preset) {
+            return Ok(rejection(why));
+        }
+        preset.values.sort_by(|one, other| one.key.cmp(&other.key));
+        self.replace_preset(&preset.name.clone(), Some(preset))
+    }
+
+    fn replace_preset(&mut self, name: &str, new: Option<v1::Preset>) -> Applied<V> {
+        let all = records::presets(self.tree.view(), 0)?;
+        let status = match (all.presets.iter().find(|known| known.name == name), &new) {
+            (None, None) => return Ok(result(RegistryStatus::NotFound)),
+            (Some(known), Some(new)) if known == new => return Ok(result(RegistryStatus::Unchanged)),
+            (None, _) if all.presets.len() >= presets::PRESETS_MAX => {
+                return Ok(rejection(format!(
+                    "there are already {} presets; delete one",
+                    presets::PRESETS_MAX
+                )));
+            }
+            (None, _) => RegistryStatus::Created,
+            (Some(_), _) => RegistryStatus::Changed,
+        };
+        match new {
+            Some(preset) => self.tree.put(records::preset_key(name), records::encode(&preset)),
+            None => self.tree.delete(records::preset_key(name)),
+        }
+        let version = v1::Presets { version: self.now().max(all.version + 1), presets: Vec::new() };
+        self.tree.put(records::presets_version_key(), records::encode(&version));
+        Ok(result(status))
+    }
+}
+
+/// Returns the notice that makes the edges check a device's credentials again.
+fn closing() -> v1::DeviceNotice {
+    v1::DeviceNotice { closes: true, ..v1::DeviceNotice::default() }
+}
+
+/// Returns the secret of an operation, which the leader has sealed.
+fn sealed(secret: Option<v1::NewSecret>) -> Result<Option<v1::SealedSecret>, String> {
+    match secret.and_then(|secret| secret.kind) {
+        None => Ok(None),
+        Some(v1::new_secret::Kind::Sealed(sealed)) => Ok(Some(sealed)),
+        Some(v1::new_secret::Kind::Plain(_)) => Err("the secret is not encrypted".to_owned()),
+    }
+}
+
+/// Returns true if this is the secret with the digest.
+fn is(secret: Option<&v1::SealedSecret>, digest: &[u8]) -> bool {
+    secret.is_some_and(|secret| secret.digest == digest)
+}

@@ -1,0 +1,265 @@
+//! Device files: tables as factories and spreadsheets save them, and the credentials file of an edge.
+//!
+//! A fault in one line rejects only that line. No message quotes a cell that could be a secret.
+
+mod columns;
+mod credentials;
+mod table;
+
+#[cfg(test)]
+mod tests;
+
+use crate::{Protocol, device, secrets, values};
+use banyan_model::Scl;
+use banyan_proto::v1::{self, DeviceValue};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use serde_json::json;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// What the file itself does not say.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The protocol of the devices that have none in the file.
+    pub protocol: Option<Protocol>,
+    /// Labels for the devices that have no other value in the file.
+    pub labels: Vec<DeviceValue>,
+    /// Column headings, each with the field that the column holds.
+    pub columns: Vec<DeviceValue>,
+}
+
+/// The content of a device file.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct DeviceFile {
+    /// The valid lines.
+    pub devices: Vec<NewDevice>,
+    /// The other lines, in order.
+    pub rejected: Vec<RejectedLine>,
+    /// How the file was understood.
+    pub notes: Vec<String>,
+}
+
+/// A device to add.
+#[derive(Clone, PartialEq, Debug, Default)]
+#[non_exhaustive]
+pub struct NewDevice {
+    /// The line in the file, counted from 1.
+    pub line: u64,
+    /// The device's name.
+    pub name: String,
+    /// The protocol; `None` keeps that of an existing device.
+    pub protocol: Option<Protocol>,
+    /// The user, the certificate's commonName and the token's digest.
+    pub logins: v1::DeviceLogins,
+    /// The password and the key.
+    pub secret: Option<v1::DeviceSecret>,
+    /// The labels.
+    pub labels: Vec<DeviceValue>,
+    /// The facts that are known before the device reports them.
+    pub facts: Vec<DeviceValue>,
+}
+
+/// A line that was not imported.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct RejectedLine {
+    /// The line in the file, counted from 1.
+    pub line: u64,
+    /// The device's name; empty if the line is too damaged to tell the name from a secret.
+    pub name: String,
+    /// The cause and the remedy.
+    pub reason: String,
+}
+
+/// The outcome of an import.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Summary {
+    /// Number of new devices.
+    pub added: u64,
+    /// Number of devices with new labels or credentials.
+    pub changed: u64,
+    /// Number of devices that were already as in the file.
+    pub unchanged: u64,
+    /// The lines that were not imported, in order.
+    pub rejected: Vec<RejectedLine>,
+    /// How the file was understood, and what needs attention.
+    pub notes: Vec<String>,
+}
+
+impl Summary {
+    /// Returns the outcome as `banyan ctl` and the HTTP API show it.
+    pub fn to_json(&self) -> serde_json::Value {
+        let line = |RejectedLine { line, name, reason }: &RejectedLine| json!({ "line": line, "name": name, "reason": reason });
+        let Summary { added, changed, unchanged, notes, .. } = self;
+        let rejected: Vec<_> = self.rejected.iter().map(line).collect();
+        json!({ "added": added, "changed": changed, "unchanged": unchanged, "rejected": rejected, "notes": notes })
+    }
+}
+
+impl NewDevice {
+    /// Creates a device without credentials.
+    pub fn named(name: impl Into<String>) -> NewDevice {
+        NewDevice { name: name.into(), ..NewDevice::default() }
+    }
+
+    /// Returns true if the device has nothing to authenticate with.
+    pub fn lacks_credentials(&self) -> bool {
+        self.secret.is_none() && self.logins.certificate.is_empty() && self.logins.token.is_empty()
+    }
+
+    /// Returns the operation that stores the device.
+    pub fn operation(&self, mode: v1::PutMode) -> v1::RegistryOperation {
+        let put = v1::PutDevice {
+            protocol: self.protocol.map(Protocol::name).unwrap_or_default().to_owned(),
+            logins: Some(self.logins.clone()),
+            secret: self.secret.clone().map(secrets::plain),
+            labels: self.labels.clone(),
+            facts: self.facts.clone(),
+            mode: mode.into(),
+            created_scl: false,
+        };
+        v1::RegistryOperation {
+            name: self.name.clone(),
+            kind: Some(v1::registry_operation::Kind::Put(Box::new(put))),
+        }
+    }
+
+    /// Returns the device's line as a rejected one.
+    pub fn rejected(&self, reason: impl Into<String>) -> RejectedLine {
+        RejectedLine { line: self.line, name: self.name.clone(), reason: reason.into() }
+    }
+
+    /// Checks what the cluster would reject, and adds the labels that apply to the whole file.
+    fn complete(&mut self, options: &Options) -> Result<(), String> {
+        device::check_name(&self.name)?;
+        device::check_login("user", &self.logins.user)?;
+        device::check_login("certificate", &self.logins.certificate)?;
+        for label in &options.labels {
+            let label = values::label(label.clone())?;
+            if values::get(&self.labels, &label.key).is_none() {
+                values::set(&mut self.labels, label);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads a device file.
+///
+/// # Errors
+/// The reason why no line of the file can be read, with the remedy.
+pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, String> {
+    for label in &options.labels {
+        values::label(label.clone())?;
+    }
+    let (text, encoding) = decode(bytes)?;
+    let mut file = DeviceFile::default();
+    if encoding != UTF_8 {
+        file.notes.push(format!("the encoding is {}", encoding.name()));
+    }
+    if credentials::is_credentials_file(&text) {
+        credentials::read(&text, options, scl, &mut file)?;
+    } else {
+        table::read(&text, options, &mut file)?;
+    }
+    if encoding == WINDOWS_1252 {
+        // The encoding is a guess, and a wrong one would lock the device out.
+        let is_ascii = |device: &NewDevice| {
+            let password = device.secret.as_ref().map_or("", |secret| &secret.password);
+            [&device.name, &device.logins.user, &device.logins.certificate, password]
+                .iter()
+                .all(|text| text.is_ascii())
+        };
+        file.reject(|device| {
+            (!is_ascii(device)).then(|| "a name or secret is not ASCII; save the file as UTF-8".to_owned())
+        });
+    }
+    file.reject_duplicates();
+    file.rejected.sort_by_key(|rejected| rejected.line);
+    if file.devices.is_empty() && file.rejected.is_empty() {
+        return Err("the file lists no devices".to_owned());
+    }
+    Ok(file)
+}
+
+fn decode(bytes: &[u8]) -> Result<(String, &'static Encoding), String> {
+    if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xD0\xCF\x11\xE0") {
+        return Err("the file is a workbook or a ZIP archive; save the sheet as CSV".to_owned());
+    }
+    if bytes.starts_with(b"\x1F\x8B") {
+        return Err("the file is compressed with gzip; decompress it".to_owned());
+    }
+    let (encoding, bytes) = match (Encoding::for_bom(bytes), bytes) {
+        (Some((encoding, length)), _) => (encoding, &bytes[length..]),
+        (None, [1..=127, 0, 1..=127, 0, ..]) => (UTF_16LE, bytes),
+        (None, [0, 1..=127, 0, 1..=127, ..]) => (UTF_16BE, bytes),
+        _ if str::from_utf8(bytes).is_ok() => (UTF_8, bytes),
+        _ => (WINDOWS_1252, bytes),
+    };
+    match encoding.decode_without_bom_handling_and_without_replacement(bytes) {
+        // Classic Mac OS ends lines with a carriage return, and DOS ends files with Ctrl-Z.
+        Some(text) if !text.contains('\0') => {
+            Ok((text.trim_end_matches('\u{1a}').replace("\r\n", "\n").replace('\r', "\n"), encoding))
+        }
+        _ => Err("the file is not text, or its encoding is damaged; save it as CSV in UTF-8".to_owned()),
+    }
+}
+
+impl DeviceFile {
+    /// Rejects the devices for which `reason` returns one.
+    fn reject(&mut self, mut reason: impl FnMut(&NewDevice) -> Option<String>) {
+        self.devices.retain(|device| {
+            let rejected = reason(device).map(|reason| device.rejected(reason));
+            let is_kept = rejected.is_none();
+            self.rejected.extend(rejected);
+            is_kept
+        });
+    }
+
+    /// Drops lines that repeat an earlier one. Lines that contradict each other are all rejected, because nothing tells
+    /// which is right.
+    fn reject_duplicates(&mut self) {
+        let mut conflicts: BTreeMap<u64, String> = BTreeMap::new();
+        let mut repeated = HashSet::new();
+        let mut names: HashMap<&str, &NewDevice> = HashMap::with_capacity(self.devices.len());
+        let mut logins: HashMap<(v1::LoginKind, &str), &NewDevice> = HashMap::new();
+        let mut conflict = |one: &NewDevice, other: &NewDevice, what: &str| {
+            for (line, other) in [(one.line, other.line), (other.line, one.line)] {
+                conflicts
+                    .entry(line)
+                    .or_insert_with(|| format!("line {other} has the same {what}; keep one of them"));
+            }
+        };
+        for device in &self.devices {
+            let first = *names.entry(&device.name).or_insert(device);
+            if first.line != device.line {
+                if *first == (NewDevice { line: first.line, ..device.clone() }) {
+                    repeated.insert(device.line);
+                } else {
+                    conflict(first, device, "name with other values");
+                }
+                continue;
+            }
+            for login in device::logins(&device.name, Some(&device.logins)) {
+                let first = *logins.entry(login).or_insert(device);
+                if first.line != device.line {
+                    conflict(first, device, "user, certificate or token");
+                }
+            }
+        }
+        for ((kind, login), device) in logins {
+            if let Some(named) =
+                names.get(login).filter(|named| kind == v1::LoginKind::User && named.secret.is_some())
+            {
+                conflict(named, device, "text as its name or user");
+            }
+        }
+        if !repeated.is_empty() {
+            self.notes.push(format!("{} lines repeat an earlier line, and were skipped", repeated.len()));
+        }
+        self.devices.retain(|device| !repeated.contains(&device.line));
+        self.reject(|device| conflicts.remove(&device.line));
+    }
+}

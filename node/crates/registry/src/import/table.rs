@@ -1,0 +1,184 @@
+//! Reads a table of devices: finds its separator and its heading, and converts each line.
+
+use super::{
+    DeviceFile, NewDevice, Options, RejectedLine,
+    columns::{self, Column},
+};
+use crate::{secrets, values};
+use csv::{Reader, ReaderBuilder, StringRecord};
+use std::cmp::Reverse;
+
+const SEPARATORS: [(u8, &str); 4] = [(b',', "commas"), (b';', "semicolons"), (b'\t', "tabs"), (b'|', "bars")];
+/// Number of lines among which the heading is searched.
+const TITLE_LINES_MAX: usize = 30;
+
+struct Heading {
+    /// Index of the heading among the lines.
+    line: usize,
+    separator: (u8, &'static str),
+    cells: StringRecord,
+}
+
+pub(super) fn read(text: &str, options: &Options, file: &mut DeviceFile) -> Result<(), String> {
+    let heading = find_heading(text, options)?;
+    let headings: Vec<&str> = heading.cells.iter().map(str::trim).collect();
+    let columns = columns::all(&headings, &options.columns)
+        .map_err(|why| format!("line {}: {why}", heading.line + 1))?;
+    if options.protocol.is_none() && !columns.contains(&Column::Field("protocol")) {
+        return Err("the file has no column `protocol`; pass --protocol, such as --protocol mqtt".to_owned());
+    }
+    file.notes.push(describe(&heading, &headings, &columns));
+    // Spaces around the separators of the heading are layout. Otherwise they could be part of a password.
+    let is_padded = heading.cells.iter().any(|cell| cell.trim() != cell);
+    for (index, text) in text.lines().enumerate().skip(heading.line + 1) {
+        let line = index as u64 + 1;
+        let mut device = NewDevice { line, protocol: options.protocol, ..NewDevice::default() };
+        let cells = cells(text, heading.separator.0);
+        if cells.iter().all(|cell| cell.trim().is_empty()) {
+            continue;
+        }
+        if let Err(reason) = check_shape(text, &cells, &columns) {
+            file.rejected.push(RejectedLine { line, name: String::new(), reason });
+            continue;
+        }
+        match fill(&mut device, &cells, &columns, is_padded).and_then(|()| device.complete(options)) {
+            Ok(()) => file.devices.push(device),
+            Err(reason) => file.rejected.push(device.rejected(reason)),
+        }
+    }
+    Ok(())
+}
+
+/// Splits one line. No value can contain a line break, so a stray quote damages only its own line.
+fn cells(line: &str, separator: u8) -> StringRecord {
+    if !line.contains('"') {
+        return line.split(char::from(separator)).collect();
+    }
+    let mut builder = ReaderBuilder::new();
+    builder.has_headers(false).delimiter(separator).buffer_capacity(line.len() + 1);
+    let mut reader: Reader<&[u8]> = builder.from_reader(line.as_bytes());
+    // The reader fails only for invalid UTF-8, which a `str` cannot be.
+    reader.records().next().and_then(Result::ok).unwrap_or_default()
+}
+
+/// Returns the line, among the first ones, that names the devices and has the most known columns.
+fn find_heading(text: &str, options: &Options) -> Result<Heading, String> {
+    let mut candidates = Vec::new();
+    for (line, text) in text.lines().enumerate().take(TITLE_LINES_MAX) {
+        for separator in SEPARATORS {
+            let cells = cells(text, separator.0);
+            let known = columns::known(&cells.iter().collect::<Vec<_>>(), &options.columns)?;
+            if known.contains(&Some(Column::Field("name"))) {
+                let filled = cells.iter().filter(|cell| !cell.trim().is_empty()).count();
+                let rank =
+                    (Reverse(known.iter().flatten().count()), Reverse(filled), line, Reverse(cells.len()));
+                candidates.push((rank, Heading { line, separator, cells }));
+            }
+        }
+    }
+    let best = candidates.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, heading)| heading);
+    best.ok_or_else(|| {
+        format!(
+            "none of the first {TITLE_LINES_MAX} lines is a heading with a column `name`; add one, or say which \
+             column names the devices, as in --column 'Serial Number=name'"
+        )
+    })
+}
+
+fn describe(heading: &Heading, headings: &[&str], columns: &[Column]) -> String {
+    let meaning = |(heading, column): (&&str, &Column)| match column {
+        Column::Field(field) if heading == field => Some((*field).to_owned()),
+        Column::Field(field) => Some(format!("{heading} ({field})")),
+        Column::Label(key) => Some(format!("{heading} (label {key})")),
+        Column::Ignored => Some(format!("{heading} (ignored)")),
+        Column::Blank => None,
+    };
+    let meanings: Vec<String> = headings.iter().zip(columns).filter_map(meaning).collect();
+    format!(
+        "the columns in line {} are separated by {}: {}",
+        heading.line + 1,
+        heading.separator.1,
+        meanings.join(", ")
+    )
+}
+
+fn check_shape(text: &str, cells: &StringRecord, columns: &[Column]) -> Result<(), String> {
+    let used = columns.iter().rposition(|column| *column != Column::Blank).map_or(0, |last| last + 1);
+    let has_heading = |at: usize| columns.get(at).is_some_and(|column| *column != Column::Blank);
+    let is_stray = |(at, cell): (usize, &str)| !has_heading(at) && !cell.trim().is_empty();
+    // A quote within an unquoted cell is text, and stays in that cell.
+    let has_open_quote = text.matches('"').count() % 2 == 1
+        && cells.iter().map(|cell| cell.matches('"').count()).sum::<usize>() != text.matches('"').count();
+    if has_open_quote {
+        Err("a quote is not closed; a value cannot span several lines".to_owned())
+    } else if cells.len() < used || cells.iter().enumerate().any(is_stray) {
+        Err(format!(
+            "the line has {} values and the heading has {used}; put a value that contains the separator in quotes",
+            cells.len()
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn fill(
+    device: &mut NewDevice,
+    cells: &StringRecord,
+    columns: &[Column],
+    is_padded: bool,
+) -> Result<(), String> {
+    let (mut password, mut key_hex) = ("", "");
+    let cells =
+        || columns.iter().zip(cells).filter(|(column, _)| !matches!(column, Column::Ignored | Column::Blank));
+    if let Some((_, name)) = cells().find(|(column, _)| **column == Column::Field("name")) {
+        device.name = values::printable(plain_text(name));
+    }
+    for (column, cell) in cells() {
+        let text = if *column == Column::Field("password") { cell.trim() } else { plain_text(cell) };
+        if is_rounded(text) {
+            let what = if let Column::Field(field) = column { field } else { "a label" };
+            return Err(format!(
+                "a spreadsheet has rounded the value of {what} to scientific notation; open the original file with \
+                 that column as text, and save it again"
+            ));
+        }
+        match column {
+            _ if text.is_empty() => {}
+            Column::Field("password") if text != cell && !is_padded => {
+                return Err("the password starts or ends with a space; delete the space".to_owned());
+            }
+            Column::Field("name") => text.clone_into(&mut device.name),
+            Column::Field("user") => text.clone_into(&mut device.logins.user),
+            Column::Field("certificate") => text.clone_into(&mut device.logins.certificate),
+            Column::Field("protocol") => device.protocol = Some(text.parse()?),
+            Column::Field("password") => password = text,
+            Column::Field("key_hex") => key_hex = text,
+            Column::Field("token") => device.logins.token = secrets::new_token_login(text)?,
+            Column::Field(fact) => values::set(&mut device.facts, values::value(*fact, text)),
+            Column::Label(key) => values::set(&mut device.labels, values::label(values::value(key, text))?),
+            Column::Ignored | Column::Blank => {}
+        }
+    }
+    if device.protocol.is_none() {
+        return Err("the protocol is missing; fill it in, or pass --protocol".to_owned());
+    }
+    device.secret = secrets::parse(password, key_hex)?;
+    Ok(())
+}
+
+/// Removes the marks with which spreadsheets keep a value as text: `="007"` and `'007`.
+fn plain_text(cell: &str) -> &str {
+    let cell = cell.trim();
+    let is_marked =
+        |text: &&str| text.starts_with(|first: char| first.is_ascii_digit() || "=+-@".contains(first));
+    let formula = cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"'));
+    formula.or_else(|| cell.strip_prefix('\'').filter(is_marked)).unwrap_or(cell)
+}
+
+/// Returns true for a number such as `4.93005E+14`, whose last digits are lost.
+fn is_rounded(text: &str) -> bool {
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    text.split_once("E+").or(text.split_once("e+")).is_some_and(|(mantissa, exponent)| {
+        is_digits(exponent) && mantissa.splitn(2, ['.', ',']).all(is_digits)
+    })
+}

@@ -1,0 +1,135 @@
+use super::*;
+use crate::tests::scl;
+use proptest::prelude::*;
+
+const CLEAN: &str = "name,password,key_hex,region\nmeter-1,s3cret-one,,north\nmeter-2,,00aabbcc,süd\n";
+
+fn options() -> Options {
+    Options { protocol: Some(Protocol::Mqtt), ..Options::default() }
+}
+
+fn file(bytes: impl AsRef<[u8]>) -> DeviceFile {
+    read(bytes.as_ref(), &options(), &scl()).unwrap()
+}
+
+/// Returns the devices without their line numbers, and asserts that no line is rejected.
+fn devices(bytes: impl AsRef<[u8]>) -> Vec<NewDevice> {
+    let file = file(bytes);
+    assert_eq!(file.rejected, []);
+    file.devices.into_iter().map(|device| NewDevice { line: 0, ..device }).collect()
+}
+
+fn error(bytes: impl AsRef<[u8]>) -> String {
+    read(bytes.as_ref(), &options(), &scl()).unwrap_err()
+}
+
+#[test]
+fn a_clean_file_has_secrets_and_labels() {
+    let [first, second] = devices(CLEAN).try_into().unwrap();
+    assert_eq!((first.name.as_str(), first.secret.unwrap().password.as_str()), ("meter-1", "s3cret-one"));
+    assert_eq!(first.labels, [values::value("region", "north")]);
+    assert_eq!(second.secret.unwrap().key[..], [0x00, 0xaa, 0xbb, 0xcc]);
+}
+
+#[test]
+fn files_as_spreadsheets_save_them_are_read_like_the_clean_one() {
+    let utf_16: Vec<u8> =
+        format!("\u{feff}{}", CLEAN.replace(',', "\t")).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let quoted: String = CLEAN.lines().map(|line| format!("\"{}\"\n", line.replace(',', "\",\""))).collect();
+    let variants: [(&str, Vec<u8>); 12] = [
+        ("byte order mark", format!("\u{feff}{CLEAN}").into()),
+        ("semicolons and CRLF", CLEAN.replace(',', ";").replace('\n', "\r\n").into()),
+        ("carriage returns", CLEAN.replace('\n', "\r").into()),
+        ("UTF-16 with tabs", utf_16),
+        ("Windows-1252", WINDOWS_1252.encode(CLEAN).0.into_owned()),
+        ("title rows", format!("Delivery note 4711,,,\nDevice list, batch 7\n\n{CLEAN}").into()),
+        ("separator hint", format!("sep=;\n{}", CLEAN.replace(',', ";")).into()),
+        ("upper-case hex", CLEAN.replace("00aabbcc", "0x00AABBCC").into()),
+        ("other headings", CLEAN.replace("name,password,key_hex", "Device Name,Password,PSK (hex)").into()),
+        ("quotes", quoted.into()),
+        ("padding", CLEAN.replace(',', ", ").into()),
+        ("empty rows and columns", (CLEAN.replace('\n', ",,\n") + ",,,,,\n\n").into()),
+    ];
+    for (what, bytes) in variants {
+        assert_eq!(devices(bytes), devices(CLEAN), "{what}");
+    }
+}
+
+#[test]
+fn long_serial_numbers_keep_their_digits() {
+    let names = devices("name\n004930051005928001234\n=\"0071\"\n'0072\n").into_iter().map(|one| one.name);
+    assert_eq!(names.collect::<Vec<_>>(), ["004930051005928001234", "0071", "0072"]);
+}
+
+#[test]
+fn a_faulty_line_is_rejected_with_its_number_and_without_its_secret() {
+    let cases = [
+        ("4.93005E+14,hunter2,", "scientific notation"),
+        ("a,,hunter2", "not hexadecimal"),
+        ("a,hunter2,abc", "odd number of digits"),
+        ("a,hunter2 ,", "starts or ends with a space"),
+        ("a/b,hunter2,", "must not contain /"),
+        (",hunter2,", "the name is empty"),
+        ("hunter2", "has 1 values"),
+        ("a,hunter2,hunter2,hunter2", "has 4 values"),
+        ("a,\"hunter2,", "quote is not closed"),
+    ];
+    for (line, cause) in cases {
+        let file = file(format!("name,password,key_hex\nfirst,x,\n{line}\nlast,x,\n"));
+        let [rejected] = &file.rejected[..] else { panic!("{line}: {file:?}") };
+        assert!(rejected.line == 3 && rejected.reason.contains(cause), "{line}: {rejected:?}");
+        assert!(!format!("{rejected:?}").contains("hunter2"), "{rejected:?}");
+        assert_eq!(file.devices.len(), 2, "{line}");
+    }
+}
+
+#[test]
+fn lines_that_contradict_each_other_are_all_rejected() {
+    let file = file("name,user,password\na,,1\nb,,2\na,,1\nb,,3\nc,same,4\nd,same,5\ne,,6\nf,e,7\n");
+    let names: Vec<&str> = file.devices.iter().map(|device| device.name.as_str()).collect();
+    let lines: Vec<u64> = file.rejected.iter().map(|rejected| rejected.line).collect();
+    assert_eq!((names, lines), (vec!["a"], vec![3, 5, 6, 7, 8, 9]));
+    assert!(file.rejected[0].reason.starts_with("line 5 has the same name"), "{:?}", file.rejected);
+}
+
+#[test]
+fn a_file_that_cannot_be_read_gets_an_error_with_the_remedy() {
+    let cases: [(&[u8], &str); 6] = [
+        (b"PK\x03\x04", "save the sheet as CSV"),
+        (b"serial,password\n1,x\n", "--column"),
+        (b"name,WiFi Key\na,x\n", "must not become labels"),
+        (b"name,state\na,x\n", "reserved"),
+        (b"name,region,Region\na,x,y\n", "same meaning"),
+        (b"name,password\n", "lists no devices"),
+    ];
+    for (bytes, remedy) in cases {
+        assert!(error(bytes).contains(remedy), "{}", error(bytes));
+    }
+}
+
+#[test]
+fn a_secret_in_a_guessed_encoding_is_rejected() {
+    let file = file(WINDOWS_1252.encode("name,password\na,größe\nb,plain\n").0);
+    assert!(file.rejected[0].reason.contains("save the file as UTF-8") && file.devices.len() == 1);
+}
+
+#[test]
+fn a_credentials_file_is_joined_by_entity() {
+    let text = "[[credentials]]\nuser = \"u\"\npassword = \"p\"\nentity = \"/m2m/scls/box\"\n\n\
+                [[credentials]]\ncertificate = \"box.example\"\nentity = \"/m2m/scls/box\"\n\n\
+                [[credentials]]\nuser = \"root\"\npassword = \"p\"\nentity = \"/m2m\"\n";
+    let file = read(text.as_bytes(), &Options::default(), &scl()).unwrap();
+    let [device] = &file.devices[..] else { panic!("{file:?}") };
+    assert_eq!((device.name.as_str(), device.protocol), ("box", Some(Protocol::Tr069)));
+    assert_eq!((device.logins.user.as_str(), device.logins.certificate.as_str()), ("u", "box.example"));
+    assert_eq!(file.rejected.iter().map(|rejected| rejected.line).collect::<Vec<_>>(), [10]);
+}
+
+proptest! {
+    #[test]
+    fn every_line_is_imported_or_rejected(lines in prop::collection::vec("[a-c\",;= 'é]{0,8}", 1..8)) {
+        let numbered = lines.iter().enumerate().map(|(number, line)| format!("n{number}x,{line}\n"));
+        let file = file(format!("name,password\n{}", numbered.collect::<String>()));
+        prop_assert_eq!(file.devices.len() + file.rejected.len(), lines.len());
+    }
+}

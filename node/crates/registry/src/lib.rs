@@ -1,0 +1,36 @@
+//! The device registry, presets and the audit log, as functions without I/O (docs/decisions/0095).
+//!
+//! - [`device`]: a device's name, protocol and address
+//! - [`values`]: labels, facts and desired values
+//! - [`secrets`]: passwords and keys
+//! - [`Selector`]: the conditions of `--where`
+//! - [`presets`]: the desired values of a device; [`documents`] has their form for MQTT
+//! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
+//! - [`import`]: device files
+//! - [`show`]: JSON and CSV for `banyan ctl` and the HTTP API; [`times`] parses their durations
+//!
+//! The stored records are the protobuf messages themselves. This crate is internal, and not covered by the compatibility
+//! promise.
+
+pub mod apply;
+pub mod audit;
+pub mod device;
+pub mod documents;
+pub mod import;
+pub mod presets;
+pub mod records;
+pub mod search;
+pub mod secrets;
+mod selector;
+pub mod show;
+pub mod times;
+pub mod values;
+
+#[cfg(test)]
+mod tests;
+
+pub use device::Protocol;
+pub use selector::Selector;
+
+/// Maximum number of operations in a batch.
+pub const OPERATIONS_MAX: usize = 128;

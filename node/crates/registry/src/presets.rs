@@ -1,0 +1,239 @@
+//! Presets, and the desired values that they give a device.
+//!
+//! Nothing is stored per device until it has accepted or rejected values, so changing a preset costs one write.
+
+use crate::{
+    Protocol, Selector, device, documents,
+    selector::stored_value,
+    values::{self, is_key_character},
+};
+use banyan_proto::v1::{self, DeviceValue, PresetState};
+use prost::Message;
+use std::collections::BTreeSet;
+use xxhash_rust::xxh3::Xxh3;
+
+/// Maximum number of presets.
+pub(crate) const PRESETS_MAX: usize = 1_000;
+/// Maximum number of values in a preset, and of a device's own values.
+pub(crate) const VALUES_MAX: usize = 64;
+/// Maximum size of those values in bytes.
+const VALUES_BYTES_MAX: usize = 16 << 10;
+/// Time after which values that a device has rejected are sent again.
+const RETRY_AFTER_MS: i64 = 24 * 3_600_000;
+
+/// All presets, in the order of their names.
+#[derive(Clone, Debug, Default)]
+pub struct Presets {
+    version: i64,
+    presets: Vec<(v1::Preset, Selector)>,
+}
+
+impl TryFrom<v1::Presets> for Presets {
+    type Error = String;
+
+    fn try_from(v1::Presets { version, presets }: v1::Presets) -> Result<Presets, String> {
+        let parse =
+            |preset: v1::Preset| Selector::parse(&preset.conditions).map(|selector| (preset, selector));
+        Ok(Presets { version, presets: presets.into_iter().map(parse).collect::<Result<_, _>>()? })
+    }
+}
+
+impl Presets {
+    /// Returns a number that changes with every change to a preset; 0 if there has never been one.
+    pub fn version(&self) -> i64 {
+        self.version
+    }
+
+    /// Returns the desired values of a device by their source, in ascending order of precedence.
+    pub fn desired(&self, record: &v1::DeviceRecord) -> Vec<v1::DesiredValues> {
+        let protocol = Protocol::stored(&record.protocol);
+        let selected = self.presets.iter().filter(|(preset, selector)| {
+            is_in_rollout(preset, &record.name) && selector.matches_record(record)
+        });
+        let sources = selected.map(|(preset, _)| (preset.name.as_str(), &preset.values));
+        let mut taken = BTreeSet::new();
+        let mut desired = Vec::new();
+        for (preset, values) in sources.chain([("", &record.overrides)]).rev() {
+            let mut usable = values.iter().filter(|value| fits(&value.key, protocol)).peekable();
+            if usable.peek().is_some() {
+                let winning = usable.filter(|value| taken.insert(value.key.as_str()));
+                desired.push(of_source(record, preset, winning.collect()));
+            }
+        }
+        desired.reverse();
+        desired
+    }
+}
+
+/// Returns true if `--percent` selects a device. Raising the percentage only adds devices.
+fn is_in_rollout(preset: &v1::Preset, device: &str) -> bool {
+    preset.percent >= 100 || digest([preset.name.as_str(), device]) % 100 < u64::from(preset.percent)
+}
+
+fn of_source(record: &v1::DeviceRecord, preset: &str, templates: Vec<&DeviceValue>) -> v1::DesiredValues {
+    let mut desired = v1::DesiredValues { preset: preset.to_owned(), ..v1::DesiredValues::default() };
+    let expand = |template: &DeviceValue| Ok(values::value(&template.key, expand(&template.value, record)?));
+    match templates.into_iter().map(expand).collect::<Result<Vec<_>, String>>() {
+        Err(why) => (desired.state, desired.fault) = (PresetState::Rejected.into(), why),
+        Ok(values) if values.is_empty() => desired.set_state(PresetState::Overridden),
+        Ok(values) => {
+            desired.digest = digest(values.iter().flat_map(|value| [value.key.as_str(), &value.value]));
+            desired.values = values;
+            add_state(record, &mut desired);
+        }
+    }
+    desired
+}
+
+fn add_state(record: &v1::DeviceRecord, desired: &mut v1::DesiredValues) {
+    if !Protocol::stored(&record.protocol).is_managed() {
+        if desired.values.iter().all(|value| documents::is_reported(value, &record.reported)) {
+            desired.set_state(PresetState::InSync);
+        }
+        return;
+    }
+    let is_same =
+        |applied: &&v1::AppliedPreset| applied.preset == desired.preset && applied.digest == desired.digest;
+    if let Some(applied) = record.applied.iter().find(is_same) {
+        desired.set_state(if applied.fault.is_empty() { PresetState::InSync } else { PresetState::Rejected });
+        (desired.fault, desired.at_ms) = (applied.fault.clone(), applied.at_ms);
+    }
+}
+
+/// Returns the values that a session must give a managed device if it has others. `checks_drift` includes those that the
+/// device has accepted before, except secrets, which cannot be read back.
+pub fn due(desired: &v1::DesiredValues, now_ms: i64, checks_drift: bool) -> Vec<(String, String)> {
+    let is_due = |value: &&DeviceValue| match desired.state() {
+        PresetState::Pending => true,
+        PresetState::InSync => checks_drift && !values::is_secret(&value.key),
+        PresetState::Rejected => now_ms.saturating_sub(desired.at_ms) >= RETRY_AFTER_MS,
+        PresetState::Overridden => false,
+    };
+    desired.values.iter().filter(is_due).map(|value| (value.key.clone(), value.value.clone())).collect()
+}
+
+/// Returns the name under which a state is shown and selected.
+pub fn state_name(state: PresetState) -> &'static str {
+    match state {
+        PresetState::Pending => "pending",
+        PresetState::InSync => "in-sync",
+        PresetState::Rejected => "rejected",
+        PresetState::Overridden => "overridden",
+    }
+}
+
+/// Replaces `{KEY}` with a fact or a label, and `{KEY:N}` with its last N characters. Other braces are text.
+fn expand(template: &str, record: &v1::DeviceRecord) -> Result<String, String> {
+    let mut text = String::new();
+    let mut rest = template;
+    while let Some((before, after)) = rest.split_once('{') {
+        text.push_str(before);
+        let Some((key, length, tail)) = placeholder(after) else {
+            text.push('{');
+            rest = after;
+            continue;
+        };
+        let value = stored_value(record, &key.to_lowercase())
+            .ok_or_else(|| format!("{{{key}}}: the device has no such fact or label"))?;
+        text.extend(value.chars().skip(value.chars().count().saturating_sub(length)));
+        rest = tail;
+    }
+    Ok(text + rest)
+}
+
+/// Returns the key and the length of the placeholder at the start of a text, and the text after it.
+fn placeholder(text: &str) -> Option<(&str, usize, &str)> {
+    let (inside, tail) = text.split_once('}')?;
+    let (key, length) = match inside.split_once(':') {
+        Some((key, length)) => (key, length.parse().ok()?),
+        None => (inside, usize::MAX),
+    };
+    (!key.is_empty() && key.chars().all(is_key_character)).then_some((key, length, tail))
+}
+
+/// Returns a digest that is never 0.
+pub(crate) fn digest<'a>(texts: impl IntoIterator<Item = &'a str>) -> u64 {
+    let mut hasher = Xxh3::new();
+    for text in texts {
+        hasher.update(&(text.len() as u64).to_be_bytes());
+        hasher.update(text.as_bytes());
+    }
+    hasher.digest().max(1)
+}
+
+/// Returns the protocol whose parameter names have the form of this key.
+fn protocol_of(key: &str) -> Protocol {
+    match key {
+        _ if key.starts_with("Device.") || key.starts_with("InternetGatewayDevice.") => Protocol::Tr069,
+        _ if key.starts_with("./") => Protocol::OmaDm,
+        _ if key.starts_with('/') => Protocol::Lwm2m,
+        _ => Protocol::Mqtt,
+    }
+}
+
+fn fits(key: &str, protocol: Protocol) -> bool {
+    let form = protocol_of(key);
+    form == protocol || !form.is_managed() && !protocol.is_managed()
+}
+
+/// Checks desired values, which are for devices of this protocol if it is known.
+pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -> Result<(), String> {
+    if values.len() > VALUES_MAX || values.iter().map(Message::encoded_len).sum::<usize>() > VALUES_BYTES_MAX
+    {
+        return Err(format!("at most {VALUES_MAX} values and {} KiB are allowed", VALUES_BYTES_MAX >> 10));
+    }
+    for (at, DeviceValue { key, value }) in values.iter().enumerate() {
+        let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+        if key.is_empty() || key.contains(char::is_control) || value.contains(is_control) {
+            return Err(format!(
+                "{key:?}: the name is empty, or the name or the value has a control character"
+            ));
+        }
+        if values[..at].iter().any(|earlier| earlier.key == *key) {
+            return Err(format!("{key}: given twice"));
+        }
+        let protocol = protocol.unwrap_or(protocol_of(key));
+        let is_resource = || {
+            let ids: Vec<&str> = key[1..].split('/').collect();
+            (3..=4).contains(&ids.len()) && ids.iter().all(|id| id.parse::<u16>().is_ok())
+        };
+        let is_complete = match protocol_of(key) {
+            Protocol::Lwm2m => is_resource(),
+            Protocol::Tr069 => !key.ends_with('.'),
+            _ => true,
+        };
+        if !fits(key, protocol) || !is_complete {
+            let example = match protocol {
+                Protocol::Tr069 => "Device.Time.NTPServer1",
+                Protocol::OmaDm => "./DevDetail/Ext/Interval",
+                Protocol::Lwm2m => "/1/0/1",
+                _ => "interval",
+            };
+            return Err(format!(
+                "{key}: not a parameter of {protocol} devices, which have names such as {example}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks a preset.
+///
+/// # Errors
+/// The reason why the preset cannot be stored.
+pub fn check(preset: &v1::Preset) -> Result<(), String> {
+    device::check_name(&preset.name)?;
+    if preset.name.contains(['=', '!', '*']) {
+        return Err("the name must not contain =, ! or *".to_owned());
+    }
+    let selector = Selector::parse_stored(&preset.conditions)?;
+    if preset.percent > 100 {
+        return Err("percent: must be from 0 to 100".to_owned());
+    }
+    if preset.values.is_empty() {
+        return Err("a preset needs at least one value, as NAME=VALUE".to_owned());
+    }
+    let protocol =
+        selector.equalities().find(|(key, _)| *key == "protocol").map(|(_, name)| Protocol::stored(name));
+    check_values(&preset.values, protocol)
+}

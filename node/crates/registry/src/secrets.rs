@@ -1,0 +1,84 @@
+//! A device's password and pre-shared key.
+
+use aws_lc_rs::{digest, rand};
+use banyan_proto::v1::{self, DeviceSecret};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+
+const GENERATED_BYTES: usize = 16;
+const PASSWORD_BYTES_MAX: usize = 256;
+/// Maximum length of a pre-shared key in bytes (RFC 4279, section 5.3).
+const KEY_BYTES_MAX: usize = 64;
+/// Minimum length of a token. Its digest is not keyed, so a short token could be guessed from a backup.
+const TOKEN_CHARACTERS_MIN: usize = 16;
+
+/// Returns a random key, whose hexadecimal digits are the password.
+///
+/// # Errors
+/// The operating system's random number generator failed.
+pub fn generate() -> Result<DeviceSecret, String> {
+    let mut key = vec![0; GENERATED_BYTES];
+    rand::fill(&mut key).map_err(|_| "failed to generate random numbers")?;
+    Ok(DeviceSecret { password: HEXLOWER.encode(&key), key: key.into() })
+}
+
+/// Returns the secret with a password, a key in hexadecimal, or both. One alone serves as the other, too. Returns `None`
+/// if both are empty.
+///
+/// # Errors
+/// The reason why the secret cannot be used, which does not quote it.
+pub fn parse(password: &str, key_hex: &str) -> Result<Option<DeviceSecret>, String> {
+    if password.len() > PASSWORD_BYTES_MAX || password.contains(char::is_control) {
+        return Err(format!(
+            "the password is longer than {PASSWORD_BYTES_MAX} bytes or has a control character"
+        ));
+    }
+    let key = match (password, key_hex) {
+        ("", "") => return Ok(None),
+        (_, "") => password.as_bytes().to_vec(),
+        _ => key(key_hex)?,
+    };
+    let password = if password.is_empty() { HEXLOWER.encode(&key) } else { password.to_owned() };
+    Ok(Some(DeviceSecret { password, key: key.into() }))
+}
+
+fn key(hex: &str) -> Result<Vec<u8>, String> {
+    let digits =
+        hex.strip_prefix("0x").or(hex.strip_prefix("0X")).unwrap_or(hex).replace([' ', ':', '-'], "");
+    if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Err("the key is not hexadecimal; a key that is text is a password".to_owned());
+    }
+    match HEXLOWER_PERMISSIVE.decode(digits.as_bytes()) {
+        Ok(key) if (1..=KEY_BYTES_MAX).contains(&key.len()) => Ok(key),
+        Ok(_) => Err(format!("the key must be 1 to {KEY_BYTES_MAX} bytes long")),
+        Err(_) => Err("the key has an odd number of digits; a leading zero may have been lost".to_owned()),
+    }
+}
+
+/// Returns the login name of a bearer token.
+pub fn token_login(token: &str) -> String {
+    HEXLOWER.encode(digest::digest(&digest::SHA256, token.as_bytes()).as_ref())
+}
+
+/// Returns true if the registry can hold this token.
+pub fn is_token(token: &str) -> bool {
+    token.len() >= TOKEN_CHARACTERS_MIN && token.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// Like [`token_login`], for a new token. An empty token has an empty login name.
+///
+/// # Errors
+/// The reason why the token cannot be used, which does not quote it.
+pub fn new_token_login(token: &str) -> Result<String, String> {
+    match token {
+        "" => Ok(String::new()),
+        _ if is_token(token) => Ok(token_login(token)),
+        _ => {
+            Err(format!("the token must have at least {TOKEN_CHARACTERS_MIN} ASCII characters, and no space"))
+        }
+    }
+}
+
+/// Wraps a secret for an operation.
+pub fn plain(secret: DeviceSecret) -> v1::NewSecret {
+    v1::NewSecret { kind: Some(v1::new_secret::Kind::Plain(secret)) }
+}
