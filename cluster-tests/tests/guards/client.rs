@@ -142,6 +142,15 @@ impl Client {
         }
     }
 
+    /// Sends a request with a JSON body to any path, over HTTP or CoAP.
+    pub(crate) async fn call(&mut self, method: &'static str, path: &str, body: &str) -> Result<(), Failure> {
+        match &mut self.protocol {
+            Protocol::Web(web) => within(web.call(method, path, body)).await,
+            Protocol::Coap(coap) => within(coap.call(method, path, body)).await,
+            _ => unreachable!("{} has no paths", self.column),
+        }
+    }
+
     /// Creates the channel and the subscription that a poll needs. Other columns need no preparation.
     pub(crate) async fn prepare(&mut self, target: &Target) -> Result<(), Failure> {
         match &mut self.protocol {

@@ -45,8 +45,9 @@ fn every_listener_has_a_column() {
 #[tokio::test]
 async fn every_guard_holds_on_every_listener() {
     let matrix = Matrix::default();
-    let groups: [(&str, LocalBoxFuture<'_, ()>); 7] = [
+    let groups: [(&str, LocalBoxFuture<'_, ()>); 8] = [
         ("credentials", rows::credentials(&matrix).boxed_local()),
+        ("registry", rows::registry(&matrix).boxed_local()),
         ("outages", rows::outages(&matrix).boxed_local()),
         ("rates", rows::rates(&matrix).boxed_local()),
         ("limits", rows::limits(&matrix).boxed_local()),

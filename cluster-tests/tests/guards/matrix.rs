@@ -22,6 +22,14 @@ pub(crate) enum Guard {
     FileEntryDeleted,
     DeviceRemoved,
     DeviceDeleted,
+    RegistryImport,
+    RegistryBlock,
+    RegistryUnblock,
+    RegistryRotation,
+    RegistryDeletion,
+    BlockOfListedCredential,
+    BlockOfClusterCredential,
+    RegistryOnlyForOperator,
     RatePerIdentity,
     RatePerSource,
     RateOfFailedLogins,
@@ -46,6 +54,16 @@ pub(crate) type Cell = Result<(), Verdict>;
 pub(crate) enum Verdict {
     Failed(String),
     NotApplicable(&'static str),
+}
+
+impl Verdict {
+    /// Names the part of a check that has failed.
+    pub(crate) fn context(self, part: &str) -> Verdict {
+        match self {
+            Verdict::Failed(why) => Verdict::Failed(format!("{part}: {why}")),
+            exemption @ Verdict::NotApplicable(_) => exemption,
+        }
+    }
 }
 
 impl From<String> for Verdict {
@@ -130,7 +148,7 @@ fn failures_of(guard: Guard, cells: &[Cell]) -> impl Iterator<Item = String> {
 impl fmt::Display for Matrix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.rows.borrow();
-        let letter = |guard: Guard| char::from(b'A' + guard as u8);
+        let letter = |guard: Guard| ('A'..='Z').chain('a'..='z').nth(guard as usize).unwrap_or('?');
         for (guard, cells) in rows.iter() {
             let passed = cells.iter().filter(|cell| cell.is_ok()).count();
             let failed = cells.iter().filter(|cell| matches!(cell, Err(Verdict::Failed(_)))).count();

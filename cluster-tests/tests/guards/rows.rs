@@ -9,6 +9,10 @@ mod revocation;
 mod rotation;
 mod space;
 
+mod block;
+mod records;
+mod registry;
+
 mod failed_logins;
 mod rate;
 mod slow_delivery;
@@ -50,6 +54,20 @@ pub(crate) async fn credentials(matrix: &Matrix) {
     matrix.row(Guard::Rotation, async |column| rotation::check(&site, edges, column).await).await;
     matrix.record(Guard::FileEntryChanged, credentials_file::changed(&site, edges).await);
     matrix.record(Guard::FileEntryDeleted, credentials_file::deleted(&site, edges).await);
+    site.finish(matrix);
+}
+
+pub(crate) async fn registry(matrix: &Matrix) {
+    let site = Site::start(Options { listed: 100, has_client_ca: true, ..Options::default() }).await;
+    let other = site.start_edge("").await;
+    let edges = [site.edge(), &other];
+    join!(registry::rows(matrix, &site, edges), async {
+        let listed = async |column| block::listed(&site, edges, column).await;
+        matrix.row(Guard::BlockOfListedCredential, listed).await;
+        let in_cluster = async |column| block::in_cluster(&site, edges, column).await;
+        matrix.row(Guard::BlockOfClusterCredential, in_cluster).await;
+        matrix.row(Guard::RegistryOnlyForOperator, async |column| records::check(&site, column).await).await;
+    });
     site.finish(matrix);
 }
 

@@ -3,9 +3,11 @@
 mod accounts;
 mod link;
 mod listed;
+mod registry;
 mod server;
 
 pub(crate) use accounts::Account;
+pub(crate) use registry::{CredentialKind, Operator, REGION, record_path};
 pub(crate) use server::{Server, settings_of};
 
 use std::cell::RefCell;
@@ -44,6 +46,8 @@ pub(crate) struct Options {
     /// Makes the edges reach the node through a [`Link`].
     pub(crate) has_link: bool,
     pub(crate) has_gateway: bool,
+    /// Makes the TLS listeners of the edges accept client certificates, and also clients without one.
+    pub(crate) has_client_ca: bool,
     /// Additional settings for the node and the gateway, as TOML with dotted keys.
     pub(crate) node_settings: String,
     /// Additional settings for the first edge.

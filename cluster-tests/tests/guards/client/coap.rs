@@ -75,6 +75,22 @@ impl Coap {
         Ok(self.send(self.latest(target)).await?.payload.into())
     }
 
+    pub(super) async fn call(&mut self, method: &str, path: &str, body: &str) -> Result<(), Failure> {
+        let code = match method {
+            "GET" => Code::GET,
+            "POST" => Code::POST,
+            "PUT" => Code::PUT,
+            "DELETE" => Code::DELETE,
+            _ => unreachable!("CoAP has no method {method}"),
+        };
+        let mut message = self.request(code, path);
+        if !body.is_empty() {
+            message.set_number(option::CONTENT_FORMAT, JSON);
+            message.payload = body.to_owned().into();
+        }
+        self.send(message).await.map(drop)
+    }
+
     pub(super) async fn observe(&mut self, target: &Target) -> Result<(), Failure> {
         self.observation = self.latest(target);
         self.observation.set_number(option::OBSERVE, 0);

@@ -25,9 +25,12 @@ impl Device {
     /// Authenticates with a message that carries the value as the manufacturer name.
     pub(super) async fn start_session(&mut self, value: &Value) -> Result<(), Failure> {
         let manufacturer = String::from_utf8_lossy(&value.bytes);
-        let Endpoint { login: Login::Password { user, password }, column, .. } = self.http.endpoint.clone()
-        else {
-            unreachable!("a device has a password");
+        let endpoint = &self.http.endpoint;
+        let column = endpoint.column;
+        let (user, password) = match endpoint.login.clone() {
+            Login::Password { user, password } => (user, password),
+            Login::Certificate(_) => (endpoint.name().to_owned(), String::new()),
+            login => unreachable!("a managed device has no {login:?}"),
         };
         self.continuation = Some(if column.way == AccessMethod::Tr069 {
             let inform = format!(
@@ -67,7 +70,7 @@ impl Device {
 
     /// Sends the second message, which is authenticated only by the session.
     pub(super) async fn continue_session(&mut self) -> Result<(), Failure> {
-        let request = self.continuation.take().expect("a session is open");
+        let request = self.continuation.clone().expect("a session is open");
         self.send(&request).await.map(drop)
     }
 

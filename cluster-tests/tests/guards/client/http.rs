@@ -16,6 +16,7 @@ pub(super) struct Http {
     connection: Option<Connection<Box<dyn Stream>>>,
 }
 
+#[derive(Clone)]
 pub(super) struct Request {
     pub(super) method: &'static str,
     pub(super) path: String,

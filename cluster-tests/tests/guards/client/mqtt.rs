@@ -34,14 +34,16 @@ impl Mqtt {
         if endpoint.column.is_websocket() {
             websocket::handshake(&mut stream, &endpoint).await?;
         }
-        let (user, password) = match &endpoint.login {
-            Login::Token(token) => ("token", token),
-            Login::Password { user, password } => (user.as_str(), password),
+        let client_id = format!("{:x}", rand::random::<u64>());
+        // The flags request a clean start, and announce the user and the password.
+        let (flags, fields): (u8, &[&str]) = match &endpoint.login {
+            Login::Token(token) => (0xc2, &[&client_id, "token", token]),
+            Login::Password { user, password } => (0xc2, &[&client_id, user, password]),
+            Login::Certificate(_) => (0x02, &[&client_id]),
             login => unreachable!("MQTT has no {login:?}"),
         };
-        let client_id = format!("{:x}", rand::random::<u64>());
-        // Version 5; user, password and clean start; no keep-alive; no properties.
-        let connect = connect_packet(&[5, 0xc2, 0, 0, 0], &[client_id.as_str(), user, password.as_str()]);
+        // Version 5; no keep-alive; no properties.
+        let connect = connect_packet(&[5, flags, 0, 0, 0], fields);
         let mut mqtt = Mqtt {
             endpoint,
             client_id,

@@ -91,6 +91,10 @@ impl Web {
         }
     }
 
+    pub(super) async fn call(&mut self, method: &'static str, path: &str, body: &str) -> Result<(), Failure> {
+        self.send(&Request { method, ..Request::post(path.to_owned(), JSON, body) }).await.map(drop)
+    }
+
     /// Creates a channel for the client, named after the container, and subscribes the channel to the container.
     pub(super) async fn create_channel(&mut self, target: &Target) -> Result<(), Failure> {
         let Endpoint { entity, host, .. } = &self.endpoint;

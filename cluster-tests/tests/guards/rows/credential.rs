@@ -11,11 +11,12 @@ use crate::client::{Client, Failure, Reason};
 use crate::columns::AccessMethod;
 use crate::matrix::{Cell, Verdict, require};
 use crate::site::{Account, Server, Site};
-use crate::wait::{event_timeout, eventually, within};
+use crate::wait::{event_timeout, eventually, unless_busy, within};
 
 /// Grace period for the other components of an edge, after the edge has rejected the first new request.
 const GRACE: Duration = Duration::from_secs(2);
 const SECRET: &str = "stored after the credential became invalid";
+const LATER_VALUE: &str = "stored after another credential became invalid";
 
 /// An account with an open connection, stream, observation, poll or session at one edge.
 pub(super) struct Trial<'a> {
@@ -67,13 +68,17 @@ impl<'a> Trial<'a> {
     }
 
     pub(super) async fn rejects_new_requests(&self) -> Cell {
-        let endpoint = self.edge.endpoint(&self.account);
-        eventually(async || match Client::attempt(&endpoint, &self.account.container).await {
-            Err(Failure { reason: Reason::Denied, .. }) => Ok(()),
-            Err(failure) => Err(format!("a new request gets {failure}").into()),
-            Ok(_) => Err("a new request is still accepted".to_owned().into()),
-        })
-        .await
+        require_rejection(self.edge, &self.account).await
+    }
+
+    /// Checks that the open connection, stream, observation, poll or session still works.
+    pub(super) async fn continues(mut self) -> Cell {
+        let container = &self.account.container;
+        if self.account.column.subscribes() {
+            self.site.edge().store(container, LATER_VALUE).await?;
+            return Ok(self.client.receive(LATER_VALUE.as_bytes()).await?);
+        }
+        Ok(unless_busy(async || self.client.resume(container).await).await?)
     }
 
     /// Checks that the edge closes the connection on its own, without a request or a new value as the trigger.
@@ -90,8 +95,10 @@ impl<'a> Trial<'a> {
 
     /// An observation without a session can only be ended by a notification with an error (RFC 7641, 4.2).
     async fn ends_at_next_value(&mut self) -> Cell {
-        sleep(GRACE).await;
-        self.site.edge().store(&self.account.container, SECRET).await?;
+        if !self.is_container_deleted {
+            sleep(GRACE).await;
+            self.site.edge().store(&self.account.container, SECRET).await?;
+        }
         let end = within(async { Ok(self.end().await) }).await;
         end.map_err(|_| "the observer gets neither the value nor a final notification".to_owned())?
     }
@@ -110,6 +117,17 @@ impl<'a> Trial<'a> {
             }
         }
     }
+}
+
+/// Waits until an edge rejects new requests with the credential of an account.
+pub(super) async fn require_rejection(edge: &Server, account: &Account) -> Cell {
+    let endpoint = edge.endpoint(account);
+    eventually(async || match Client::attempt(&endpoint, &account.container).await {
+        Err(Failure { reason: Reason::Denied, .. }) => Ok(()),
+        Err(failure) => Err(format!("a new request gets {failure}").into()),
+        Ok(_) => Err("a new request is still accepted".to_owned().into()),
+    })
+    .await
 }
 
 fn is_end(failure: &Failure) -> bool {

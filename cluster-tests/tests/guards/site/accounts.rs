@@ -16,6 +16,7 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value as Json, json};
 
 use super::Site;
+use super::registry::{common_name, protocol};
 use crate::client::{Login, Target, container_name};
 use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Verdict, exempt};
@@ -47,7 +48,16 @@ impl Account {
         Account { login, ..self.clone() }
     }
 
-    fn new(column: Column, entity: String) -> Account {
+    /// Returns the account with another credential.
+    pub(crate) fn with_login(&self, login: Login) -> Account {
+        Account { login, ..self.clone() }
+    }
+
+    pub(super) fn is_scl(&self) -> bool {
+        self.container.owner.starts_with("/m2m/scls/")
+    }
+
+    pub(super) fn new(column: Column, entity: String) -> Account {
         let [high, low] = next_number().to_be_bytes();
         Account {
             column,
@@ -119,12 +129,7 @@ impl Site {
 
     /// Runs `banyan ctl device add`, and returns the account with the new password.
     pub(crate) async fn add_device(&self, account: &Account) -> Result<Account, String> {
-        let protocol = match account.column.way {
-            AccessMethod::Tr069 => "tr069",
-            AccessMethod::OmaDm => "oma-dm",
-            _ => "lwm2m",
-        };
-        let output = self.ctl(&["device", "add", account.name(), "--protocol", protocol]).await?;
+        let output = self.ctl(&["device", "add", account.name(), "--protocol", protocol(account)]).await?;
         let password =
             output.lines().find_map(|line| line.strip_prefix("password")).unwrap_or_default().trim();
         let mut account = account.with_secret(password);
@@ -165,8 +170,13 @@ impl Site {
             Login::Key { identity, key } => Login::Key { identity, key: vec![7; key.len()] },
             Login::Certificate(_) => {
                 let other = Factory::with_name("other");
-                other.issue_device("device", 2, &account.node);
-                Login::Certificate(tls_client(&other, "device", &self.factory))
+                let name = common_name(account);
+                if account.column.is_mid() {
+                    other.issue_device(&name, 2, &account.node);
+                } else {
+                    other.issue(&name, 2, |_| {});
+                }
+                Login::Certificate(tls_client(&other, &name, &self.factory))
             }
             Login::Address => unreachable!("an address has no secret"),
         };
@@ -220,12 +230,13 @@ impl Site {
         Ok(Login::Certificate(tls_client(&self.factory, account.name(), &self.factory)))
     }
 
-    async fn create_resources(&self, account: &Account) -> Result<(), String> {
+    /// Creates the scl or the application of an account, and its container.
+    pub(crate) async fn create_resources(&self, account: &Account) -> Result<(), String> {
         let _turn = self.turn().await;
         let server = self.server(account.column);
         let Target { owner, name } = &account.container;
         let id = account.name();
-        if owner.starts_with("/m2m/scls/") {
+        if account.is_scl() {
             let protocol = if account.column.way == AccessMethod::Tr069 { "BBF_TR069" } else { "OMA_DM" };
             let link = format!("http://{id}.invalid/m2m");
             let scl = json!({"sclId": id, "link": link, "mgmtProtocolType": protocol, "sclType": "GSCL"});
@@ -245,11 +256,11 @@ fn accepts_cluster_credential(column: Column) -> Cell {
     exempt(is_application_key, "oneM2M is for applications, whose pre-shared keys are not in the cluster")
 }
 
-fn new_token() -> String {
+pub(super) fn new_token() -> String {
     format!("bny_{}", BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()))
 }
 
-fn next_number() -> u16 {
+pub(super) fn next_number() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }

@@ -53,6 +53,11 @@ impl Site {
         for (name, value) in EDGE_DEFAULTS.into_iter().filter(|(name, _)| !further.contains(name)) {
             settings += &format!("{name} = {value}\n");
         }
+        if self.options.has_client_ca {
+            settings += &format!("tls.client_ca = {:?}\n", self.factory.path("ca.pem"));
+            settings +=
+                "tls.client_certificate_optional = ['listen_tls', 'mqtt.listen_tls', 'devices.listen_tls']\n";
+        }
         settings += &(self.listed.coap_addresses() + &self.listed.mid_addresses());
         let mut command = Command::new(&binaries::build().edge);
         if !server.is_open {
@@ -140,7 +145,13 @@ impl Server {
         self.request("DELETE", path, "text/plain", "", &[200, 204, 404]).await.map(drop)
     }
 
-    async fn request(
+    /// Posts a JSON document as the operator.
+    pub(crate) async fn post(&self, path: &str, document: &Json) -> Result<(), String> {
+        self.request("POST", path, "application/json", &document.to_string(), &[200]).await.map(drop)
+    }
+
+    /// Sends a request as the operator, and returns the body of a response with an expected status.
+    pub(crate) async fn request(
         &self,
         method: &str,
         path: &str,
