@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use banyan_testkit::wait::eventually;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect, SessionError};
 use serde_json::Value;
 
-use super::{Edge, TIMEOUT, ended, execute, fault_code};
+use super::{Edge, TIMEOUT, ended, execute, fault_code, registered};
 use crate::support::{beside, cluster, expect};
 
 #[test]
@@ -59,6 +60,28 @@ fn a_device_gets_its_password_from_the_cluster() {
             assert!(Instant::now() < until, "the device is still accepted");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
+    });
+}
+
+#[test]
+fn a_rotation_does_not_lock_out_a_device_whose_user_is_only_in_the_settings() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { keys: true, ..Config::single() }).await;
+        let mut edge = Edge::start(&cluster, &[]).await;
+        let entry =
+            "[[credentials]]\nuser = \"00D09E-S1\"\npassword = \"open sesame\"\nentity = \"/m2m/scls/a\"\n";
+        edge.restart_with(entry).await;
+        registered(&cluster, "a").await;
+        let device = CwmpBox::new(edge.device("00D09E-S1"));
+        device.session(["1 BOOT"]).await.unwrap();
+        cluster.ctl(&["device", "rotate", "a"], 0).await.unwrap();
+        eventually(TIMEOUT, async || {
+            device.session(["2 PERIODIC"]).await.unwrap();
+            let password = device.value("Device.ManagementServer.Password").unwrap();
+            if password == "open sesame" { Err("the device has its old password") } else { Ok(()) }
+        })
+        .await;
+        device.session(["2 PERIODIC"]).await.expect("the new password is valid");
     });
 }
 

@@ -14,7 +14,7 @@ mod report;
 use crate::{
     common::{
         CREDENTIALS, NEW_PASSWORD, additions, changes, commands,
-        login::{Authenticated, is_reset},
+        login::{Authenticated, SessionCredential, is_reset},
         now, plain,
         presets::PresetRound,
         sessions::{self, NewSession, OpenSession},
@@ -42,7 +42,8 @@ use tracing::{info, warn};
 
 /// Prefix of the connection request parameters.
 const CONNECTION_REQUESTS: &str = "ManagementServer.ConnectionRequest";
-/// Parameter with the password with which a device authenticates.
+/// Parameters with the user name and the password with which a device authenticates.
+const USER: &str = "ManagementServer.Username";
 const PASSWORD: &str = "ManagementServer.Password";
 /// Parameter with the public address of a device behind NAT: `host:port`.
 const PUBLIC_ADDRESS: &str = "ManagementServer.UDPConnectionRequestAddress";
@@ -136,10 +137,11 @@ impl Devices {
             return try_later("the cluster did not respond");
         }
         self.guard.presence().contact(&device, Protocol::Tr069, SESSION_ONLINE_FOR);
-        let new_password = self.logins.password_to_send(&device, peer).await.map(|password| Change {
-            number: NEW_PASSWORD,
-            parameters: vec![(PASSWORD.to_owned(), password)],
-            deleted: None,
+        let new_password = self.logins.login_to_send(&device, peer).await.map(|(user, password)| {
+            // The registry may not know the user name that goes with a credential from elsewhere.
+            let user = (!matches!(proof, SessionCredential::Account(_))).then(|| (USER.to_owned(), user));
+            let parameters = user.into_iter().chain([(PASSWORD.to_owned(), password)]).collect();
+            Change { number: NEW_PASSWORD, parameters, deleted: None }
         });
         let is_notifying = !is_new && memory.as_ref().is_some_and(|memory| memory.is_notifying);
         let plan = SessionPlan {

@@ -529,18 +529,19 @@ impl Logins {
         Some(login::for_connection_requests(&user, &password))
     }
 
-    /// Returns the new password that a device must be given in its session.
-    pub(crate) async fn password_to_send(&self, device: &Path, peer: &Peer) -> Option<String> {
+    /// Returns the new password that a device must be given in its session, and the user name that goes with it.
+    pub(crate) async fn login_to_send(&self, device: &Path, peer: &Peer) -> Option<(String, String)> {
         if self.open {
             return None;
         }
         let log = |error: &RequestError| warn!(%device, %error, "failed to look up the password of a device");
-        let password = self.devices.at(device).await.inspect_err(log).ok()??.password_to_send()?.to_owned();
+        let account = self.devices.at(device).await.inspect_err(log).ok()??;
+        let password = account.password_to_send()?.to_owned();
         if !peer.secure && !self.plaintext {
             warn!(%device, "did not send a device its new password, which requires HTTPS or plaintext_credentials");
             return None;
         }
-        Some(password)
+        Some((account.user().to_owned(), password))
     }
 
     /// Returns the user name and password of a device.

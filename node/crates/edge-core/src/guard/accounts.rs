@@ -238,6 +238,12 @@ impl Account {
         })
     }
 
+    /// Returns the user name that goes with the device's passwords.
+    pub fn user(&self) -> &str {
+        let user = self.stored.logins.as_ref().map(|logins| logins.user.as_str());
+        user.filter(|user| !user.is_empty()).unwrap_or(&self.stored.name)
+    }
+
     /// Returns the password that the device is known to have.
     pub fn current_password(&self) -> Option<&str> {
         Some(&self.stored.current.as_ref()?.secret.as_ref()?.password)
