@@ -257,7 +257,7 @@ impl DeviceFile {
             }
         }
         if !repeated.is_empty() {
-            self.notes.push(format!("{} lines repeat an earlier line, and were skipped", repeated.len()));
+            self.notes.push(format!("skipped lines that repeat an earlier one: {}", repeated.len()));
         }
         self.devices.retain(|device| !repeated.contains(&device.line));
         self.reject(|device| conflicts.remove(&device.line));

@@ -45,7 +45,10 @@ fn key(hex: &str) -> Result<Vec<u8>, String> {
     let digits =
         hex.strip_prefix("0x").or(hex.strip_prefix("0X")).unwrap_or(hex).replace([' ', ':', '-'], "");
     if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return Err("the key is not hexadecimal; a key that is text is a password".to_owned());
+        return Err(
+            "the key is not hexadecimal; convert it, or import it in the column `password` if it is text"
+                .to_owned(),
+        );
     }
     match HEXLOWER_PERMISSIVE.decode(digits.as_bytes()) {
         Ok(key) if (1..=KEY_BYTES_MAX).contains(&key.len()) => Ok(key),

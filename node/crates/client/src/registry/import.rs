@@ -52,13 +52,13 @@ impl Registry {
             advance(chunk.len());
         }
         for (count, note) in [
-            (blocked, "are blocked, and stay so until `banyan ctl device unblock`"),
+            (blocked, "devices that stay blocked until `banyan ctl device unblock`"),
             (
                 without_credentials,
-                "have no password, key, token or certificate; `banyan ctl device import --out` generates secrets",
+                "devices without credentials, for which `banyan ctl device import --out` generates secrets",
             ),
         ] {
-            summary.notes.extend((count > 0).then(|| format!("{count} devices {note}")));
+            summary.notes.extend((count > 0).then(|| format!("{note}: {count}")));
         }
         summary.rejected.sort_by_key(|rejected| rejected.line);
         Ok(summary)

@@ -86,7 +86,7 @@ pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlErro
         0 => Ok(()),
         count => Err(unusable(
             &path,
-            &format!("{count} lines were rejected; correct them, and import the file again"),
+            &format!("rejected lines: {count}; the file can be imported again after they are corrected"),
         )),
     }
 }
