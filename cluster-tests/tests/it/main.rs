@@ -51,6 +51,7 @@ mod power_cut;
 mod quiet_logs;
 mod readings;
 mod recover;
+mod registry;
 mod released_data;
 mod reuse_of_data;
 mod scl;

@@ -48,6 +48,27 @@ fn a_device_with_oma_dm_is_restarted_and_updated() {
 }
 
 #[test]
+fn a_device_receives_a_preset_whenever_it_has_another_value() {
+    waiting(Duration::from_secs(120), || async {
+        let (cluster, edge, _) = start_for_device("a").await;
+        cluster.ctl(&["preset", "put", "wifi", &format!("{OBJECT}/SSID=home-{{name}}")], 0).await.unwrap();
+        let replace = format!("Replace {OBJECT}/SSID home-a");
+        let commands = session(&edge, "open sesame", &[]).await;
+        assert!(commands.contains(&replace), "{commands:?}");
+        let status = cluster.ctl(&["preset", "show", "wifi"], 0).await.unwrap();
+        assert!(status.starts_with("1 in sync"), "{status}");
+        // The device always reports the same value, as if its user had changed it back.
+        let commands = session(&edge, "open sesame", &[]).await;
+        assert!(commands.contains(&replace), "{commands:?}");
+        cluster
+            .ctl(&["device", "set", "a", &format!("{OBJECT}/SSID=value of {OBJECT}/SSID")], 0)
+            .await
+            .unwrap();
+        assert_eq!(session(&edge, "open sesame", &[]).await, [format!("Get {OBJECT}/SSID")]);
+    });
+}
+
+#[test]
 fn a_device_with_a_wrong_password_is_rejected_and_listed() {
     waiting(Duration::from_secs(120), || async {
         let (cluster, edge, _) = start_for_device("a").await;

@@ -1,0 +1,88 @@
+//! The HTTP API, and the audit records of its changes and of changes to the tree.
+
+use cluster_tests::cluster::Cluster;
+use cluster_tests::device::Device;
+use cluster_tests::mqtt::Connection;
+use serde_json::{Value, json};
+
+use super::{LIMIT, column, config, ctl};
+use crate::support::{beside, cluster, expect};
+
+/// Sends requests with a token of `/m2m`.
+struct Operator {
+    client: Device,
+    authorization: String,
+}
+
+impl Operator {
+    async fn new(cluster: &Cluster, label: &str) -> Operator {
+        let token = cluster.ctl(&["token", "create", "--for", "/m2m", "--label", label], 0).await.unwrap();
+        let authorization = format!("Bearer {}", token.trim());
+        Operator { client: Device::new(cluster.edges(), ""), authorization }
+    }
+
+    /// Sends `METHOD PATH`, asserts the status, and returns the body if it is JSON.
+    async fn send(&mut self, request: &str, body: &str, status: u16) -> Value {
+        let (method, path) = request.split_once(' ').unwrap();
+        let json = "application/json";
+        let headers =
+            [("authorization", self.authorization.as_str()), ("content-type", json), ("accept", json)];
+        let reply = self.client.request(method, &format!("/m2m/{path}"), &headers, body.as_bytes()).await;
+        serde_json::from_slice(&expect(request, status, reply).body).unwrap_or_default()
+    }
+}
+
+#[test]
+fn an_ordering_system_manages_devices_with_a_token() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let mut ada = Operator::new(&cluster, "ada").await;
+        let file = "name,password,region\na,first,north\nb,second,south\nc/d,third,south\n";
+        let summary = ada.send("POST devices?protocol=mqtt&label=batch%3D7", file, 422).await;
+        assert_eq!((&summary["added"], &summary["rejected"][0]["line"]), (&json!(2), &json!(4)));
+        let added = ada.send("PUT devices/e", r#"{"protocol":"mqtt"}"#, 201).await;
+        Connection::log_in(cluster.mqtt(0), "e", added["password"].as_str().unwrap()).await.unwrap();
+
+        ada.send("POST devices/a/labels", r#"{"region":"south","batch":null}"#, 200).await;
+        let found = ada.send("GET devices?where=region%3Dsouth&where=batch%3D7", "", 200).await;
+        assert_eq!(column(&found["devices"], "name"), ["b"]);
+        let counts = ada.send("GET devices?where=region%3Ds*&count-by=region", "", 200).await;
+        assert_eq!(counts["counts"], json!([{"key": "region", "value": "south", "count": 2}]));
+        ada.send("GET devices?wher=region%3Dsouth", "", 400).await;
+
+        ada.send("PUT presets/wifi", r#"{"values":{"interval":60,"wifi_password":"hunter2"}}"#, 201).await;
+        let device = ada.send("GET devices/a", "", 200).await;
+        assert_eq!(device["desired"][0]["values"], json!({"interval": "60", "wifi_password": "***"}));
+        ada.send("POST devices/a/rotate", r#"{"password":"hunter2","now":true}"#, 200).await;
+        Connection::log_in(cluster.mqtt(1), "a", "hunter2").await.unwrap();
+        ada.send("POST devices/a/block", "", 200).await;
+        ada.send("DELETE devices/b", "", 200).await;
+        ada.send("GET devices/b", "", 404).await;
+        ada.send(
+            "POST accessRights",
+            r#"{"accessRight":{"id":"door","selfPermissions":{"permission":[]}}}"#,
+            201,
+        )
+        .await;
+
+        let audit = &ada.send("GET audit?actor=ada", "", 200).await["records"];
+        let mut actions = column(audit, "action");
+        actions.reverse();
+        let expected = [
+            "device import",
+            "device add",
+            "device label",
+            "preset put",
+            "device rotate",
+            "device block",
+            "device delete",
+            "create",
+        ];
+        assert_eq!(actions, expected, "{audit}");
+        assert!(column(audit, "source").iter().all(|source| source.starts_with("127.")), "{audit}");
+        let all = ctl(&cluster, "audit").await.to_string();
+        assert!(all.contains("token create") && !all.contains("hunter2") && !all.contains("bny_"), "{all}");
+        let of_device = ctl(&cluster, "audit --device b").await;
+        assert_eq!(column(&of_device["records"], "action"), ["device delete", "device import"]);
+    });
+}
