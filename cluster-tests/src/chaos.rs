@@ -6,6 +6,7 @@
 //! See `cargo chaos --help` for usage. Two tests perform short runs.
 
 mod delivery_log;
+mod devices;
 mod fault;
 mod feeds;
 mod group;
@@ -39,6 +40,7 @@ use crate::oracle::{Answer, judge};
 use crate::process::{POLL, resident_bytes};
 use crate::repeat::Seed;
 use crate::subscriber::Subscriber;
+use devices::Devices;
 pub use fault::Fault;
 use fault::Faults;
 use feeds::Feeds;
@@ -194,6 +196,7 @@ impl Run<'_> {
         let group = Group::start(&context).await;
         let rights = Rights::start(&context).await;
         let meters = Meters::start(&context).await;
+        let devices = Devices::start(&context);
         let wills = Wills::start(&context).await;
         let streams = Streams::start(&context).await;
         let feeds = Feeds::start(&context, &subscriber, &host, self.has_relays).await;
@@ -230,6 +233,7 @@ impl Run<'_> {
         feeds.end(self, &subscriber).await;
         streams.end(self).await;
         meters.end(self).await;
+        devices.end(self).await;
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.
         wills.end(self).await;
         self.judge("mqtt protocol", mqtt_errors.check().map_err(shorten));
