@@ -16,6 +16,7 @@
 //!   values (`readings`);
 //! - `mqtt`: CPU time and memory under MQTT loads, compared with Mosquitto and NATS (`mqtt`);
 //! - `time-series`: the CPU time and disk space for storing and summarizing readings, compared with InfluxDB (`time_series`);
+//! - `fleet`: imports, logins, searches and blocks as the device registry grows (`fleet`);
 //! - `idle`: the cost of many idle shards (`idle`);
 //! - `overload`: ten times the load that the cluster can handle (`overload`);
 //! - `attack`: legitimate clients before and during attacks on the edge (`attack`);
@@ -30,6 +31,7 @@
 
 mod catch_up;
 mod flat;
+mod fleet;
 mod mqtt;
 mod readings;
 mod slow_subscriber;
@@ -77,6 +79,8 @@ pub(crate) enum Table {
     Mqtt,
     /// CPU time and disk space for storing and summarizing readings, compared with InfluxDB 1; opt-in.
     TimeSeries,
+    /// Imports, logins, searches and blocks with `--devices` devices in the registry; opt-in.
+    Fleet,
     /// Legitimate clients while an edge is under attack; opt-in.
     Attack,
     /// The cost of `--shards` idle shards; opt-in.
@@ -130,6 +134,9 @@ pub(crate) struct Options {
     /// Number of meters for `time-series`. Its sensor has 500 values for each meter.
     #[arg(long, default_value_t = 2_000)]
     meters: u32,
+    /// Device counts for `fleet`, measured in turn.
+    #[arg(long, value_delimiter = ',', default_value = "10000,100000")]
+    devices: Vec<u64>,
     /// Number of nodes for `nodes`.
     #[arg(long, default_value_t = 24)]
     nodes: usize,
@@ -249,6 +256,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::TimeSeries) {
         time_series::run(&dir, options.meters, options.shards).await?;
+    }
+    if options.wants(Table::Fleet) {
+        fleet::run(&dir, &options.devices, options.shards).await?;
     }
     if options.wants(Table::Mqtt) {
         mqtt::run(&options, &dir).await?;
