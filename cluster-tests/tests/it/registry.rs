@@ -45,7 +45,8 @@ async fn ctl(cluster: &Cluster, command: &str) -> Value {
 fn import_command(cluster: &Cluster, protocol: &str, names: &[impl AsRef<str>]) -> String {
     let file = cluster.folder().join(format!("{protocol}.csv"));
     let lines = names.iter().map(|name| format!("{},{}\n", name.as_ref(), password(name.as_ref())));
-    std::fs::write(&file, format!("name,password\n{}", lines.collect::<String>())).unwrap();
+    std::fs::write(&file, format!("name,password\n{}", lines.collect::<String>()))
+        .expect("the directory is writable");
     format!("device import {} --protocol {protocol}", file.display())
 }
 
@@ -77,7 +78,7 @@ fn tr069(cluster: &Cluster, edge: usize, name: &str) -> cwmp_box::Config {
 
 /// Returns one member of each object in a list.
 fn column<'a>(list: &'a Value, key: &str) -> Vec<&'a str> {
-    list.as_array().unwrap().iter().map(|entry| entry[key].as_str().unwrap()).collect()
+    list.as_array().expect("a list").iter().map(|entry| entry[key].as_str().expect("a string")).collect()
 }
 
 /// Waits until a complete `device list` with these options has exactly these devices.
@@ -103,12 +104,19 @@ async fn until_preset(cluster: &Cluster, preset: &str, state: &str, count: usize
 async fn login_lookups(cluster: &Cluster) -> f64 {
     let mut total = 0.0;
     for admin in cluster.node_admins() {
-        total += Metrics::read(&admin).await.unwrap().by_label("banyan_registry_queries_total", "purpose")["login"];
+        total += Metrics::read(&admin)
+            .await
+            .expect("metrics")
+            .by_label("banyan_registry_queries_total", "purpose")["login"];
     }
     total
 }
 
 /// Returns the number of entries that the first node has written to its log.
 async fn log_entries(cluster: &Cluster) -> f64 {
-    Metrics::read(&cluster.node_admins()[0]).await.unwrap().sum("banyan_log_batch_entries_sum").unwrap()
+    Metrics::read(&cluster.node_admins()[0])
+        .await
+        .expect("metrics")
+        .sum("banyan_log_batch_entries_sum")
+        .expect("the metric")
 }

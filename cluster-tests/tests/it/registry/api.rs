@@ -16,14 +16,15 @@ struct Operator {
 
 impl Operator {
     async fn new(cluster: &Cluster, label: &str) -> Operator {
-        let token = cluster.ctl(&["token", "create", "--for", "/m2m", "--label", label], 0).await.unwrap();
+        let token =
+            cluster.ctl(&["token", "create", "--for", "/m2m", "--label", label], 0).await.expect("a token");
         let authorization = format!("Bearer {}", token.trim());
         Operator { client: Device::new(cluster.edges(), ""), authorization }
     }
 
     /// Sends `METHOD PATH`, asserts the status, and returns the body if it is JSON.
     async fn send(&mut self, request: &str, body: &str, status: u16) -> Value {
-        let (method, path) = request.split_once(' ').unwrap();
+        let (method, path) = request.split_once(' ').expect("a method and a path");
         let json = "application/json";
         let headers =
             [("authorization", self.authorization.as_str()), ("content-type", json), ("accept", json)];

@@ -110,7 +110,10 @@ fn a_tr069_device_receives_its_new_password_again_after_a_factory_reset() {
 /// Returns true if a file at or below this path contains the bytes.
 fn contains(path: &Path, bytes: &[u8]) -> bool {
     if path.is_dir() {
-        return path.read_dir().unwrap().any(|entry| contains(&entry.unwrap().path(), bytes));
+        return path
+            .read_dir()
+            .expect("a directory")
+            .any(|entry| contains(&entry.expect("an entry").path(), bytes));
     }
     // The node may have deleted the file since it was listed.
     std::fs::read(path).is_ok_and(|content| content.windows(bytes.len()).any(|window| window == bytes))
