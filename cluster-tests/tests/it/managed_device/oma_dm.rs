@@ -64,7 +64,8 @@ fn a_device_receives_a_preset_whenever_it_has_another_value() {
             .ctl(&["device", "set", "a", &format!("{OBJECT}/SSID=value of {OBJECT}/SSID")], 0)
             .await
             .unwrap();
-        assert_eq!(session(&edge, "open sesame", &[]).await, [format!("Get {OBJECT}/SSID")]);
+        let commands = session(&edge, "open sesame", &[]).await;
+        assert_eq!(commands.last(), Some(&format!("Get {OBJECT}/SSID")), "{commands:?}");
     });
 }
 

@@ -254,6 +254,10 @@ impl RequestRouter {
             What::NotLeader(v1::NotLeader { shard: KEYS_GROUP, leader, map_epoch: 0 })
         };
         let Some(keys) = self.inner.keys.get().cloned() else { return answer(not_leader(None)) };
+        // The key group records the cluster's features shortly after they are enabled. The client waits, as in an election.
+        if keys.cannot_audit(&question) && self.has_registry() {
+            return answer(not_leader(None));
+        }
         let Some(ticket) = self.register(SubtreeRoot::SclBase.slot(), deadline, Kind::Read, answer) else {
             return;
         };

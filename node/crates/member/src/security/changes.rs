@@ -1,9 +1,10 @@
 //! The key group's part of the audit log: an operator's change is stored with its record in one log entry.
 
-use super::{Inner, KeysError, replica::unreadable, storage_keys};
+use super::{Inner, Keys, KeysError, replica::unreadable, storage_keys};
 use crate::clock;
 use banyan_proto::{
     convert::{ConversionError, node_id},
+    release::LaterFeature,
     v1::{self, keys_question::Kind},
 };
 use banyan_registry::audit::Collector;
@@ -48,6 +49,14 @@ pub(super) fn record(question: &v1::KeysQuestion, actor: Option<v1::Actor>) -> O
         id: rand::random(),
         ..v1::AuditRecord::default()
     })
+}
+
+impl Keys {
+    /// Returns true if this node leads the key group, and would apply the request without its audit record.
+    pub(crate) fn cannot_audit(&self, question: &v1::KeysQuestion) -> bool {
+        self.inner.leading().is_ok_and(|group| !group.uses_later(LaterFeature::DeviceRegistry))
+            && record(question, None).is_some()
+    }
 }
 
 impl Inner {
