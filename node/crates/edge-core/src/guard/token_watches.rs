@@ -23,7 +23,7 @@ const RETRY: Duration = Duration::from_millis(250);
 /// The cluster's tokens at this edge.
 pub(super) struct TokenWatches {
     pub(super) cache: Arc<Tokens>,
-    /// An entry is removed by its task only.
+    /// An entry is removed by its task, or replaced after it has ended.
     watched: Mutex<HashMap<Digest, Arc<WatchedToken>>>,
     rechecks: Semaphore,
 }
@@ -44,7 +44,8 @@ impl TokenWatches {
     /// Returns a value that becomes true when the token expires or is revoked.
     pub(super) fn watch(self: &Arc<Self>, digest: Digest) -> watch::Receiver<bool> {
         let mut watched = self.watched.lock();
-        if let Some(token) = watched.get(&digest) {
+        // The token of a blocked device is valid again once the device is unblocked.
+        if let Some(token) = watched.get(&digest).filter(|token| !*token.ended.borrow()) {
             return token.ended.subscribe();
         }
         let token = Arc::new(WatchedToken::default());
@@ -65,7 +66,9 @@ impl TokenWatches {
             };
             let mut watched = self.watched.lock();
             if is_invalid || token.ended.is_closed() {
-                watched.remove(&digest);
+                if watched.get(&digest).is_some_and(|current| Arc::ptr_eq(current, &token)) {
+                    watched.remove(&digest);
+                }
                 token.ended.send_replace(true);
                 return;
             }
