@@ -10,6 +10,8 @@ use tokio::time::sleep;
 
 /// Time for which a node uses the presets without asking for changes.
 pub const PRESETS_LEASE: Duration = Duration::from_secs(1);
+/// Time within which every edge applies a revocation.
+const REVOKED_WITHIN: Duration = Duration::from_secs(1);
 
 impl Registry {
     /// Rejects all credentials of a device. With `revokes_keys`, its root keys and tokens do not return with `unblock`.
@@ -75,6 +77,8 @@ impl Registry {
     pub async fn delete(&self, name: &str) -> Result<v1::RegistryResult, RegistryError> {
         let mut result =
             self.change("delete", name, String::new(), Kind::Delete(v1::DeleteDevice::default())).await?;
+        // Until its edge rejects it, the device would create its resource again with its next value.
+        sleep(REVOKED_WITHIN).await;
         let response = self.request(Method::Delete, Protocol::stored(&result.protocol).path(name)).await?;
         match (response.status, result.status()) {
             (StatusCode::NotFound, RegistryStatus::Unchanged) => {
