@@ -43,20 +43,14 @@ pub(super) async fn block(Named { device, node }: Named, output: Output) -> Resu
     });
     let older: Vec<String> = older.map(|edge| format!("{} {}", edge.host, edge.listen)).collect();
     let result = json!({ "blocked": device, "older_edges": older });
-    output.print(result, || format!("blocked {device}; it can no longer authenticate\n"))?;
     if older.is_empty() {
-        return Ok(());
+        return output.print(result, || format!("blocked {device}; it can no longer authenticate\n"));
     }
-    let why = format!(
-        "edges of an older release still accept the device's credentials in their settings: {}",
+    output.print(result, || format!("stored the block of {device}\n"))?;
+    Err(CtlError::NotDone(format!(
+        "until you upgrade these edges, they accept the device's credentials in their settings: {}",
         older.join(", ")
-    );
-    let look = "`banyan ctl edges`, and upgrade them";
-    Err(CtlError::Check {
-        step: "block the device at every edge",
-        look,
-        source: Box::new(CtlError::NotDone(why)),
-    })
+    )))
 }
 
 pub(super) async fn remove(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
