@@ -46,6 +46,14 @@ class Wakaama(DeviceTest):
         self.ctl("device", "remove", "secure")
         wait_for("the end of the session", lambda: edge.sessions() == 0)
 
+    def test_the_client_receives_a_preset_and_one_that_it_rejects_is_reported(self):
+        self.ctl("preset", "put", "room", "--where", "name=configured", "/3303/0/5750=room-{name:3}")
+        self.ctl("preset", "put", "unknown", "--where", "name=configured", "/3304/0/5750=x")
+        self.start("configured", self.edge.coaps, *self.add("configured"))
+        wait_for("the write", lambda: "updated /3303/0/5750" in self.output.read_text())
+        wait_for("the result", lambda: self.ctl("preset", "show", "room").startswith("1 in sync"))
+        wait_for("the rejection", lambda: "1 rejected" in self.ctl("preset", "show", "unknown"))
+
     def test_the_client_is_bootstrapped(self):
         self.start("new", self.edge.coaps, *self.add("new"), BOOTSTRAP="1")
         self.wait_for_temperature("new", 21.5, 60)
