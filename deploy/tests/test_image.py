@@ -65,6 +65,7 @@ def test_every_crate_has_its_licence(images, target):
     licenses = read(images, target, f"/usr/share/doc/{name}/{name}.licenses")
     crates = {f"{component['name']} {component['version']} (" for component in bill["components"]}
     assert not {crate for crate in crates if crate not in licenses}
+    assert "modified extract of the OMA LwM2M registry" in licenses
 
 
 def test_dockerfile_is_sound():

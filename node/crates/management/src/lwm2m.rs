@@ -1,14 +1,27 @@
-//! OMA LwM2M 1.0 and 1.1: payload formats and their meaning. The messages are transported over CoAP (docs/lwm2m.md).
+//! OMA LwM2M 1.0 to 1.2: object definitions and payload formats (docs/lwm2m-objects.md). The messages are transported
+//! over CoAP (docs/lwm2m.md).
 //!
-//! In reading order: [`ResourcePath`] and [`Value`] are the data model, and [`Resources`] defines the type of each
-//! resource. `tlv` and `senml` are the payload formats, which [`read`] chooses between. [`Registration`] holds a
-//! device's registration. [`objects`] converts device values into management objects, and [`firmware`] tracks an
-//! update.
+//! In reading order: [`ResourcePath`] and [`Value`] are the data model. An [`ObjectDefinition`] gives the name, type
+//! and unit of each resource, and [`Resources`] holds all definitions. [`decode()`] and [`encode()`] convert payloads,
+//! with one module for each [`Format`]. [`Registration`] holds a device's registration. [`objects`] converts device
+//! values into management objects, and [`firmware`] tracks an update.
 
 mod path;
-mod resources;
 mod value;
 
+mod data_type;
+mod definition;
+mod definition_xml;
+mod resources;
+pub mod stored_definitions;
+
+mod decode;
+mod encode;
+mod format;
+
+mod cbor;
+mod lwm2m_cbor;
+mod plain;
 mod senml;
 pub mod tlv;
 
@@ -17,6 +30,12 @@ mod registration;
 pub mod firmware;
 pub mod objects;
 
+pub use data_type::DataType;
+pub use decode::{Decoded, decode};
+pub use definition::{ObjectDefinition, ResourceDefinition};
+pub use definition_xml::DefinitionError;
+pub use encode::{encode, encode_paths};
+pub use format::{CodecError, Format};
 pub use path::ResourcePath;
 pub use registration::{Registration, RegistrationError};
 pub use resources::{Container, Resources, TableError};
@@ -44,29 +63,21 @@ pub enum PayloadError {
 /// Reads the values at or below `path`. A payload without a format is text.
 ///
 /// # Errors
-/// [`PayloadError`]. An individual value that cannot be parsed is skipped.
+/// [`PayloadError`]. An individual value that cannot be parsed is skipped; [`decode()`] reports it.
 pub fn read(
     format: Option<u32>,
     path: &ResourcePath,
     payload: &[u8],
     resources: &Resources,
 ) -> Result<Vec<Entry>, PayloadError> {
-    let single = |value| Ok(vec![Entry::new(path.clone(), value)]);
-    let mut entries = match format.unwrap_or(0) {
-        0 if path.ids().len() >= 3 => single(Value::Text(String::from_utf8_lossy(payload).into_owned())),
-        42 if path.ids().len() >= 3 => single(Value::Opaque(payload.to_vec())),
-        // Devices that implement the drafts use the shorter numbers.
-        TLV | 1_542 => tlv::read(path, payload, resources),
-        110 | 11_543 | 1_543 | 50 => senml::read_json(path, payload),
-        112 => senml::read_cbor(path, payload),
-        other => Err(PayloadError::Format(other)),
-    }?;
-    for entry in &mut entries {
-        if let Some(value) = resources.kind(&entry.path).and_then(|kind| entry.value.converted(kind)) {
-            entry.value = value;
+    match decode(format, "", path, payload, resources) {
+        Ok(decoded) => Ok(decoded.entries),
+        Err(CodecError::Malformed(format, _)) => Err(PayloadError::Malformed(format.name())),
+        Err(CodecError::TooLong) => Err(PayloadError::TooLong),
+        Err(CodecError::Unsupported(_) | CodecError::Unsuitable(..)) => {
+            Err(PayloadError::Format(format.unwrap_or(0)))
         }
     }
-    Ok(entries)
 }
 
 #[cfg(test)]

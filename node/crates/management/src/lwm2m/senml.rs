@@ -1,200 +1,182 @@
-//! SenML in JSON and CBOR (RFC 8428), and the related JSON format of LwM2M 1.0.
+//! SenML records (RFC 8428), independent of their encoding. The JSON format of LwM2M 1.0 has the same structure.
 
-use super::{ENTRIES_MAX, Entry, PayloadError, ResourcePath, Value, value::widen};
-use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use ciborium_ll::{Decoder, Header, simple};
-use serde_json::Value as Json;
+pub(super) mod cbor;
+pub(super) mod json;
 
-/// The names of the CBOR labels, starting at -6.
-const LABELS: [&str; 15] =
-    ["bs", "bv", "bu", "bt", "bn", "bver", "n", "u", "v", "vs", "vb", "s", "t", "ut", "vd"];
-const INVALID_JSON: PayloadError = PayloadError::Malformed("SenML in JSON");
-const INVALID_CBOR: PayloadError = PayloadError::Malformed("SenML in CBOR");
+use super::{
+    CodecError, DataType, Entry, ResourcePath, Value,
+    data_type::excerpt,
+    decode::Collector,
+    encode::{Field, Scalar},
+    plain,
+};
+use std::borrow::Cow;
 
-/// The tag of a decimal fraction, which is an array of an exponent and a mantissa (RFC 8949 3.4.4).
-const DECIMAL_FRACTION: u64 = 4;
+const BASE_LABELS: [&str; 4] = ["bn", "bt", "bu", "bv"];
+/// `sv` is the string of LwM2M 1.0, which also carries opaque values.
+const VALUE_LABELS: [&str; 6] = ["v", "vs", "vb", "vd", "vlo", "sv"];
+/// Maximum length of a name or a unit, in bytes. It bounds the cost of a base field, which every record repeats.
+const TEXT_MAX: usize = 255;
 
-type Record = Vec<(String, Value)>;
+/// The fields of a received record. An invalid field rejects only the records that use it.
+type Record = Vec<(Cow<'static, str>, Result<Value, String>)>;
 
-pub(super) fn read_json(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry>, PayloadError> {
-    let record = |json: &Json, is_old: bool| {
-        let field = |(label, value): (&String, &Json)| {
-            let label = match label.as_str() {
-                "sv" => "vs",
-                "bv" if is_old => "vb",
-                "ov" => "vlo",
-                label => label,
-            };
-            let value = match value {
-                Json::Number(number) => {
-                    number.as_i64().map(Value::Integer).or_else(|| number.as_f64().map(Value::Float))?
-                }
-                Json::Bool(value) => Value::Boolean(*value),
-                Json::String(text) if label == "vd" => {
-                    Value::Opaque(BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()?)
-                }
-                Json::String(text) => Value::Text(text.clone()),
-                _ => return None,
-            };
-            Some((label.to_owned(), value))
-        };
-        json.as_object().map(|fields| fields.iter().filter_map(field).collect()).ok_or(INVALID_JSON)
-    };
-    let json: Json = serde_json::from_slice(payload).map_err(|_| INVALID_JSON)?;
-    let records: Result<Vec<Record>, _> = match (&json, &json["e"]) {
-        (Json::Array(records), _) => records.iter().map(|one| record(one, false)).collect(),
-        // In the LwM2M 1.0 format, the base values are siblings of the list.
-        (_, Json::Array(records)) => {
-            [&json].into_iter().chain(records).map(|one| record(one, true)).collect()
-        }
-        _ => Err(INVALID_JSON),
-    };
-    resolve(path, records?)
+/// Resolves records against the base fields that precede them.
+#[derive(Default)]
+struct Resolver {
+    /// The current record, and the base fields of earlier records.
+    fields: Record,
 }
 
-pub(super) fn read_cbor(path: &ResourcePath, payload: &[u8]) -> Result<Vec<Entry>, PayloadError> {
-    let mut decoder = Decoder::from(payload);
-    let Ok(Header::Array(count)) = decoder.pull() else { return Err(INVALID_CBOR) };
-    let mut records = Vec::new();
-    while let Some(header) = next(&mut decoder, count, records.len())? {
-        let Header::Map(count) = header else { return Err(INVALID_CBOR) };
-        let mut record = Record::new();
-        while let Some(header) = next(&mut decoder, count, record.len())? {
-            let label = match scalar(&mut decoder, header)? {
-                Value::Integer(number) => {
-                    let label =
-                        usize::try_from(number.saturating_add(6)).ok().and_then(|index| LABELS.get(index));
-                    label.map_or_else(String::new, |label| (*label).to_owned())
-                }
-                label => label.to_string(),
-            };
-            record.push((label, field_value(&mut decoder)?));
-        }
-        records.push(record);
-    }
-    resolve(path, records)
-}
-
-/// Returns the header of the next item of an array or map, of which `done` were read; `None` at its end.
-fn next(
-    decoder: &mut Decoder<&[u8]>,
-    count: Option<usize>,
-    done: usize,
-) -> Result<Option<Header>, PayloadError> {
-    if count == Some(done) {
-        return Ok(None);
-    }
-    match decoder.pull().map_err(|_| INVALID_CBOR)? {
-        Header::Break if count.is_none() => Ok(None),
-        _ if done == ENTRIES_MAX => Err(PayloadError::TooLong),
-        header => Ok(Some(header)),
-    }
-}
-
-/// Reads the value of a field.
-fn field_value(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
-    let mut start = decoder.offset();
-    let mut header = decoder.pull().map_err(|_| INVALID_CBOR)?;
-    match header {
-        Header::Tag(DECIMAL_FRACTION) => return decimal_fraction(decoder),
-        // Times may be tagged as such.
-        Header::Tag(_) => {
-            start = decoder.offset();
-            header = decoder.pull().map_err(|_| INVALID_CBOR)?;
-        }
-        _ => {}
-    }
-    match header {
-        Header::Float(number) if decoder.offset() - start == 1 + size_of::<f32>() => {
-            Ok(Value::Float(widen(number as f32)))
-        }
-        header => scalar(decoder, header),
-    }
-}
-
-fn decimal_fraction(decoder: &mut Decoder<&[u8]>) -> Result<Value, PayloadError> {
-    let Ok(Header::Array(count @ (None | Some(2)))) = decoder.pull() else { return Err(INVALID_CBOR) };
-    let mut integer = || match decoder.pull() {
-        Ok(Header::Positive(number)) => Ok(i128::from(number)),
-        Ok(Header::Negative(number)) => Ok(!i128::from(number)),
-        _ => Err(INVALID_CBOR),
-    };
-    let exponent = integer()?;
-    let mantissa = integer()?;
-    // The parser rounds once, whereas a multiplication by a power of ten would round twice.
-    let number = format!("{mantissa}e{exponent}").parse().ok().filter(|number: &f64| number.is_finite());
-    let is_complete = next(decoder, count, 2)?.is_none();
-    number.filter(|_| is_complete).map(Value::Float).ok_or(INVALID_CBOR)
-}
-
-fn scalar(decoder: &mut Decoder<&[u8]>, header: Header) -> Result<Value, PayloadError> {
-    let mut buffer = [0; 256];
-    match header {
-        Header::Positive(number) => {
-            Ok(i64::try_from(number).map_or(Value::Float(number as f64), Value::Integer))
-        }
-        Header::Negative(number) => {
-            i64::try_from(number).map(|number| Value::Integer(!number)).map_err(|_| INVALID_CBOR)
-        }
-        Header::Float(number) => Ok(Value::Float(number)),
-        Header::Simple(value @ (simple::FALSE | simple::TRUE)) => Ok(Value::Boolean(value == simple::TRUE)),
-        Header::Text(length) => {
-            let mut text = String::new();
-            let mut segments = decoder.text(length);
-            while let Some(mut segment) = segments.pull().map_err(|_| INVALID_CBOR)? {
-                while let Some(part) = segment.pull(&mut buffer).map_err(|_| INVALID_CBOR)? {
-                    text.push_str(part);
-                }
+impl Resolver {
+    fn add(&mut self, record: Record, collector: &mut Collector<'_>) -> Result<(), CodecError> {
+        let mut previous = std::mem::replace(&mut self.fields, record);
+        for base in BASE_LABELS {
+            if let Some(index) = previous.iter().position(|(label, _)| label == base) {
+                // The first field with a label takes precedence.
+                self.fields.push(previous.remove(index));
             }
-            Ok(Value::Text(text))
         }
-        Header::Bytes(length) => {
-            let mut bytes = Vec::new();
-            let mut segments = decoder.bytes(length);
-            while let Some(mut segment) = segments.pull().map_err(|_| INVALID_CBOR)? {
-                while let Some(part) = segment.pull(&mut buffer).map_err(|_| INVALID_CBOR)? {
-                    bytes.extend_from_slice(part);
-                }
+        self.entry(collector).transpose().map_or(Ok(()), |entry| collector.add(entry))
+    }
+
+    /// Returns `None` for a record that only sets base fields, or that names an empty instance or multiple resource.
+    fn entry(&self, collector: &Collector<'_>) -> Result<Option<Entry>, String> {
+        if self.fields.iter().all(|(label, _)| BASE_LABELS.contains(&&**label) || label == "bver") {
+            return Ok(None);
+        }
+        let name = [self.text("bn")?, self.text("n")?].map(Option::unwrap_or_default).concat();
+        let path = resolve_name(&name, collector).ok_or_else(|| {
+            format!("{}: not a path such as /3303/0/5700; gateway prefixes are not supported", excerpt(&name))
+        })?;
+        self.entry_at(&path, collector).map_err(|why| format!("{path}: {why}"))
+    }
+
+    fn entry_at(&self, path: &ResourcePath, collector: &Collector<'_>) -> Result<Option<Entry>, String> {
+        // RFC 8428 4.4.
+        if let Some((label, _)) = self.fields.iter().find(|(label, _)| label.ends_with('_')) {
+            return Err(format!("the mandatory field {} is not supported", excerpt(label)));
+        }
+        let mut values = self.fields.iter().filter(|(label, _)| VALUE_LABELS.contains(&&**label));
+        let Some((label, value)) = values.next() else {
+            let may_be_empty =
+                path.ids().len() < 3 || (path.ids().len() == 3 && is_multiple(path, collector));
+            return if may_be_empty { Ok(None) } else { Err("the record has no value".to_owned()) };
+        };
+        if values.next().is_some() {
+            return Err("the record has more than one value".to_owned());
+        }
+        let value = match (&**label, value.clone()?) {
+            ("v", value) if self.get("bv")?.is_some() => self.add_base_value(&value)?,
+            ("vd", Value::Text(text)) => plain::base64(&text)?,
+            ("sv", Value::Text(text)) if collector.resources.data_type(path) == Some(DataType::Opaque) => {
+                plain::base64(&text)?
             }
-            Ok(Value::Opaque(bytes))
+            ("vlo", value) => DataType::ObjectLink.parse(&value.to_string())?,
+            (_, value) => value,
+        };
+        let time =
+            [self.number("bt")?, self.number("t")?].into_iter().flatten().reduce(|base, time| base + time);
+        let unit = self.text("u")?.or(self.text("bu")?).map(str::to_owned);
+        Ok(Some(Entry { path: path.clone(), value, time, unit }))
+    }
+
+    fn add_base_value(&self, value: &Value) -> Result<Value, String> {
+        Ok(match (self.get("bv")?, value) {
+            (Some(Value::Integer(base)), Value::Integer(value)) => {
+                Value::integer(i128::from(*base) + i128::from(*value))
+            }
+            _ => Value::Float([self.number("bv")?, self.number("v")?].into_iter().flatten().sum()),
+        })
+    }
+
+    fn get(&self, wanted: &str) -> Result<Option<&Value>, String> {
+        let field = self.fields.iter().find(|(label, _)| label == wanted);
+        field.map(|(_, value)| value.as_ref().map_err(|why| format!("field {wanted}: {why}"))).transpose()
+    }
+
+    fn text(&self, label: &str) -> Result<Option<&str>, String> {
+        match self.get(label)? {
+            None => Ok(None),
+            Some(Value::Text(text)) if text.len() <= TEXT_MAX => Ok(Some(text)),
+            Some(_) => Err(format!("field {label} is not a string of at most {TEXT_MAX} bytes")),
         }
-        _ => Err(INVALID_CBOR),
+    }
+
+    fn number(&self, label: &str) -> Result<Option<f64>, String> {
+        let number = match self.get(label)? {
+            None => return Ok(None),
+            Some(Value::Integer(number)) => Some(*number as f64),
+            Some(Value::Float(number)) => Some(*number),
+            Some(Value::Text(text)) if text.len() <= TEXT_MAX => text.parse().ok(),
+            Some(_) => None,
+        };
+        number.map(Some).ok_or_else(|| format!("field {label} is not a number"))
     }
 }
 
-/// Resolves each record against the preceding base values.
-fn resolve(path: &ResourcePath, records: Vec<Record>) -> Result<Vec<Entry>, PayloadError> {
-    if records.len() > ENTRIES_MAX {
-        return Err(PayloadError::TooLong);
+fn resolve_name(name: &str, collector: &Collector<'_>) -> Option<ResourcePath> {
+    let segments = |text| str::split(text, '/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>();
+    let all = segments(name);
+    let below_root = all.strip_prefix(&segments(collector.root)[..]).unwrap_or(&all);
+    let ids: Vec<u16> = below_root.iter().map(|segment| segment.parse().ok()).collect::<Option<_>>()?;
+    let requested = collector.path.ids();
+    if name.starts_with('/') || below_root.len() < all.len() {
+        return Some(ResourcePath::of(&ids));
     }
-    let mut base = Record::new();
-    let mut entries = Vec::new();
-    for record in records {
-        for field in record.iter().filter(|(label, _)| ["bn", "bt", "bu", "bv"].contains(&label.as_str())) {
-            base.retain(|(label, _)| *label != field.0);
-            // Drop an oversized base value: every record would repeat it, and no valid name or unit is that long.
-            base.extend((field.1.to_string().len() <= 64).then(|| field.clone()));
-        }
-        let get = |wanted: &str| {
-            record.iter().chain(&base).find(|(label, _)| label == wanted).map(|(_, value)| value)
+    // Other names are relative to the requested path, but some devices omit the slash of an absolute name.
+    let relative = ResourcePath::of(&[requested, &ids].concat());
+    let is_resource_instance = relative.ids().len() == 4 && is_multiple(&relative, collector);
+    let is_absolute = ids.len() >= 3 && ids.starts_with(requested) && !is_resource_instance;
+    Some(if is_absolute { ResourcePath::of(&ids) } else { relative })
+}
+
+fn is_multiple(path: &ResourcePath, collector: &Collector<'_>) -> bool {
+    collector.resources.definition(path).is_some_and(|definition| definition.is_multiple)
+}
+
+/// The records of a request.
+pub(super) struct Pack<'a> {
+    base_name: String,
+    records: Vec<(String, Option<Scalar<'a>>)>,
+}
+
+impl<'a> Pack<'a> {
+    pub(super) fn of_fields(root: &str, path: &ResourcePath, fields: &[Field<'a>]) -> Pack<'a> {
+        let root = root.trim_end_matches('/');
+        let base_name = match fields {
+            _ if path.ids().is_empty() => String::new(),
+            [field] if field.ids == path.ids() => format!("{root}{path}"),
+            _ => format!("{root}{path}/"),
         };
-        let text = |label| get(label).map(Value::to_string);
-        let number =
-            |label| text(label).and_then(|text| text.parse::<f64>().ok()).filter(|number| number.is_finite());
-        let name = text("bn").unwrap_or_default() + &text("n").unwrap_or_default();
-        // A name without a leading slash is relative to the requested path.
-        let name = if name.starts_with('/') { name } else { format!("{path}/{name}") };
-        let value = match (number("bv"), number("v")) {
-            (Some(base), Some(value)) => Some(Value::Float(base + value)),
-            _ => ["v", "vs", "vb", "vd", "vlo"].into_iter().find_map(get).cloned(),
+        let record = |field: &Field<'a>| {
+            (format!("{root}{}", ResourcePath::of(field.ids)).split_off(base_name.len()), Some(field.value))
         };
-        let value = value.filter(|value| !matches!(value, Value::Float(number) if !number.is_finite()));
-        let Some((path, value)) = ResourcePath::parse(&name).filter(|path| path.ids().len() >= 3).zip(value)
-        else {
-            continue;
-        };
-        let time = [number("bt"), number("t")].into_iter().flatten().reduce(|base, time| base + time);
-        entries.push(Entry { path, value, time, unit: text("u").or_else(|| text("bu")) });
+        Pack { records: fields.iter().map(record).collect(), base_name }
     }
-    Ok(entries)
+
+    pub(super) fn of_paths(root: &str, paths: &[ResourcePath]) -> Pack<'a> {
+        let root = root.trim_end_matches('/');
+        let record = |path: &ResourcePath| match path.ids() {
+            [] => (format!("{root}/"), None),
+            _ => (format!("{root}{path}"), None),
+        };
+        Pack { base_name: String::new(), records: paths.iter().map(record).collect() }
+    }
+
+    /// Returns the labels and values of each record. The first record has the base name.
+    fn labelled(&self) -> impl Iterator<Item = Vec<(&'static str, Scalar<'_>)>> {
+        self.records.iter().enumerate().map(|(index, (name, value))| {
+            let names = [("bn", if index == 0 { self.base_name.as_str() } else { "" }), ("n", name)];
+            let names = names.into_iter().filter(|(_, name)| !name.is_empty());
+            let value = value.map(|value| match value {
+                Scalar::Integer(_) | Scalar::Unsigned(_) | Scalar::Float(_) | Scalar::Time(_) => ("v", value),
+                Scalar::Boolean(_) => ("vb", value),
+                Scalar::Text(_) => ("vs", value),
+                Scalar::Opaque(_) => ("vd", value),
+                Scalar::Link(..) => ("vlo", value),
+            });
+            names.map(|(label, name)| (label, Scalar::Text(name))).chain(value).collect()
+        })
+    }
 }

@@ -1,3 +1,8 @@
+mod definitions;
+mod formats;
+mod fuzz;
+mod round_trip;
+
 use super::*;
 use firmware::Progress;
 
@@ -27,14 +32,6 @@ fn tlv_is_read_with_the_defined_resource_types() {
     check(TLV, "/3/0", &recorded, expected);
     check(1_542, "/3303", &octets("0701 e4164441a8cccd"), "/3303/1/5700=Float(21.1)");
     check(TLV, "/4/0/2", &octets("c102a5"), "/4/0/2=Integer(-91)");
-    // Objects without a definition, and an integer where another type is expected.
-    check(
-        TLV,
-        "/31024/10",
-        &octets("c2016f6b c2020100 c303000102"),
-        r#"/31024/10/1=Text("ok") /31024/10/2=Integer(256) /31024/10/3=Opaque([0, 1, 2])"#,
-    );
-    check(TLV, "/3303/0", &octets("e1164405"), "/3303/0/5700=Float(5.0)");
     for broken in ["c8", "c80014 4f", "0200 0000", "8206 8006"] {
         check(TLV, "/3", &octets(broken), "the payload is not valid TLV");
     }
@@ -94,9 +91,6 @@ fn cbor_numbers_keep_their_decimal_digits() {
     ] {
         let cbor = format!("81 a3 21 682f333330332f302f 02 {number} 00 6435373030");
         check(112, "", &octets(&cbor), &format!("/3303/0/5700={expected}"));
-    }
-    for broken in ["c4 01", "c4 81 20", "c4 9f 20 01 01 ff", "c4 82 20 f94d60", "c4 82 190200 01"] {
-        check(112, "", &octets(&format!("81 a1 02 {broken}")), "the payload is not valid SenML in CBOR");
     }
 }
 

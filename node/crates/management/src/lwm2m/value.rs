@@ -16,7 +16,7 @@ pub enum Kind {
     Link,
 }
 
-/// The value of a resource.
+/// The value of a resource. An unsigned integer above `i64::MAX` is its decimal `Text`.
 #[derive(Clone, PartialEq, Debug)]
 #[allow(missing_docs)]
 pub enum Value {
@@ -43,12 +43,18 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(path: ResourcePath, value: Value) -> Entry {
+    /// Returns an entry without a time or a unit.
+    pub fn new(path: ResourcePath, value: Value) -> Entry {
         Entry { path, value, time: None, unit: None }
     }
 }
 
 impl Value {
+    /// Returns an integer with all its digits.
+    pub(super) fn integer(number: i128) -> Value {
+        i64::try_from(number).map_or_else(|_| Value::Text(number.to_string()), Value::Integer)
+    }
+
     /// Parses a value from user input or from the plain text format. Without `kind`, the type is inferred from the
     /// text.
     pub fn parse(text: &str, kind: Option<Kind>) -> Option<Value> {
@@ -77,12 +83,6 @@ impl Value {
                 number().or_else(boolean).or_else(|| Some(Value::Text(text.to_owned())))
             }
         }
-    }
-
-    /// Converts the value to another type, if that type can represent it.
-    pub(super) fn converted(&self, kind: Kind) -> Option<Value> {
-        let is_opaque = matches!(self, Value::Opaque(_)) || kind == Kind::Opaque;
-        Value::parse(&self.to_string(), Some(kind)).filter(|_| !is_opaque)
     }
 }
 
