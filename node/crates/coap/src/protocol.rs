@@ -17,9 +17,11 @@ mod psk_owner;
 mod tcp_connection;
 
 mod link;
+mod matching;
 mod proof;
 mod transfer;
 
+mod arrival_order;
 mod blocks;
 mod replies;
 mod server;

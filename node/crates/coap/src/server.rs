@@ -3,6 +3,7 @@
 //! `keys` and `identity` authenticate peers, `tree` handles requests as the HTTP listeners do, and `observe` notifies
 //! observers. `management` forwards the requests of managed devices.
 
+mod discovery;
 mod identity;
 mod keys;
 mod management;
@@ -15,7 +16,7 @@ pub use management::{Management, ManagementServer};
 use crate::{
     config::Coap,
     metrics::CoapMetrics,
-    protocol::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service},
+    protocol::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service, option},
 };
 use banyan_edge_core::{
     cluster::Revocable,
@@ -236,7 +237,13 @@ impl Inbound for CoapListeners {
         let tree = Arc::new(Tree::new(&self.settings, edge, cluster, Arc::clone(&revocations.removals)));
         let port = |port: &Option<DatagramPort>| port.as_ref().map(|port| port.address.port());
         let services = Arc::new(Services {
-            observers: Observers::start(Arc::clone(&tree), self.settings.block_bytes, edge, cluster),
+            observers: Observers::start(
+                Arc::clone(&tree),
+                Arc::clone(&server.blocks),
+                self.settings.block_bytes,
+                edge,
+                cluster,
+            ),
             management: self.handler.management.open(edge, cluster, port(&self.udp), port(&self.dtls)),
             tree,
         });
@@ -290,6 +297,10 @@ impl Service for RequestHandler {
             if self.management.handles(&request.message) {
                 return management.respond(request.message, link, entity).await;
             }
+            if discovery::is_requested(&request.message) {
+                let base = tree.scl.address(&Path::default());
+                return Some(discovery::respond(&request.message, &base, &*self.management).into());
+            }
             if Observers::is_meant(&request.message) {
                 return Some(Box::pin(observers.answer(request.message, link, entity)).await);
             }
@@ -299,6 +310,11 @@ impl Service for RequestHandler {
 
     fn needs_silence(&self, request: &Message) -> bool {
         self.management.handles(request)
+    }
+
+    fn needs_order(&self, request: &Message) -> bool {
+        // LwM2M's Send operation reports values, as notifications do.
+        request.value(option::URI_PATH).is_some_and(|first| first == "dp")
     }
 
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool> {

@@ -5,16 +5,23 @@
 
 use super::{Code, Message, mapping::entity_tag, option};
 use banyan_net::{Budget, Share};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::{num::NonZeroUsize, time::Duration};
-use tokio::time::Instant;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 /// Maximum number of stored uploads, and of cached responses. A new one evicts the least recently used.
 const TRANSFERS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("more than 0");
 /// How long a transfer waits for its next block. All retransmissions of a message take 93 s.
 const KEPT_FOR: Duration = Duration::from_secs(100);
+/// How long the next notification waits for an observer to request another block of the previous one.
+const DOWNLOAD_IDLE_MAX: Duration = Duration::from_secs(15);
+/// Maximum size of all cached notifications. They have their own budget, so that dead observers cannot fail requests.
+const NOTIFICATIONS_BYTES_MAX: usize = 16 << 20;
 /// Space for options next to a 1,024-byte block. With the CoAP and DTLS headers, a message has at most 1,152 bytes (RFC
 /// 7252 4.6).
 const OPTION_BYTES_MAX: usize = 48;
@@ -84,9 +91,10 @@ pub enum Step {
 
 /// The transfers of all peers. The key of a transfer identifies the peer and the options of its request.
 pub struct Blocks {
-    uploads: Transfers<BytesMut>,
-    answers: Transfers<Message>,
+    uploads: Transfers<Upload>,
+    answers: Transfers<Download>,
     budget: Budget,
+    notifications_budget: Budget,
     body_bytes_max: usize,
 }
 
@@ -98,19 +106,44 @@ struct Transfer<T> {
     last_used: Instant,
 }
 
+#[derive(Default)]
+struct Upload {
+    body: BytesMut,
+    format: Option<u32>,
+    /// Only the first block has If-None-Match (RFC 7959 2.10).
+    if_none_match: bool,
+}
+
+struct Download {
+    response: Message,
+    /// Closes when the response leaves the cache.
+    cached: watch::Sender<()>,
+}
+
 impl Blocks {
     /// Creates empty tables, whose contents count against `budget`.
     pub fn new(budget: Budget, body_bytes_max: usize) -> Blocks {
         let uploads = Mutex::new(LruCache::sparse(TRANSFERS_MAX));
-        Blocks { uploads, answers: Mutex::new(LruCache::sparse(TRANSFERS_MAX)), budget, body_bytes_max }
+        Blocks {
+            uploads,
+            answers: Mutex::new(LruCache::sparse(TRANSFERS_MAX)),
+            budget,
+            notifications_budget: Budget::new(NOTIFICATIONS_BYTES_MAX),
+            body_bytes_max,
+        }
     }
 
     /// Processes a request message. `size` is the largest block to send to the peer.
     pub fn receive(&self, key: u64, request: &Message, size: usize) -> Step {
         if let Some(block) = wanted_block(request, size).filter(|block| block.offset > 0) {
-            if let Some(answer) = self.answers.lock().get_mut(&key) {
+            let mut answers = self.answers.lock();
+            if let Some(answer) = answers.get_mut(&key) {
                 answer.last_used = Instant::now();
-                return Step::Reply(block.cut(&answer.content));
+                let reply = block.cut(&answer.content.response);
+                if request.code == Code::GET && !has_more(&reply) {
+                    answers.pop(&key);
+                }
+                return Step::Reply(reply);
             }
             // Only a GET is safe to execute again.
             if request.code != Code::GET {
@@ -130,21 +163,56 @@ impl Blocks {
     /// Returns the first or the requested block of a response, and caches the response for later blocks.
     pub fn answer(&self, key: u64, request: &Message, mut response: Message, size: usize) -> Message {
         let block = wanted_block(request, size).unwrap_or(Block { offset: 0, size, has_more: false });
-        if response.payload.len() > fitting_size(block.size, &response) && response.code.is_success() {
-            if response.value(option::ETAG).is_none() {
-                response.add(option::ETAG, entity_tag(&response.payload));
-            }
+        let mut reply =
+            if response.code.is_success() { tag_and_cut(block, &mut response) } else { response.clone() };
+        if has_more(&reply) {
             let mut share = Share::default();
             if let Err(refusal) = self.budget.grow(&mut share, response.payload.len()) {
                 return Message::diagnostic(Code::SERVICE_UNAVAILABLE, refusal.info);
             }
-            keep(&self.answers, key, response.clone(), share);
+            keep(&self.answers, key, Download { response, cached: watch::Sender::new(()) }, share);
         }
-        let mut reply = if response.code.is_success() { block.cut(&response) } else { response };
         if let Some(last) = Block::of(request, option::BLOCK1).filter(|_| reply.code.is_success()) {
             last.write(option::BLOCK1, &mut reply);
         }
         reply
+    }
+
+    /// Returns the first block of a notification, and caches the notification in place of the response to the
+    /// observer's request (RFC 7959 2.6). Without a key or free memory, later blocks come from the current state.
+    pub(crate) fn notification(&self, key: Option<u64>, mut response: Message, size: usize) -> Message {
+        if !response.code.is_success() {
+            return response;
+        }
+        let mut first = tag_and_cut(Block { offset: 0, size, has_more: false }, &mut response);
+        // A slice would keep the whole payload in memory while the observer is unresponsive.
+        first.payload = Bytes::copy_from_slice(&first.payload);
+        if let Some(key) = key {
+            self.answers.lock().pop(&key);
+            let mut share = Share::default();
+            if has_more(&first) && self.notifications_budget.grow(&mut share, response.payload.len()).is_ok()
+            {
+                keep(&self.answers, key, Download { response, cached: watch::Sender::new(()) }, share);
+            }
+        }
+        first
+    }
+
+    /// Waits until the peer has fetched the last block of a cached response, or has stopped fetching. Calls `on_wait`
+    /// unless the download is already complete.
+    pub(crate) async fn downloaded(&self, key: u64, on_wait: impl Fn()) {
+        let progress = || {
+            let answers = self.answers.lock();
+            let answer = answers.peek(&key)?;
+            Some((answer.last_used + DOWNLOAD_IDLE_MAX, answer.content.cached.subscribe()))
+        };
+        while let Some((deadline, mut cached)) = progress().filter(|(deadline, _)| *deadline > Instant::now())
+        {
+            on_wait();
+            if timeout_at(deadline, cached.changed()).await.is_ok() {
+                return;
+            }
+        }
     }
 
     /// Removes expired transfers.
@@ -157,10 +225,18 @@ impl Blocks {
         let refuse = |code, why: &str| Step::Reply(Message::diagnostic(code, why));
         // Block 0 restarts an upload.
         let earlier = self.uploads.lock().pop(&key).filter(|_| block.offset > 0);
-        let (mut body, mut share) = earlier.map(|upload| (upload.content, upload.share)).unwrap_or_default();
+        let (Upload { mut body, format, if_none_match }, mut share) =
+            earlier.map(|upload| (upload.content, upload.share)).unwrap_or_default();
         if block.offset > body.len() {
             return refuse(Code::INCOMPLETE, "Block1: earlier blocks are missing; restart the upload");
         }
+        // Some clients specify the format in only one block.
+        let own_format = request.number(option::CONTENT_FORMAT);
+        if format.zip(own_format).is_some_and(|(earlier, own)| earlier != own) {
+            return refuse(Code::INCOMPLETE, "Block1: the Content-Format has changed; restart the upload");
+        }
+        let format = format.or(own_format);
+        let if_none_match = if_none_match || request.value(option::IF_NONE_MATCH).is_some();
         let length = request.payload.len();
         if block.has_more && (length == 0 || !length.is_multiple_of(block.size)) {
             return refuse(Code::BAD_REQUEST, "Block1: the payload length does not match the block size");
@@ -178,9 +254,15 @@ impl Blocks {
         if !block.has_more {
             let mut whole = request.clone();
             whole.payload = body.freeze();
+            if let Some(format) = format {
+                whole.set_number(option::CONTENT_FORMAT, format);
+            }
+            if if_none_match && whole.value(option::IF_NONE_MATCH).is_none() {
+                whole.add(option::IF_NONE_MATCH, Bytes::new());
+            }
             return Step::CarryOut(whole);
         }
-        keep(&self.uploads, key, body, share);
+        keep(&self.uploads, key, Upload { body, format, if_none_match }, share);
         let mut reply = Message::new(Code::CONTINUE);
         block.write(option::BLOCK1, &mut reply);
         Step::Reply(reply)
@@ -192,6 +274,18 @@ impl Blocks {
         reply.set_number(option::SIZE1, u32::try_from(self.body_bytes_max).unwrap_or(u32::MAX));
         reply
     }
+}
+
+/// Returns a block of a response. A response with several blocks gets an ETag if it has none.
+fn tag_and_cut(block: Block, response: &mut Message) -> Message {
+    if response.payload.len() > fitting_size(block.size, response) && response.value(option::ETAG).is_none() {
+        response.add(option::ETAG, entity_tag(&response.payload));
+    }
+    block.cut(response)
+}
+
+fn has_more(reply: &Message) -> bool {
+    Block::of(reply, option::BLOCK2).is_some_and(|block| block.has_more)
 }
 
 /// Returns `size`, or less if a block of that size does not fit together with the message's options.

@@ -209,8 +209,7 @@ impl DtlsListener {
         let contents = session.and_then(open).or_else(|| first.is_application_data().then(search)?);
         let Some((session, messages)) = contents else { return };
         for message in messages {
-            let link =
-                Link { endpoint: Arc::clone(&server.endpoint), route: Route::Dtls(Arc::clone(&session)) };
+            let link = Link::new(Arc::clone(&server.endpoint), Route::Dtls(Arc::clone(&session)));
             server.receive_datagram(link, message);
         }
     }

@@ -2,14 +2,19 @@
 //! (RFC 7252 4.2, 5.3).
 
 use super::{
-    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner, dtls::DtlsSession, link_error::LinkError,
-    proof::VerifiedAddresses, tcp_connection::Connection,
+    Code, DatagramPath, DatagramSocket, Kind, Message, PskOwner,
+    dtls::DtlsSession,
+    link_error::LinkError,
+    matching::{PendingRequest, Relation, TokenOrigin},
+    option,
+    proof::{Allowance, UNPROVED_BYTES_MAX, VerifiedAddresses},
+    tcp_connection::Connection,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
-    hash::{BuildHasher, Hash, RandomState},
+    hash::{BuildHasher, Hash, Hasher, RandomState},
     net::SocketAddr,
     sync::{
         Arc,
@@ -17,29 +22,41 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 const TRANSMISSIONS: usize = 5;
-/// Maximum number of bytes that an outgoing message to an unverified address may use, including retransmissions. The
-/// rest of `UNPROVED_BYTES_MAX` is reserved for the response to the request that caused the message.
-const UNPROVED_SHARE: usize = 84;
+/// Size of a ping, a Reset or an empty acknowledgement.
+pub(super) const EMPTY_BYTES: usize = 4;
+/// The part of an allowance that only pings may use, so that a peer stays reachable after several losses.
+const PING_RESERVE_BYTES: usize = TRANSMISSIONS * EMPTY_BYTES;
+/// Space in a TCP message for the header, the token, and the options that block-wise transfer adds.
+const FRAME_OVERHEAD_BYTES: usize = 40;
 /// A Reset echoes the 16-bit id of a ping, so two pings give a proof that is infeasible to guess.
 const PINGS: usize = 2;
 const PING_TRANSMISSIONS: usize = 4;
-/// A ping is retransmitted sooner than other messages, because libcoap responds to only one ping per 250 ms.
+/// By default a ping is retransmitted sooner than other messages, because libcoap responds to only one ping per 250 ms.
 const PING_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// A link to one peer. Cheap to clone.
 #[derive(Clone)]
 pub struct Link {
-    pub(super) endpoint: Arc<Endpoint>,
-    pub(super) route: Route,
+    endpoint: Arc<Endpoint>,
+    route: Route,
+    ack_timeout: Option<Duration>,
 }
 
 #[derive(Clone)]
 pub(super) enum Route {
-    Udp { socket: DatagramSocket, path: DatagramPath, is_proved: bool },
+    /// A route without an allowance is permanently verified.
+    Udp {
+        socket: DatagramSocket,
+        path: DatagramPath,
+        allowance: Option<Allowance>,
+    },
     Dtls(Arc<DtlsSession>),
     Tcp(Arc<Connection>),
 }
@@ -53,38 +70,44 @@ pub(super) enum LinkId {
 
 /// The local end of all links, with the messages that await a response.
 pub(super) struct Endpoint {
-    acknowledgements: Waiters<(LinkId, u16)>,
+    /// Keyed by message id. The acknowledgement adds to the allowance of the link that waits for it.
+    acknowledgements: Waiters<(LinkId, u16), Option<Allowance>>,
     /// Keyed by token. Over plain UDP the response may come from another port, so the key has no address.
-    responses: Waiters<(Option<u64>, Bytes)>,
+    responses: Waiters<(Option<u64>, Bytes), PendingRequest>,
     /// The next message ids. Peers share these counters, so that no per-peer state is needed.
     ids: Box<[AtomicU16]>,
     pub(super) hasher: RandomState,
     pub(super) proofs: VerifiedAddresses,
 }
 
-type Waiters<K> = Mutex<HashMap<K, oneshot::Sender<Message>>>;
+type Waiters<K, V> = Mutex<HashMap<K, (V, oneshot::Sender<Message>)>>;
 
-/// Removes a waiter on drop.
-struct WaiterGuard<'a, K: Hash + Eq>(&'a Waiters<K>, K);
+/// Receives the message with a key, and unregisters on drop.
+struct Waiter<'a, K: Hash + Eq, V> {
+    waiters: &'a Waiters<K, V>,
+    key: K,
+    message: oneshot::Receiver<Message>,
+}
 
-impl<K: Hash + Eq> Drop for WaiterGuard<'_, K> {
+impl<K: Hash + Eq, V> Drop for Waiter<'_, K, V> {
     fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
+        self.message.close();
+        let mut waiters = self.waiters.lock();
+        // A newer request may have reused the token.
+        if waiters.get(&self.key).is_some_and(|(_, sender)| sender.is_closed()) {
+            waiters.remove(&self.key);
+        }
     }
 }
 
-fn wait_for<K: Hash + Eq + Clone>(
-    waiters: &Waiters<K>,
-    key: K,
-) -> (WaiterGuard<'_, K>, oneshot::Receiver<Message>) {
-    let (sender, receiver) = oneshot::channel();
-    waiters.lock().insert(key.clone(), sender);
-    (WaiterGuard(waiters, key), receiver)
+fn wait_for<K: Hash + Eq + Clone, V>(waiters: &Waiters<K, V>, key: K, value: V) -> Waiter<'_, K, V> {
+    let (sender, message) = oneshot::channel();
+    waiters.lock().insert(key.clone(), (value, sender));
+    Waiter { waiters, key, message }
 }
 
-fn hand_over<K: Hash + Eq>(waiters: &Waiters<K>, key: &K, message: &Message) -> bool {
-    let waiter = waiters.lock().remove(key);
-    waiter.is_some_and(|waiter| waiter.send(message.clone()).is_ok())
+fn hand_over<V>(waiter: Option<(V, oneshot::Sender<Message>)>, message: &Message) -> bool {
+    waiter.is_some_and(|(_, sender)| sender.send(message.clone()).is_ok())
 }
 
 impl Endpoint {
@@ -100,6 +123,16 @@ impl Endpoint {
 }
 
 impl Link {
+    pub(super) fn new(endpoint: Arc<Endpoint>, route: Route) -> Link {
+        Link { endpoint, route, ack_timeout: None }
+    }
+
+    /// Returns a link to the same peer whose confirmable messages, including pings, use this ACK_TIMEOUT (RFC 7252 4.8).
+    #[must_use]
+    pub fn with_ack_timeout(&self, ack_timeout: Duration) -> Link {
+        Link { ack_timeout: Some(ack_timeout), ..self.clone() }
+    }
+
     /// Returns the peer's current address.
     pub fn address(&self) -> SocketAddr {
         match &self.route {
@@ -149,27 +182,24 @@ impl Link {
         }
     }
 
+    /// Rejects a received message with a Reset. Does nothing over TCP, or for an acknowledgement.
+    pub fn reset(&self, message: &Message) {
+        if matches!(message.kind, Kind::Confirmable | Kind::NonConfirmable)
+            && !self.is_reliable()
+            && self.spend(EMPTY_BYTES, 0)
+            && let Err(error) = self.send(&Message::empty(Kind::Reset, message.id))
+        {
+            tracing::debug!(peer = %self.address(), %error, "failed to send a CoAP Reset");
+        }
+    }
+
     /// Sends a confirmable message, and returns its acknowledgement.
     ///
     /// # Errors
     /// [`LinkError`].
     pub async fn confirm(&self, mut message: Message) -> Result<Message, LinkError> {
-        if self.is_reliable() {
-            return self.send(&message).map(|()| Message::default());
-        }
-        message.kind = Kind::Confirmable;
         message.id = self.next_id();
-        let mut transmissions = TRANSMISSIONS;
-        if !self.is_proved() {
-            match UNPROVED_SHARE / message.to_datagram().len() {
-                0 => drop(self.proved().await?),
-                allowed => transmissions = transmissions.min(allowed),
-            }
-        }
-        match self.repeat(&message, ACK_TIMEOUT, transmissions).await? {
-            Message { kind: Kind::Reset, .. } => Err(LinkError::Rejected),
-            acknowledgement => Ok(acknowledgement),
-        }
+        self.transmit(message).await
     }
 
     /// Sends a request in one message, and returns the response. A request without a token gets a random one.
@@ -177,29 +207,38 @@ impl Link {
     /// # Errors
     /// [`LinkError`].
     pub async fn request(&self, mut request: Message, limit: Duration) -> Result<Message, LinkError> {
-        if request.token.is_empty() {
-            request.token = rand::random::<[u8; 8]>().to_vec().into();
-        }
-        let (_guard, mut response) =
-            wait_for(&self.endpoint.responses, (self.session(), request.token.clone()));
+        let origin = TokenOrigin::assign(&mut request);
+        self.request_with_token(request, origin, limit).await
+    }
+
+    pub(super) async fn request_with_token(
+        &self,
+        mut request: Message,
+        origin: TokenOrigin,
+        limit: Duration,
+    ) -> Result<Message, LinkError> {
+        request.id = self.next_id();
+        let token = request.token.clone();
+        let pending = PendingRequest::new(&request, origin);
+        let mut waiter = wait_for(&self.endpoint.responses, (self.session(), token.clone()), pending);
         let exchange = async {
             // A separate response may overtake the acknowledgement.
             let acknowledgement = tokio::select! {
                 biased;
-                response = &mut response => {
-                    // Only the peer knew the token, so the response verifies its address.
-                    self.add_proof();
-                    return response.map_err(|_| LinkError::Closed);
-                }
-                acknowledgement = self.confirm(request) => acknowledgement?,
+                response = &mut waiter.message => return response.map_err(|_| LinkError::Closed),
+                acknowledgement = self.transmit(request) => acknowledgement?,
             };
             if acknowledgement.code == Code::EMPTY {
-                return response.await.map_err(|_| LinkError::Closed);
+                return (&mut waiter.message).await.map_err(|_| LinkError::Closed);
             }
             // Some devices omit the token from an error, and some send such an error right after their response.
-            Ok(response.try_recv().unwrap_or(acknowledgement))
+            Ok(waiter.message.try_recv().unwrap_or(acknowledgement))
         };
-        timeout(limit, exchange).await.unwrap_or(Err(LinkError::Silent))
+        let response = timeout(limit, exchange).await.unwrap_or(Err(LinkError::Silent))?;
+        if origin == TokenOrigin::Fresh && response.token == token {
+            self.add_proof();
+        }
+        Ok(response)
     }
 
     /// Verifies the peer's address with pings, unless it is already verified. The returned link stays verified.
@@ -208,28 +247,64 @@ impl Link {
     /// [`LinkError::Silent`].
     pub async fn proved(&self) -> Result<Link, LinkError> {
         if !self.is_proved() {
+            let (ack_timeout, transmissions) =
+                self.ack_timeout.map_or((PING_TIMEOUT, PING_TRANSMISSIONS), |own| (own, TRANSMISSIONS));
             for _ in 0..PINGS {
-                self.repeat(
-                    &Message::empty(Kind::Confirmable, rand::random()),
-                    PING_TIMEOUT,
-                    PING_TRANSMISSIONS,
-                )
-                .await?;
+                self.ping(ack_timeout, transmissions).await?;
             }
             self.add_proof();
         }
         let mut link = self.clone();
-        if let Route::Udp { is_proved, .. } = &mut link.route {
-            *is_proved = true;
+        if let Route::Udp { allowance, .. } = &mut link.route {
+            *allowance = None;
         }
         Ok(link)
     }
 
     pub(super) fn is_proved(&self) -> bool {
-        match &self.route {
-            Route::Udp { path, is_proved, .. } => *is_proved || self.endpoint.proofs.has(path.peer),
-            Route::Dtls(_) | Route::Tcp(_) => true,
+        self.allowance().is_none() || self.endpoint.proofs.has(self.address())
+    }
+
+    /// Lets the link send more bytes while its address is unverified.
+    pub(super) fn allow(&self, bytes: usize) {
+        if let Some(allowance) = self.allowance() {
+            allowance.add(bytes);
         }
+    }
+
+    fn allowance(&self) -> Option<&Allowance> {
+        match &self.route {
+            Route::Udp { allowance, .. } => allowance.as_ref(),
+            Route::Dtls(_) | Route::Tcp(_) => None,
+        }
+    }
+
+    /// Returns true if `bytes` may be sent now, and deducts them if the address is unverified.
+    fn spend(&self, bytes: usize, reserve: usize) -> bool {
+        self.is_proved() || self.allowance().is_some_and(|allowance| allowance.spend(bytes, reserve))
+    }
+
+    /// Returns `size`, or less if such a block of `message` would exceed the Max-Message-Size of a TCP peer.
+    pub(crate) fn block_bytes(&self, size: usize, message: &Message) -> usize {
+        let Route::Tcp(connection) = &self.route else { return size };
+        let option_bytes: usize = message.options().map(|(_, value)| value.len() + 3).sum();
+        let space = connection.message_bytes_max().saturating_sub(FRAME_OVERHEAD_BYTES + option_bytes);
+        size.min(1 << space.max(16).ilog2())
+    }
+
+    /// Returns the key that all blocks of a received request and its response share.
+    pub(crate) fn transfer_key(&self, request: &Message) -> u64 {
+        use option::{BLOCK1, BLOCK2, CONTENT_FORMAT, ECHO, ETAG, IF_NONE_MATCH, OBSERVE, SIZE1, SIZE2};
+        let mut hasher = self.endpoint.hasher.build_hasher();
+        (self.id(), request.code).hash(&mut hasher);
+        let differs = |number: u16| {
+            matches!(
+                number,
+                BLOCK1 | BLOCK2 | SIZE1 | SIZE2 | ECHO | ETAG | IF_NONE_MATCH | OBSERVE | CONTENT_FORMAT
+            )
+        };
+        request.options().filter(|(number, _)| !differs(*number)).for_each(|option| option.hash(&mut hasher));
+        hasher.finish()
     }
 
     pub(super) fn add_proof(&self) {
@@ -251,7 +326,7 @@ impl Link {
     /// Sends a message once.
     pub(super) fn send(&self, message: &Message) -> Result<(), LinkError> {
         match &self.route {
-            Route::Tcp(connection) => connection.send(message.to_frame()),
+            Route::Tcp(connection) => connection.send(message),
             Route::Udp { .. } | Route::Dtls(_) => self.send_datagram(&message.to_datagram()),
         }
     }
@@ -267,33 +342,102 @@ impl Link {
         }
     }
 
-    /// Passes an acknowledgement, a Reset or a response to its waiter. Returns false if there is no waiter.
+    /// Passes an acknowledgement, a Reset or a response to its waiter. Returns false if there is no waiter, or if the
+    /// message may be a notification, which only the service may acknowledge.
     pub(super) fn match_response(&self, message: &Message) -> bool {
-        let Endpoint { acknowledgements, responses, .. } = &*self.endpoint;
-        let is_response = message.code.is_response()
-            && hand_over(responses, &(self.session(), message.token.clone()), message);
-        let is_acknowledgement = matches!(message.kind, Kind::Acknowledgement | Kind::Reset)
-            && hand_over(acknowledgements, &(self.id(), message.id), message);
-        is_response || is_acknowledgement
+        let acknowledged = matches!(message.kind, Kind::Acknowledgement | Kind::Reset)
+            .then(|| self.endpoint.acknowledgements.lock().remove(&(self.id(), message.id)))
+            .flatten();
+        if let Some((Some(allowance), _)) = &acknowledged {
+            allowance.add(UNPROVED_BYTES_MAX);
+        }
+        let is_response = message.code.is_response() && self.match_token(message);
+        hand_over(acknowledged, message) || is_response
+    }
+
+    fn match_token(&self, response: &Message) -> bool {
+        let key = (self.session(), response.token.clone());
+        let mut waiters = self.endpoint.responses.lock();
+        match waiters.get(&key).map(|(request, _)| request.relation(response)) {
+            Some(Relation::Response) => hand_over(waiters.remove(&key), response),
+            Some(Relation::ResponseOrNotification) => {
+                hand_over(waiters.remove(&key), response) && self.is_reliable()
+            }
+            Some(Relation::Duplicate) => true,
+            Some(Relation::Notification) | None => false,
+        }
     }
 
     /// Sends a confirmable message with exponential backoff until an acknowledgement or a Reset arrives.
-    async fn repeat(
-        &self,
-        message: &Message,
-        first_pause: Duration,
-        transmissions: usize,
-    ) -> Result<Message, LinkError> {
-        let (_guard, mut response) = wait_for(&self.endpoint.acknowledgements, (self.id(), message.id));
-        let datagram = message.to_datagram();
-        let mut pause = first_pause.mul_f64(rand::random_range(1.0..1.5));
-        for _ in 0..transmissions {
-            self.send_datagram(&datagram)?;
-            if let Ok(response) = timeout(pause, &mut response).await {
-                return response.map_err(|_| LinkError::Silent);
-            }
-            pause *= 2;
+    async fn transmit(&self, mut message: Message) -> Result<Message, LinkError> {
+        if self.is_reliable() {
+            return self.send(&message).map(|()| Message::default());
         }
-        Err(LinkError::Silent)
+        message.kind = Kind::Confirmable;
+        let datagram = message.to_datagram();
+        let ack_timeout = self.ack_timeout.unwrap_or(ACK_TIMEOUT);
+        let transmissions = async {
+            for delay in backoff(ack_timeout).take(TRANSMISSIONS) {
+                if !self.spend(datagram.len(), PING_RESERVE_BYTES) {
+                    Box::pin(self.ping_until_allowed(datagram.len(), ack_timeout)).await?;
+                }
+                self.send_datagram(&datagram)?;
+                sleep(delay).await;
+            }
+            Ok(())
+        };
+        match self.acknowledgement(message.id, transmissions).await? {
+            Message { kind: Kind::Reset, .. } => Err(LinkError::Rejected),
+            acknowledgement => Ok(acknowledgement),
+        }
     }
+
+    /// Pings the peer until `bytes` may be sent. The reply to one ping raises the allowance enough for a short message.
+    async fn ping_until_allowed(&self, bytes: usize, ack_timeout: Duration) -> Result<(), LinkError> {
+        for replies in 1..=PINGS {
+            self.ping(ack_timeout, TRANSMISSIONS).await?;
+            if replies < PINGS && self.spend(bytes, PING_RESERVE_BYTES) {
+                return Ok(());
+            }
+        }
+        self.add_proof();
+        Ok(())
+    }
+
+    async fn ping(&self, ack_timeout: Duration, transmissions: usize) -> Result<(), LinkError> {
+        let ping = Message::empty(Kind::Confirmable, rand::random());
+        let transmissions = async {
+            for (attempt, delay) in backoff(ack_timeout).take(transmissions).enumerate() {
+                if self.spend(EMPTY_BYTES, 0) {
+                    self.send(&ping)?;
+                } else if attempt == 0 {
+                    break;
+                }
+                sleep(delay).await;
+            }
+            Ok(())
+        };
+        self.acknowledgement(ping.id, transmissions).await.map(drop)
+    }
+
+    /// Runs the transmissions of a message until its acknowledgement or Reset arrives.
+    async fn acknowledgement(
+        &self,
+        id: u16,
+        transmissions: impl Future<Output = Result<(), LinkError>>,
+    ) -> Result<Message, LinkError> {
+        let mut waiter =
+            wait_for(&self.endpoint.acknowledgements, (self.id(), id), self.allowance().cloned());
+        tokio::select! {
+            biased;
+            reply = &mut waiter.message => reply.map_err(|_| LinkError::Silent),
+            result = transmissions => result.and(Err(LinkError::Silent)),
+        }
+    }
+}
+
+/// Returns the time to wait after each transmission.
+fn backoff(ack_timeout: Duration) -> impl Iterator<Item = Duration> {
+    let first = ack_timeout.saturating_add(ack_timeout.mul_f64(rand::random_range(0.0..0.5)));
+    std::iter::successors(Some(first), |delay| Some(delay.saturating_mul(2)))
 }

@@ -47,13 +47,17 @@ pub fn entity_tag(original: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&digest::digest(&digest::SHA256, original).as_ref()[..8])
 }
 
-/// Rejects a request with a critical option that is unknown or too long (RFC 7252 5.4.1).
+/// Rejects a message with a critical option that is unknown, too long or wrongly repeated (RFC 7252 5.4).
 pub(super) fn check_options(request: &Message) -> Result<(), Message> {
     let of_onem2m =
         TEXT_OPTIONS.iter().chain(&NUMBER_OPTIONS).map(|(number, _)| *number).chain([RESOURCE_TYPE]);
+    let mut previous = None;
     for (number, value) in request.options().filter(|(number, _)| number % 2 == 1) {
+        let is_repeated = previous.replace(number) == Some(number);
+        let is_repeatable = matches!(number, option::IF_MATCH | option::URI_PATH | option::URI_QUERY);
         let why = match option::length_max(number) {
             Some(length_max) if value.len() > length_max => format!("is longer than {length_max} bytes"),
+            Some(_) if is_repeated && !is_repeatable => "must not be repeated".to_owned(),
             None if !of_onem2m.clone().any(|known| known == number) => "is not supported".to_owned(),
             _ => continue,
         };

@@ -31,6 +31,8 @@ impl Code {
     pub const POST: Code = Code(2);
     pub const PUT: Code = Code(3);
     pub const DELETE: Code = Code(4);
+    pub const FETCH: Code = Code(5);
+    pub const IPATCH: Code = Code(7);
     pub const CREATED: Code = Code::new(2, 1);
     pub const DELETED: Code = Code::new(2, 2);
     pub const VALID: Code = Code::new(2, 3);
@@ -43,9 +45,11 @@ impl Code {
     pub const FORBIDDEN: Code = Code::new(4, 3);
     pub const NOT_FOUND: Code = Code::new(4, 4);
     pub const METHOD_NOT_ALLOWED: Code = Code::new(4, 5);
+    pub const NOT_ACCEPTABLE: Code = Code::new(4, 6);
     pub const INCOMPLETE: Code = Code::new(4, 8);
     pub const PRECONDITION_FAILED: Code = Code::new(4, 12);
     pub const TOO_LARGE: Code = Code::new(4, 13);
+    pub const UNSUPPORTED_FORMAT: Code = Code::new(4, 15);
     pub const TOO_MANY_REQUESTS: Code = Code::new(4, 29);
     pub const INTERNAL_SERVER_ERROR: Code = Code::new(5, 0);
     pub const SERVICE_UNAVAILABLE: Code = Code::new(5, 3);
@@ -67,6 +71,11 @@ impl Code {
 
     pub const fn is_success(self) -> bool {
         self.class() == 2
+    }
+
+    /// Returns true for the methods of RFC 7252 and RFC 8132.
+    pub(super) const fn is_method(self) -> bool {
+        matches!(self.0, 1..=7)
     }
 
     pub(super) const fn is_response(self) -> bool {

@@ -89,9 +89,9 @@ async fn send(
     let route = Route::Udp {
         socket: DatagramSocket(Arc::clone(&socket)),
         path: DatagramPath::to(address),
-        is_proved: true,
+        allowance: None,
     };
-    let link = Link { endpoint: Endpoint::new(1), route };
+    let link = Link::new(Endpoint::new(1), route);
     let limits =
         TransferLimits { block_bytes: BLOCK_BYTES, answer_bytes_max, timeout: Duration::from_secs(3_600) };
     tokio::select! {

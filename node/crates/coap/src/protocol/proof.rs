@@ -5,7 +5,15 @@ use aws_lc_rs::hmac;
 use banyan_program::clock;
 use lru::LruCache;
 use parking_lot::Mutex;
-use std::{net::SocketAddr, num::NonZeroUsize, time::Duration};
+use std::{
+    net::SocketAddr,
+    num::NonZeroUsize,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
@@ -15,6 +23,25 @@ const PROVED_FOR: Duration = Duration::from_secs(600);
 const ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("more than 0");
 /// A challenge is valid in its own period and the next one.
 const PERIOD_SECONDS: u64 = 60;
+
+/// The bytes that a link and its clones may still send while their address is unverified.
+///
+/// Each received message adds at most [`UNPROVED_BYTES_MAX`], less the size of its reply, to one allowance. The limit
+/// therefore holds without a table of addresses, which spoofed sources could flood.
+#[derive(Clone, Default)]
+pub(super) struct Allowance(Arc<AtomicUsize>);
+
+impl Allowance {
+    pub(super) fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Deducts `bytes` and returns true if at least `reserve` bytes then remain.
+    pub(super) fn spend(&self, bytes: usize, reserve: usize) -> bool {
+        let deduct = |left: usize| left.checked_sub(bytes).filter(|left| *left >= reserve);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, deduct).is_ok()
+    }
+}
 
 /// Stateless challenges: values that only the receiver at an address can know.
 pub(super) struct Challenges(hmac::Key);

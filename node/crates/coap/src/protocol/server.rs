@@ -6,8 +6,9 @@
 use super::{
     Block, Blocks, Code, Kind, Link, Message, UNPROVED_BYTES_MAX,
     answer::Answer,
+    arrival_order::ArrivalOrder,
     blocks::Step,
-    link::{Endpoint, Route},
+    link::{EMPTY_BYTES, Endpoint},
     mapping, option,
     proof::Challenges,
     replies::ReplyCache,
@@ -17,12 +18,7 @@ use banyan_net::{Budget, Rates, Source};
 use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use std::{
-    hash::{BuildHasher, Hash, Hasher},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{hash::BuildHasher, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::Semaphore,
     time::{sleep, timeout},
@@ -32,6 +28,12 @@ use tokio::{
 const SEPARATE_AFTER: Duration = Duration::from_secs(1);
 /// The size of the pings that an unverified source may have received before its response.
 const PING_BYTES: usize = 32;
+/// Maximum size of the reply to an unverified source.
+const REPLY_BYTES_MAX: usize = UNPROVED_BYTES_MAX - PING_BYTES;
+/// The ACK_TIMEOUT of pings to a sender that may give up after an Echo challenge. It allows for round trips of 18 s.
+const SLOW_PING_TIMEOUT: Duration = Duration::from_millis(600);
+/// Maximum number of one peer's messages that wait to be handled in order.
+const ORDERED_MAX: usize = 1_024;
 /// A message that is retransmitted within the same period has the same [`Request::number`] at every edge.
 const DEDUPLICATION_SECONDS: u64 = 600;
 const ID_COUNTERS: usize = 4_096;
@@ -46,8 +48,13 @@ pub trait Service: Send + Sync + 'static {
     /// before its response, because the sender would stop retransmitting, and only an error could then end its wait.
     fn needs_silence(&self, request: &Message) -> bool;
 
-    /// Handles a response that matches no pending request. Returns true if it is an expected notification and was
-    /// stored.
+    /// Returns true if the request must be handled in arrival order with the peer's notifications.
+    fn needs_order(&self, _request: &Message) -> bool {
+        false
+    }
+
+    /// Handles a response that matches no pending request, or that may be a notification. Returns true if it was
+    /// stored and may be acknowledged. The calls for one peer run one at a time, in arrival order.
     fn notified<'a>(&'a self, notification: Message, link: &'a Link) -> BoxFuture<'a, bool>;
 }
 
@@ -95,7 +102,8 @@ pub struct Server {
     service: Arc<dyn Service>,
     limits: Limits,
     replies: ReplyCache,
-    blocks: Blocks,
+    pub(crate) blocks: Arc<Blocks>,
+    order: Arc<ArrivalOrder>,
     echoes: Challenges,
     permits: Arc<Semaphore>,
     rates: Option<Rates>,
@@ -115,7 +123,8 @@ impl Server {
             service,
             limits,
             replies: ReplyCache::new(),
-            blocks: Blocks::new(budget, limits.body_bytes_max),
+            blocks: Arc::new(Blocks::new(budget, limits.body_bytes_max)),
+            order: ArrivalOrder::new(ORDERED_MAX.min(limits.in_flight_max.div_ceil(2))),
             echoes: Challenges::new(),
             permits: Arc::new(Semaphore::new(limits.in_flight_max)),
             rates: Rates::new(limits.source_messages_per_second),
@@ -148,19 +157,27 @@ impl Server {
         };
         let is_confirmable = message.kind == Kind::Confirmable;
         if matches!(message.kind, Kind::Acknowledgement | Kind::Reset) {
-            link.match_response(&message);
+            if self.understands(&message) {
+                link.match_response(&message);
+            }
             return;
         }
         if !self.admits(&link) {
             return;
         }
-        let is_request = (1..=7).contains(&message.code.0);
+        // Shelly devices announce their state in non-confirmable messages with an unassigned method.
+        let is_request = message.code.is_method()
+            || (is_confirmable && message.code.class() == 0 && message.code != Code::EMPTY);
         if !is_request && !message.code.is_response() {
             // A ping, or a reserved code.
             if is_confirmable {
                 reply(&link, &Message::empty(Kind::Reset, message.id));
             }
             return;
+        }
+        let gets_error_response = is_request && is_confirmable;
+        if !gets_error_response && !self.understands(&message) {
+            return reply(&link, &Message::empty(Kind::Reset, message.id));
         }
         let hash = self.endpoint.hasher.hash_one((link.id(), &datagram));
         if let Some(earlier) = self.replies.enter(hash) {
@@ -174,15 +191,22 @@ impl Server {
         if link.match_response(&message) {
             return self.acknowledge(&link, &message, hash);
         }
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+        let is_ordered = !is_request || self.service.needs_order(&message);
+        let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        let Some(permit) = permit.filter(|_| !is_ordered || !self.order.is_full(link.id())) else {
             self.counters.dropped.inc();
             return self.replies.forget(hash);
         };
         self.counters.taken.inc();
         let server = Arc::clone(self);
+        link.allow(if is_request { PING_BYTES } else { UNPROVED_BYTES_MAX - EMPTY_BYTES });
+        let mut ticket = is_ordered.then(|| self.order.enqueue(link.id()));
         tokio::spawn(async move {
+            if let Some(ticket) = &mut ticket {
+                ticket.wait().await;
+            }
             if is_request {
-                server.handle_datagram(&link, message, &datagram, hash).await;
+                Box::pin(server.handle_datagram(&link, message, &datagram, hash)).await;
             } else if server.service.notified(message.clone(), &link).await {
                 server.acknowledge(&link, &message, hash);
             } else {
@@ -202,7 +226,13 @@ impl Server {
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed");
         self.counters.taken.inc();
         let server = Arc::clone(self);
-        tokio::spawn(async move {
+        let peer = link.id();
+        let is_ordered = message.code.is_response() || self.service.needs_order(&message);
+        let mut ticket = is_ordered.then(|| self.order.enqueue(peer));
+        let task = tokio::spawn(async move {
+            if let Some(ticket) = &mut ticket {
+                ticket.wait().await;
+            }
             if message.code.is_response() {
                 server.service.notified(message, &link).await;
             } else {
@@ -215,6 +245,21 @@ impl Server {
             }
             drop(permit);
         });
+        // A TCP peer does not retransmit, so the edge stops reading instead of dropping messages.
+        if self.order.is_full(peer)
+            && let Err(error) = task.await
+        {
+            tracing::debug!(%error, "failed to handle a CoAP message");
+        }
+    }
+
+    /// Returns false if a message must be rejected because of a critical option.
+    fn understands(&self, message: &Message) -> bool {
+        mapping::check_options(message)
+            .inspect_err(|_| {
+                self.counters.malformed.inc();
+            })
+            .is_ok()
     }
 
     fn admits(&self, link: &Link) -> bool {
@@ -235,8 +280,12 @@ impl Server {
     /// Sends a reply, and caches it for retransmissions of the message.
     fn reply_once(&self, link: &Link, reply: &Message, hash: u64) {
         let datagram = reply.to_datagram();
+        // The copy has no spare capacity.
+        self.replies.record(hash, Bytes::copy_from_slice(&datagram));
         send(link, &datagram);
-        self.replies.record(hash, datagram);
+        if reply.code != Code::EMPTY {
+            link.allow(REPLY_BYTES_MAX.saturating_sub(datagram.len()));
+        }
     }
 
     async fn handle_datagram(&self, link: &Link, request: Message, datagram: &[u8], hash: u64) {
@@ -283,20 +332,21 @@ impl Server {
 
     /// Returns the response to one message: a single block at most.
     async fn answer(&self, link: &Link, request: &Message, number: Option<u64>) -> Option<Answer> {
-        if let Err(refusal) = mapping::check_options(request) {
+        if let Err(refusal) = check_request(link, request) {
             return Some(refusal.into());
         }
         let is_upload = Block::of(request, option::BLOCK1).is_some_and(|block| block.has_more);
         let takes_memory = is_upload || request.number(option::OBSERVE) == Some(0);
-        if takes_memory && link.proved().await.is_err() {
+        if takes_memory && !self.verify(link, request).await {
             return Some(self.challenge(link).into());
         }
-        let key = self.transfer_key(link, request);
-        let size = if matches!(link.route, Route::Tcp(_)) { 1_024 } else { self.limits.block_bytes };
-        match self.blocks.receive(key, request, size) {
+        let key = link.transfer_key(request);
+        let size = if link.is_reliable() { 1_024 } else { self.limits.block_bytes };
+        match self.blocks.receive(key, request, link.block_bytes(size, &Message::default())) {
             Step::Reply(reply) => Some(reply.into()),
             Step::CarryOut(message) => {
                 let response = self.service.call(Request { message, number }, link).await?;
+                let size = link.block_bytes(size, &response.message);
                 Some(Answer { message: self.blocks.answer(key, request, response.message, size), ..response })
             }
         }
@@ -310,10 +360,8 @@ impl Server {
         mut response: Message,
         on_sent: Option<Box<dyn FnOnce() + Send>>,
     ) -> Answer {
-        let fits = |response: &Message| {
-            response.to_datagram().len() + request.token.len() + PING_BYTES <= UNPROVED_BYTES_MAX
-        };
-        if link.is_proved() || fits(&response) || link.proved().await.is_ok() {
+        let fits = |response: &Message| response.to_datagram().len() + request.token.len() <= REPLY_BYTES_MAX;
+        if link.is_proved() || fits(&response) || self.verify(link, request).await {
             return Answer { message: response, on_sent };
         }
         if request.code == Code::GET {
@@ -336,17 +384,27 @@ impl Server {
         challenge
     }
 
-    /// Returns the key that all blocks of a request and its response share.
-    fn transfer_key(&self, link: &Link, request: &Message) -> u64 {
-        use option::{BLOCK1, BLOCK2, CONTENT_FORMAT, ECHO, ETAG, OBSERVE, SIZE1, SIZE2};
-        let mut hasher = self.endpoint.hasher.build_hasher();
-        (link.id(), request.code).hash(&mut hasher);
-        let differs = |number: u16| {
-            matches!(number, BLOCK1 | BLOCK2 | SIZE1 | SIZE2 | ECHO | ETAG | OBSERVE | CONTENT_FORMAT)
-        };
-        request.options().filter(|(number, _)| !differs(*number)).for_each(|option| option.hash(&mut hasher));
-        hasher.finish()
+    /// Returns true if the sender of a request is verified, or replies to pings.
+    async fn verify(&self, link: &Link, request: &Message) -> bool {
+        let slow = self.service.needs_silence(request).then(|| link.with_ack_timeout(SLOW_PING_TIMEOUT));
+        slow.as_ref().unwrap_or(link).proved().await.is_ok()
     }
+}
+
+/// Returns the error response for a request that is invalid for every resource.
+fn check_request(link: &Link, request: &Message) -> Result<(), Message> {
+    if !request.code.is_method() {
+        return Err(Message::diagnostic(
+            Code::METHOD_NOT_ALLOWED,
+            format!("method {} is not supported", request.code),
+        ));
+    }
+    mapping::check_options(request)?;
+    let is_reserved = |number| request.number(number).is_some_and(|block| block & 7 == 7);
+    if !link.is_reliable() && (is_reserved(option::BLOCK1) || is_reserved(option::BLOCK2)) {
+        return Err(Message::diagnostic(Code::BAD_REQUEST, "block size exponent 7 is reserved; use 0 to 6"));
+    }
+    Ok(())
 }
 
 fn number_of(link: &Link, datagram: &[u8]) -> u64 {

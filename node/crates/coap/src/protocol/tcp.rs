@@ -3,11 +3,16 @@
 use super::{Code, Link, Message, Server, link::Route, tcp_connection::Connection};
 use banyan_net::{HalfOpen, Stream};
 use bytes::{Bytes, BytesMut};
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::mpsc,
-    time::timeout,
+    time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +23,10 @@ const RELEASE: Code = Code::new(7, 4);
 const ABORT: Code = Code::new(7, 5);
 /// An option of [`CAPABILITIES`].
 const MAX_MESSAGE_SIZE: u16 = 2;
+/// An option of [`ABORT`].
+const BAD_CSM_OPTION: u16 = 2;
+/// The Max-Message-Size of a peer that specifies none.
+const DEFAULT_MESSAGE_BYTES_MAX: u32 = 1_152;
 
 /// Maximum size of a message. Longer payloads use block-wise transfer.
 const MESSAGE_BYTES_MAX: u32 = 16 << 10;
@@ -40,11 +49,16 @@ impl Server {
     ) {
         let (frames, waiting) = mpsc::channel(WAITING_MAX);
         let end = stop.child_token();
-        let connection = Arc::new(Connection { number: rand::random(), address, end: end.clone(), frames });
-        let link = Link { endpoint: Arc::clone(&self.endpoint), route: Route::Tcp(connection) };
+        let connection = Arc::new(Connection {
+            number: rand::random(),
+            address,
+            end: end.clone(),
+            frames,
+            message_bytes_max: DEFAULT_MESSAGE_BYTES_MAX.into(),
+        });
         let (reader, writer) = tokio::io::split(stream);
         let reading = async {
-            let result = end.run_until_cancelled(self.read(reader, &link, half_open)).await;
+            let result = end.run_until_cancelled(self.read(reader, &connection, half_open)).await;
             end.cancel();
             result.unwrap_or(Ok(()))
         };
@@ -64,18 +78,20 @@ impl Server {
     async fn read(
         self: &Arc<Self>,
         mut reader: impl AsyncRead + Unpin,
-        link: &Link,
+        connection: &Arc<Connection>,
         half_open: HalfOpen,
     ) -> io::Result<()> {
+        let link = Link::new(Arc::clone(&self.endpoint), Route::Tcp(Arc::clone(connection)));
         let send = |message: &Message| link.send(message).map_err(io::Error::other);
         let mut capabilities = Message::new(CAPABILITIES);
         capabilities.set_number(MAX_MESSAGE_SIZE, MESSAGE_BYTES_MAX);
         send(&capabilities)?;
         let mut half_open = Some(half_open);
+        let first_deadline = Instant::now() + FIRST_MESSAGE_TIMEOUT;
         let mut buffer = BytesMut::new();
         loop {
-            let limit = if half_open.is_some() { FIRST_MESSAGE_TIMEOUT } else { IDLE_TIMEOUT };
-            let message = match timeout(limit, next_message(&mut reader, &mut buffer)).await? {
+            let deadline = if half_open.is_some() { first_deadline } else { Instant::now() + IDLE_TIMEOUT };
+            let message = match timeout_at(deadline, next_message(&mut reader, &mut buffer)).await? {
                 Ok(Some(message)) => message,
                 Ok(None) => return Ok(()),
                 Err(error) => {
@@ -86,19 +102,51 @@ impl Server {
                     return Err(error);
                 }
             };
-            half_open = None;
+            if message.code == Code::EMPTY {
+                continue;
+            }
+            if let Err(abort) = check_signaling(&message, half_open.take().is_some()) {
+                self.counters.malformed.inc();
+                send(&abort)?;
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    String::from_utf8_lossy(&abort.payload),
+                ));
+            }
             match message.code {
+                CAPABILITIES => {
+                    if let Some(bytes) = message.number(MAX_MESSAGE_SIZE) {
+                        connection.message_bytes_max.store(bytes, Ordering::Relaxed);
+                    }
+                }
                 PING => {
                     let mut pong = Message::new(PONG);
                     pong.token = message.token;
                     send(&pong)?;
                 }
                 RELEASE | ABORT => return Ok(()),
-                code if code == Code::EMPTY || code.class() == 7 => {}
+                code if code.class() == 7 => {}
                 _ => self.receive(link.clone(), message).await,
             }
         }
     }
+}
+
+/// Returns the Abort for a missing CSM or a critical signaling option, of which none is defined (RFC 8323 3.3, 5.2).
+fn check_signaling(message: &Message, is_first: bool) -> Result<(), Message> {
+    if is_first && message.code != CAPABILITIES {
+        return Err(Message::diagnostic(ABORT, "the first message must be a CSM (7.01)"));
+    }
+    if message.code.class() == 7
+        && let Some((number, _)) = message.options().find(|(number, _)| number % 2 == 1)
+    {
+        let mut abort = Message::diagnostic(ABORT, format!("signaling option {number} is not supported"));
+        if message.code == CAPABILITIES {
+            abort.set_number(BAD_CSM_OPTION, number.into());
+        }
+        return Err(abort);
+    }
+    Ok(())
 }
 
 async fn next_message(

@@ -1,6 +1,6 @@
 //! Block-wise transfers of outgoing requests and their responses (RFC 7959).
 
-use super::{Block, Code, Link, LinkError, Message, blocks::fitting_size, option};
+use super::{Block, Code, Link, LinkError, Message, blocks::fitting_size, matching::TokenOrigin, option};
 use bytes::{Bytes, BytesMut};
 use std::time::Duration;
 
@@ -20,44 +20,74 @@ impl Link {
     ///
     /// # Errors
     /// [`LinkError`].
-    pub async fn exchange(&self, mut request: Message, limits: TransferLimits) -> Result<Message, LinkError> {
-        let payload = std::mem::take(&mut request.payload);
-        let first = self.upload(&request, &payload, limits).await?;
-        request.remove(option::OBSERVE);
-        request.token = Bytes::new();
-        self.download(&request, first, limits).await
+    pub async fn exchange(&self, request: Message, limits: TransferLimits) -> Result<Message, LinkError> {
+        self.upload_from(request, &mut 0, limits).await
     }
 
-    async fn upload(
+    /// Sends the payload of a request from `offset` on, and returns the complete response.
+    ///
+    /// `offset` always holds the number of bytes that the peer has acknowledged, so a failed or dropped upload can be
+    /// resumed. If the peer already has all bytes, the last block is sent again.
+    ///
+    /// # Errors
+    /// [`LinkError`].
+    pub async fn upload_from(
         &self,
-        request: &Message,
-        payload: &Bytes,
+        mut request: Message,
+        offset: &mut usize,
         limits: TransferLimits,
     ) -> Result<Message, LinkError> {
-        let mut size = fitting_size(limits.block_bytes, request);
-        let mut offset = 0;
+        // Older versions of Zephyr identify an upload by its token, so all blocks share one.
+        let mut origin = TokenOrigin::assign(&mut request);
+        let length = request.payload.len();
+        let mut size = self.upload_block_bytes(&request, limits);
+        let start = if *offset < length { *offset / 16 * 16 } else { length.saturating_sub(1) / size * size };
+        while !start.is_multiple_of(size) {
+            size /= 2;
+        }
+        *offset = start;
         loop {
-            let end = payload.len().min(offset + size);
-            let block = Block { offset, size, has_more: end < payload.len() };
+            let end = length.min(*offset + size);
+            let block = Block { offset: *offset, size, has_more: end < length };
             let mut part = request.clone();
-            part.payload = payload.slice(offset..end);
-            if offset > 0 || block.has_more {
+            part.payload = request.payload.slice(block.offset..end);
+            if block.offset > 0 || block.has_more {
                 block.write(option::BLOCK1, &mut part);
             }
-            if offset == 0 && block.has_more {
-                part.set_number(option::SIZE1, u32::try_from(payload.len()).unwrap_or(u32::MAX));
+            if block.offset == 0 && block.has_more {
+                part.set_number(option::SIZE1, u32::try_from(length).unwrap_or(u32::MAX));
             }
-            let response = self.request(part, limits.timeout).await?;
-            let wanted_size = Block::of(&response, option::BLOCK1).map_or(size, |block| block.size.min(size));
-            if response.code == Code::TOO_LARGE && wanted_size < size {
-                offset = 0;
-            } else if response.code.is_success() && block.has_more {
-                offset = end;
-            } else {
-                return Ok(response);
+            let response = self.request_with_token(part, origin, limits.timeout).await?;
+            origin = TokenOrigin::Reused;
+            // The peer wants proof that the request is fresh (RFC 9175 2.3).
+            if response.code == Code::UNAUTHORIZED
+                && request.value(option::ECHO).is_none()
+                && let Some(echo) = response.value(option::ECHO)
+            {
+                request.add(option::ECHO, echo.clone());
+                continue;
             }
-            size = wanted_size;
+            size = Block::of(&response, option::BLOCK1).map_or(size, |wanted| wanted.size.min(size));
+            if response.code == Code::TOO_LARGE && size < block.size {
+                // A peer that rejects a size in the middle of an upload may have discarded the earlier blocks.
+                if block.offset != start {
+                    *offset = 0;
+                }
+                continue;
+            }
+            if response.code.is_success() {
+                *offset = end;
+            }
+            if !response.code.is_success() || !block.has_more {
+                return self
+                    .download(&request, response, TransferLimits { block_bytes: size, ..limits })
+                    .await;
+            }
         }
+    }
+
+    fn upload_block_bytes(&self, request: &Message, limits: TransferLimits) -> usize {
+        self.block_bytes(fitting_size(limits.block_bytes, request), request)
     }
 
     /// Fetches the rest of a response that starts with `first`, using the peer's block size.
@@ -71,6 +101,14 @@ impl Link {
         limits: TransferLimits,
     ) -> Result<Message, LinkError> {
         let Some(mut block) = Block::of(&first, option::BLOCK2) else { return Ok(first) };
+        let mut request = request.clone();
+        request.remove(option::OBSERVE);
+        request.token = Bytes::new();
+        // The payload of a FETCH selects the response, so each request repeats it, unless it was uploaded in blocks
+        // (RFC 7959 3.3).
+        if request.code != Code::FETCH || request.payload.len() > self.upload_block_bytes(&request, limits) {
+            request.payload = Bytes::new();
+        }
         let mut payload = BytesMut::new();
         let mut part = first.payload.clone();
         loop {
@@ -86,9 +124,8 @@ impl Link {
                 first.remove(option::BLOCK2);
                 return Ok(first);
             }
-            let mut question = request.clone();
-            Block { offset: payload.len(), has_more: false, ..block }.write(option::BLOCK2, &mut question);
-            let next = self.request(question, limits.timeout).await?;
+            Block { offset: payload.len(), has_more: false, ..block }.write(option::BLOCK2, &mut request);
+            let next = self.request(request.clone(), limits.timeout).await?;
             if !next.code.is_success() {
                 return Ok(next);
             }

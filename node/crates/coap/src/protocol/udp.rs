@@ -1,6 +1,6 @@
 //! Datagram reception for plain UDP and DTLS.
 
-use super::{DatagramPath, DatagramSocket, Link, Server, link::Route};
+use super::{DatagramPath, DatagramSocket, Link, Server, UNPROVED_BYTES_MAX, link::Route, proof::Allowance};
 use bytes::Bytes;
 use std::{
     net::{IpAddr, SocketAddr},
@@ -19,14 +19,17 @@ impl Server {
             .await;
     }
 
-    /// Returns a link to `address` over a socket that [`Server::serve_udp`] reads.
+    /// Returns a link to `address` over a socket that [`Server::serve_udp`] reads. Until the peer replies, the link
+    /// sends at most [`UNPROVED_BYTES_MAX`] bytes.
     pub fn link_to(&self, socket: &Arc<UdpSocket>, address: SocketAddr) -> Link {
-        self.link(&DatagramSocket(Arc::clone(socket)), DatagramPath::to(address))
+        let link = self.link(&DatagramSocket(Arc::clone(socket)), DatagramPath::to(address));
+        link.allow(UNPROVED_BYTES_MAX);
+        link
     }
 
     fn link(&self, socket: &DatagramSocket, path: DatagramPath) -> Link {
-        let route = Route::Udp { socket: socket.clone(), path, is_proved: false };
-        Link { endpoint: Arc::clone(&self.endpoint), route }
+        let route = Route::Udp { socket: socket.clone(), path, allowance: Some(Allowance::default()) };
+        Link::new(Arc::clone(&self.endpoint), route)
     }
 }
 

@@ -11,7 +11,7 @@ mod notify;
 mod observation;
 
 use super::tree::{Requester, Tree};
-use crate::protocol::{Answer, Block, Code, Link, Message, Request, mapping::entity_tag, option};
+use crate::protocol::{Answer, Block, Blocks, Code, Link, Message, Request, mapping::entity_tag, option};
 use absences::Absences;
 use banyan_edge_core::{
     guard::Guard,
@@ -51,6 +51,7 @@ pub(super) struct Observers {
     guard: Arc<Guard>,
     /// Decides which addresses the edge may send to.
     contacts: Client,
+    blocks: Arc<Blocks>,
     block_bytes: usize,
     observations: Mutex<LruCache<ObservationKey, Arc<Observation>>>,
     absences: Absences,
@@ -62,6 +63,7 @@ pub(super) struct Observers {
 impl Observers {
     pub(super) fn start(
         tree: Arc<Tree>,
+        blocks: Arc<Blocks>,
         block_bytes: usize,
         edge: &EdgeContext,
         cluster: &ClusterContext,
@@ -70,6 +72,7 @@ impl Observers {
             tree,
             guard: Arc::clone(&edge.guard),
             contacts: cluster.contacts.clone(),
+            blocks,
             block_bytes,
             observations: Mutex::new(LruCache::sparse(OBSERVERS_MAX)),
             absences: Absences::new(),
@@ -142,6 +145,9 @@ impl Observers {
         let observation = self.insert(Observation {
             contact,
             subscription: Mutex::default(),
+            transfer_key: Some(link.transfer_key(&request)),
+            block_bytes: Block::of(&request, option::BLOCK2)
+                .map_or(self.block_bytes, |block| block.size.min(self.block_bytes)),
             token: request.token,
             entity,
             credential: self.guard.watch(&credential),

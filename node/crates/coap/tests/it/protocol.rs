@@ -1,6 +1,7 @@
 //! Tests of the CoAP parsers with corrupt input, and of the transports. Real clients are tested in
 //! cluster-tests/tests/coap.
 
+mod exchanges;
 mod readers;
 mod transports;
 

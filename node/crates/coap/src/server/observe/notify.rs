@@ -12,7 +12,7 @@ use super::{
     observation::{Observation, Phase, Progress},
     state_of, unauthorized,
 };
-use crate::protocol::{Block, Code, Link, LinkError};
+use crate::protocol::{Code, Link, LinkError};
 use banyan_edge_core::outbound::Delivery;
 use banyan_http::identity::CredentialRef;
 use banyan_model::{Entity, Representation, StatusCode, Value};
@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 /// Time for which a job waits for acknowledgements: one transmission of a confirmable message.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(3);
 /// Rounds of pings to an observer of another edge. Together they last about as long as the retransmissions of a notification.
-const PING_ROUNDS: usize = 10;
+const PING_ROUNDS: usize = 8;
 
 /// The reason why the notifications of a job were not all acknowledged.
 enum Failure {
@@ -131,6 +131,8 @@ impl Observers {
             subscription: Mutex::new(self.tree.scl.local_path(&job.subscription)),
             stop: CancellationToken::new(),
             responded: None,
+            transfer_key: None,
+            block_bytes: self.block_bytes,
             progress: Progress::new(link, Bytes::new()),
             contact,
             token,
@@ -249,6 +251,9 @@ impl Observers {
         is_last: bool,
         awaits_peer: &Notify,
     ) -> Result<(), Failure> {
+        if let Some(key) = observation.transfer_key {
+            self.blocks.downloaded(key, || awaits_peer.notify_one()).await;
+        }
         let link = observation.link();
         if self
             .tree
@@ -277,11 +282,9 @@ impl Observers {
         if continues {
             mark(&mut response);
         }
-        let mut notification = Block { offset: 0, size: self.block_bytes, has_more: false }.cut(&response);
+        let size = link.block_bytes(observation.block_bytes, &response);
+        let mut notification = self.blocks.notification(observation.transfer_key, response, size);
         notification.token = observation.token.clone();
-        // Only one block stays in memory while the observer is unresponsive.
-        notification.payload = Bytes::copy_from_slice(&notification.payload);
-        drop(response);
         if !link.is_reliable() {
             awaits_peer.notify_one();
         }

@@ -15,6 +15,10 @@ pub(super) struct Observation {
     pub(super) contact: Contact,
     /// The path of the subscription, once it is known to exist.
     pub(super) subscription: Mutex<Option<Path>>,
+    /// Identifies the observer's requests for the later blocks of a notification. `None` if this edge resumed the
+    /// observation, because a contact does not store all options of the request.
+    pub(super) transfer_key: Option<u64>,
+    pub(super) block_bytes: usize,
     pub(super) token: Bytes,
     pub(super) entity: Entity,
     pub(super) credential: CredentialWatch,
