@@ -1,4 +1,4 @@
-//! The CoAP binding (TS 102 921 Annex D, oneM2M TS-0008): UDP, DTLS with pre-shared keys, and TCP
+//! The CoAP binding (TS 102 921 Annex D, oneM2M TS-0008): UDP, DTLS and TCP
 //! (docs/standard/bindings.md 8).
 //!
 //! In reading order: [`Message`] and [`option`] define the format. A [`Link`] sends requests to one peer. The
@@ -37,6 +37,7 @@ mod outgoing;
 
 pub use answer::Answer;
 pub use blocks::{Block, Blocks, Step as BlockStep};
+pub(crate) use dtls::{CertificateLookup, CertificateOwner, DtlsCounters, DtlsOptions, LoginError};
 pub use dtls::{DtlsListener, KeyFuture, PskLookup};
 pub use formats::{OCTETS, TEXT};
 pub use link::Link;

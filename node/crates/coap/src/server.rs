@@ -1,8 +1,9 @@
 //! The listeners for CoAP devices and applications, which LwM2M devices share (docs/coap.md).
 //!
-//! `keys` and `identity` authenticate peers, `tree` handles requests as the HTTP listeners do, and `observe` notifies
+//! `keys`, `certificates` and `identity` authenticate peers, `tree` handles requests as the HTTP listeners do, and `observe` notifies
 //! observers. `management` forwards the requests of managed devices.
 
+mod certificates;
 mod discovery;
 mod identity;
 mod keys;
@@ -16,7 +17,9 @@ pub use management::{Management, ManagementServer};
 use crate::{
     config::Coap,
     metrics::CoapMetrics,
-    protocol::{Answer, Code, DtlsListener, Limits, Link, Message, Request, Server, Service, option},
+    protocol::{
+        Answer, Code, DtlsListener, DtlsOptions, Limits, Link, Message, Request, Server, Service, option,
+    },
 };
 use banyan_edge_core::{
     cluster::Revocable,
@@ -29,6 +32,7 @@ use banyan_edge_core::{
 use banyan_model::Path;
 use banyan_net::{Budget, Channel, NewConnection, Plain};
 use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
+use certificates::CertificateOwners;
 use futures_util::future::{BoxFuture, OptionFuture};
 use keys::Keys;
 use observe::Observers;
@@ -182,15 +186,19 @@ impl Inbound for CoapListeners {
                 edge,
                 settings.clone(),
                 Arc::clone(metrics),
+                Arc::clone(&removals),
                 &credentials.borrow_and_update(),
             )?);
-            let listener = DtlsListener::new(
-                Arc::clone(&port.socket),
-                Arc::clone(&keys) as _,
-                settings.sessions_max,
-                config.limits.handshakes_per_second,
-                metrics.sessions.clone(),
-            )?;
+            let owners = CertificateOwners::new(edge, Arc::clone(&removals));
+            let options = DtlsOptions {
+                sessions_max: settings.sessions_max,
+                handshakes_per_second: config.limits.handshakes_per_second,
+                gauge: metrics.sessions.clone(),
+                counters: Arc::clone(&metrics.dtls),
+                certificates: settings.read_certificates()?.map(|files| (files, Box::new(owners) as _)),
+            };
+            let listener =
+                DtlsListener::with_options(Arc::clone(&port.socket), Arc::clone(&keys) as _, options)?;
             let keyed = KeyedSessions::new(keys, Arc::clone(&listener), Arc::clone(&removals));
             let following = Arc::clone(&keyed).follow(credentials);
             let stop = stop.clone();

@@ -260,6 +260,7 @@ impl Config {
             open: self.open,
             tokens: self.tokens,
             plaintext_credentials: self.plaintext_credentials,
+            has_dtls_client_ca: self.coap.client_ca.is_some(),
             public_uri: self.public_uri.clone(),
             edition: self.edition,
             text_content: self.text_content,
@@ -387,6 +388,7 @@ impl Config {
         };
         let client = self.client();
         client.validate()?;
+        self.coap.check_certificates(&mut certificates)?;
         let mid = self.mid.check(&mut certificates)?;
         let people = self.console.people()?;
         if people.is_some() && self.admin.is_none() {

@@ -238,7 +238,8 @@ impl Edge {
         let mut revocable: Vec<Arc<dyn Revocable>> = edge.guard.revocable().into_iter().collect();
         // A gateway has no registry.
         if uplink.is_none() {
-            revocable.extend((!config.open).then(|| edge.guard.revocable_accounts()));
+            let watches_accounts = !config.open || edge.config.has_dtls_client_ca;
+            revocable.extend(watches_accounts.then(|| edge.guard.revocable_accounts()));
             tasks.spawn(Arc::clone(edge.guard.presence()).run(edge.stop.clone()));
         }
         for listeners in &mut inbound {

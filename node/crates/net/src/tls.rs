@@ -4,6 +4,7 @@
 pub mod certificate;
 mod certificate_channel;
 mod certificates;
+mod dtls_files;
 mod old_suites;
 pub(crate) mod openssl_context;
 mod reloading;
@@ -12,6 +13,7 @@ mod unverified;
 
 pub use certificate_channel::{CertificateChannel, Owners};
 pub use certificates::Certificates;
+pub use dtls_files::{DtlsCertificates, DtlsFiles};
 pub use old_suites::OldSuites;
 pub use reloading::ReloadingTls;
 pub use unverified::unverified;

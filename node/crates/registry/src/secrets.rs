@@ -1,5 +1,6 @@
 //! A device's password and pre-shared key.
 
+use crate::device;
 use aws_lc_rs::{digest, rand};
 use banyan_proto::v1::{self, DeviceSecret};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
@@ -41,9 +42,39 @@ pub fn parse(password: &str, key_hex: &str) -> Result<Option<DeviceSecret>, Stri
     Ok(Some(DeviceSecret { password, key: key.into() }))
 }
 
+/// Returns the user that has a PSK identity: the identity itself if it is a valid user name, and otherwise `hex:` followed
+/// by its bytes in hexadecimal.
+pub fn user_of_identity(identity: &[u8]) -> String {
+    match str::from_utf8(identity) {
+        Ok(text) if text.is_empty() || device::may_be_login(text) => text.to_owned(),
+        _ => format!("hex:{}", HEXLOWER.encode(identity)),
+    }
+}
+
+/// Returns the user of a device that has either a user or a PSK identity in hexadecimal.
+pub(crate) fn parse_user(user: &str, identity_hex: &str) -> Result<String, String> {
+    if identity_hex.is_empty() {
+        return Ok(user.to_owned());
+    }
+    let identity = HEXLOWER_PERMISSIVE
+        .decode(digits(identity_hex).as_bytes())
+        .map_err(|_| "identity_hex must consist of pairs of hexadecimal digits")?;
+    let parsed = user_of_identity(&identity);
+    if !device::may_be_login(&parsed) {
+        return Err("a binary identity in the registry must be 1 to 62 bytes long".to_owned());
+    }
+    if !user.is_empty() && user != parsed {
+        return Err("the user differs from identity_hex; delete one of them".to_owned());
+    }
+    Ok(parsed)
+}
+
+fn digits(hex: &str) -> String {
+    hex.strip_prefix("0x").or(hex.strip_prefix("0X")).unwrap_or(hex).replace([' ', ':', '-'], "")
+}
+
 fn key(hex: &str) -> Result<Vec<u8>, String> {
-    let digits =
-        hex.strip_prefix("0x").or(hex.strip_prefix("0X")).unwrap_or(hex).replace([' ', ':', '-'], "");
+    let digits = digits(hex);
     if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(
             "the key is not hexadecimal; convert it, or import it in the column `password` if it is text"

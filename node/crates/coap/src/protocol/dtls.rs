@@ -1,29 +1,40 @@
-//! CoAP over DTLS 1.2 with pre-shared keys (docs/decisions/0082-coap-is-translated-to-http.md).
+//! CoAP over DTLS 1.2 (docs/dtls.md, docs/decisions/0097-dtls-without-connection-ids.md).
 //!
-//! The listener responds to a ClientHello statelessly, with one short HelloVerifyRequest. A new handshake runs
-//! alongside the existing session of its address, and replaces that session on completion (RFC 6347 4.2.8). Because a
-//! NAT can change ports, a record from an unknown port is tried against some sessions of the same IP address.
+//! The listener responds to a ClientHello statelessly, with one short HelloVerifyRequest (`hello`). A `handshake` runs
+//! alongside the existing session of its address (RFC 6347 4.2.8), and authenticates the peer (`login`) even after a
+//! `resumption`. The `table` holds each `session`. For a record from an unknown address, a `search` finds the session
+//! that can decrypt it, and a new IP address is on `probation` until it is verified.
 
+mod context;
 mod handshake;
 mod hello;
+mod link;
+mod login;
+mod probation;
+mod resumption;
+mod search;
 mod session;
+mod table;
 
+pub(crate) use login::{CertificateLookup, CertificateOwner, LoginError};
 pub(super) use session::DtlsSession;
 
 use super::{
     DatagramPath, DatagramSocket, Link, Server, link::Route, proof::Challenges, psk_owner::PskOwner, udp,
 };
 use banyan_metrics::Gauge;
-use banyan_net::{Rates, Source, mid::PskError};
+use banyan_net::{Rates, Source, mid::PskError, tls::DtlsFiles};
 use banyan_program::clock;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use handshake::{Context, Handshake};
-use hello::{ClientHello, Prelude, records};
-use lru::LruCache;
+use context::Context;
+use futures_util::future::{BoxFuture, ready};
+use handshake::{Completion, Handshake};
+use hello::{ClientHello, Prelude, Record, records};
 use parking_lot::Mutex;
+use resumption::{SavedSession, SessionCache};
+use search::Searches;
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     net::SocketAddr,
     sync::{
         Arc,
@@ -31,6 +42,7 @@ use std::{
     },
     time::Duration,
 };
+use table::SessionTable;
 use tokio::{
     net::UdpSocket,
     sync::mpsc,
@@ -40,19 +52,10 @@ use tokio::{
 /// Maximum number of handshakes in progress. Each uses about 50 KiB.
 const HANDSHAKES_MAX: usize = 2_048;
 /// Maximum number of datagrams queued for one handshake.
-const WAITING_MAX: usize = 8;
-/// Handshake timeout. Some radio links need ten seconds for a round trip.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Idle timeout of a session.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(2 * 24 * 3_600);
-/// The number of sessions against which a record from an unknown port is tried, and how many of their records may have
-/// been lost.
-const CANDIDATES_MAX: usize = 16;
-const LOST_MAX: u64 = 64;
-/// When the listener is full, an identity that holds more than `1 / IDENTITY_SHARE` of the sessions loses its own
-/// sessions first.
-const IDENTITY_SHARE: usize = 4;
-/// Interval at which the sessions of expired keys are closed.
+const WAITING_MAX: usize = 16;
+/// Handshake timeout. It allows seven transmissions of each flight, with round trips of ten seconds.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Interval at which the sessions of expired credentials are closed.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// The future of a key lookup: the owner, `None` for an unknown identity, or the reason why the lookup failed.
@@ -71,6 +74,12 @@ pub trait PskLookup: Send + Sync + 'static {
         let _ = (owner, peer);
     }
 
+    /// Returns false if an owner whose credential is still valid must not resume a session.
+    fn may_resume<'a>(&'a self, owner: &'a PskOwner) -> BoxFuture<'a, Result<bool, String>> {
+        let _ = owner;
+        Box::pin(ready(Ok(true)))
+    }
+
     /// Counts a handshake from a verified address. Returns false if the peer exceeds a rate limit; the peer then gets
     /// no response and retransmits its ClientHello.
     fn admits(&self, peer: SocketAddr) -> bool {
@@ -79,29 +88,54 @@ pub trait PskLookup: Send + Sync + 'static {
     }
 }
 
+banyan_metrics::counters! {
+    /// DTLS handshakes and address changes.
+    pub(crate) struct DtlsCounters {
+        /// Completed full handshakes.
+        established = "established",
+        /// Completed abbreviated handshakes.
+        resumed = "resumed",
+        /// Sessions that continued at another port or IP address.
+        moved = "moved",
+        /// Records that no session could decrypt.
+        unmatched = "unmatched",
+        /// Records from unknown addresses that were dropped because of a limit.
+        dropped = "dropped",
+    }
+}
+
+/// The settings of a listener.
+pub(crate) struct DtlsOptions {
+    pub(crate) sessions_max: usize,
+    pub(crate) handshakes_per_second: u32,
+    pub(crate) gauge: Gauge,
+    pub(crate) counters: Arc<DtlsCounters>,
+    /// `None` if the listener accepts only pre-shared keys.
+    pub(crate) certificates: Option<(DtlsFiles, Box<dyn CertificateLookup>)>,
+}
+
 /// A DTLS port with its sessions.
 pub struct DtlsListener {
     socket: DatagramSocket,
     context: Context,
     keys: Arc<dyn PskLookup>,
+    options: DtlsOptions,
     cookies: Challenges,
-    /// Per-network rate limits for handshakes, and for searching the session of a record from an unknown port.
+    /// Per-network rate limits for handshakes.
     rates: Option<Rates>,
-    sessions_max: usize,
-    gauge: Gauge,
     /// Counts the calls of [`DtlsListener::close_sessions`].
     revocations: AtomicU64,
-    peers: Mutex<Peers>,
+    /// Locked before `sessions`.
+    handshakes: Mutex<HashMap<SocketAddr, HandshakeHandle>>,
+    sessions: Mutex<SessionTable>,
+    cache: SessionCache,
+    searches: Searches,
 }
 
-struct Peers {
-    sessions: LruCache<SocketAddr, Arc<DtlsSession>>,
-    /// The keys of `sessions`, sorted so that the ports of one IP address are adjacent.
-    addresses: BTreeSet<SocketAddr>,
-    /// The number of entries in `sessions` for each identity.
-    counts: HashMap<Vec<u8>, usize>,
-    /// The random value of each ClientHello, and the channel to its handshake task.
-    handshakes: HashMap<SocketAddr, (Vec<u8>, mpsc::Sender<Bytes>)>,
+struct HandshakeHandle {
+    client_random: Vec<u8>,
+    may_resume: bool,
+    datagrams: mpsc::Sender<Bytes>,
 }
 
 impl DtlsListener {
@@ -116,234 +150,211 @@ impl DtlsListener {
         handshakes_per_second: u32,
         gauge: Gauge,
     ) -> Result<Arc<DtlsListener>, PskError> {
-        let peers = Peers {
-            sessions: LruCache::unbounded(),
-            addresses: BTreeSet::new(),
-            counts: HashMap::new(),
-            handshakes: HashMap::new(),
+        let options = DtlsOptions {
+            sessions_max,
+            handshakes_per_second,
+            gauge,
+            counters: Arc::default(),
+            certificates: None,
         };
+        DtlsListener::with_options(socket, keys, options)
+    }
+
+    pub(crate) fn with_options(
+        socket: Arc<UdpSocket>,
+        keys: Arc<dyn PskLookup>,
+        options: DtlsOptions,
+    ) -> Result<Arc<DtlsListener>, PskError> {
         Ok(Arc::new(DtlsListener {
             socket: udp::wrap(socket),
             context: Context::new()?,
             keys,
             cookies: Challenges::new(),
-            rates: Rates::new(handshakes_per_second),
-            sessions_max,
-            gauge,
+            rates: Rates::new(options.handshakes_per_second),
             revocations: AtomicU64::new(0),
-            peers: Mutex::new(peers),
+            handshakes: Mutex::default(),
+            sessions: Mutex::new(SessionTable::new(options.sessions_max)),
+            cache: SessionCache::new(options.sessions_max),
+            searches: Searches::default(),
+            options,
         }))
     }
 
     /// Receives datagrams until the future is dropped.
     pub async fn serve(self: &Arc<Self>, server: &Arc<Server>) {
         let receiving = udp::receive_all(&self.socket, |datagram, path| self.receive(server, datagram, path));
-        tokio::join!(receiving, self.sweep());
+        tokio::join!(receiving, self.run_searches(server), self.sweep(), self.follow_certificate_files());
     }
 
     /// Returns the owners of all sessions.
     pub fn owners(&self) -> Vec<PskOwner> {
-        self.peers.lock().sessions.iter().map(|(_, session)| session.owner.clone()).collect()
+        self.sessions.lock().iter().map(|session| session.owner.clone()).collect()
     }
 
     /// Closes the sessions of the matching owners. Handshakes that already have their key look it up again.
     pub fn close_sessions(&self, is_meant: impl Fn(&PskOwner) -> bool) {
-        let peers = self.peers.lock();
+        let sessions = self.sessions.lock();
         self.revocations.fetch_add(1, Ordering::AcqRel);
-        peers
-            .sessions
-            .iter()
-            .filter(|(_, session)| is_meant(&session.owner))
-            .for_each(|(_, session)| session.close());
+        sessions.iter().filter(|session| is_meant(&session.owner)).for_each(|session| session.close());
     }
 
-    /// Closes the sessions of expired keys. A device that only observes would otherwise keep receiving notifications.
+    /// Closes the sessions of expired credentials, even if they are idle.
     async fn sweep(&self) {
         loop {
             sleep(SWEEP_EVERY).await;
-            let now_ms = clock::now_ms();
-            let mut peers = self.peers.lock();
-            let expired = peers.sessions.iter().filter(|(_, session)| session.owner.has_expired(now_ms));
-            expired.for_each(|(_, session)| session.close());
-            peers.trim(self.sessions_max);
+            self.sessions.lock().sweep(clock::now_ms());
         }
     }
 
     fn receive(self: &Arc<Self>, server: &Arc<Server>, datagram: Bytes, path: DatagramPath) {
-        let source = path.peer;
         let Some(first) = records(&datagram).next() else {
             server.counters.malformed.inc();
             return;
         };
         if let Some(hello) = first.client_hello() {
-            return self.handle_client_hello(&hello, datagram.clone(), path);
+            return self.handle_client_hello(server, &hello, datagram.clone(), path);
         }
-        let session = {
-            let mut peers = self.peers.lock();
-            if let Some((_, handshake)) =
-                peers.handshakes.get(&source).filter(|_| !first.is_application_data())
-            {
-                if handshake.try_send(datagram).is_err() {
-                    server.counters.dropped.inc();
-                }
-                return;
+        let to_session = || self.deliver_by_address(server, &datagram, path);
+        let to_handshake = || self.pass_to_handshake(server, first, &datagram, path);
+        if !first.is_application_data() {
+            if !to_handshake() {
+                to_session();
             }
-            peers.sessions.get(&source).cloned()
-        };
-        let open = |session: Arc<DtlsSession>| {
-            if session.owner.has_expired(clock::now_ms()) {
-                session.close();
-            }
-            let messages = session.open(&datagram, path);
-            (!messages.is_empty()).then_some((session, messages))
-        };
-        let search = || {
-            let (address, (session, messages)) = self
-                .candidates(source, first.sequence())
-                .find_map(|(address, session)| Some((address, open(session)?)))?;
-            let mut peers = self.peers.lock();
-            peers.remove(address);
-            peers.insert(source, Arc::clone(&session));
-            Some((session, messages))
-        };
-        let contents = session.and_then(open).or_else(|| first.is_application_data().then(search)?);
-        let Some((session, messages)) = contents else { return };
+        } else if !to_session() && !to_handshake() {
+            self.start_search(server, first, &datagram, path);
+        }
+    }
+
+    /// Returns false unless the datagram belongs to a handshake of its source.
+    fn pass_to_handshake(
+        &self,
+        server: &Server,
+        first: Record<'_>,
+        datagram: &Bytes,
+        path: DatagramPath,
+    ) -> bool {
+        let handshakes = self.handshakes.lock();
+        let Some(handshake) = handshakes.get(&path.peer) else { return false };
+        // The client has the last flight of an abbreviated handshake, so it sends data without waiting.
+        let is_early_data = handshake.may_resume && first.sequence() <= WAITING_MAX as u64;
+        if first.is_application_data() && !is_early_data {
+            return false;
+        }
+        if handshake.datagrams.try_send(datagram.clone()).is_err() {
+            server.counters.dropped.inc();
+        }
+        true
+    }
+
+    fn deliver_by_address(&self, server: &Arc<Server>, datagram: &Bytes, path: DatagramPath) -> bool {
+        let session = self.sessions.lock().at(path.peer).cloned();
+        session.is_some_and(|session| self.deliver(server, &session, datagram, path))
+    }
+
+    /// Passes the messages of a datagram to the server. Returns false if the session cannot decrypt any.
+    fn deliver(
+        &self,
+        server: &Arc<Server>,
+        session: &Arc<DtlsSession>,
+        datagram: &Bytes,
+        path: DatagramPath,
+    ) -> bool {
+        let messages = session.open(datagram, path);
+        if messages.is_empty() {
+            return false;
+        }
+        if session.has_lapsed(clock::now_ms()) {
+            session.close();
+            return true;
+        }
+        self.sessions.lock().refresh(session);
         for message in messages {
-            let link = Link::new(Arc::clone(&server.endpoint), Route::Dtls(Arc::clone(&session)));
+            let link = Link::new(Arc::clone(&server.endpoint), Route::Dtls(Arc::clone(session)));
             server.receive_datagram(link, message);
         }
+        true
     }
 
-    /// Returns the sessions on other ports of the same IP address whose next record could have this sequence number,
-    /// most likely first.
-    fn candidates(
-        &self,
-        source: SocketAddr,
-        sequence: u64,
-    ) -> impl Iterator<Item = (SocketAddr, Arc<DtlsSession>)> {
-        let mut candidates = Vec::new();
-        if self.admits(source) {
-            let peers = self.peers.lock();
-            let ports = SocketAddr::new(source.ip(), 0)..=SocketAddr::new(source.ip(), u16::MAX);
-            for address in peers.addresses.range(ports).filter(|address| **address != source) {
-                let Some(session) = peers.sessions.peek(address) else { continue };
-                let lead = session.lead_of(sequence).filter(|lead| *lead <= LOST_MAX);
-                candidates
-                    .extend(lead.map(|lead| (lead, session.last_heard(), *address, Arc::clone(session))));
-            }
-        }
-        candidates.sort_by_key(|(lead, last_heard, ..)| (*lead, std::cmp::Reverse(*last_heard)));
-        candidates.into_iter().take(CANDIDATES_MAX).map(|(.., address, session)| (address, session))
-    }
-
-    fn admits(&self, source: SocketAddr) -> bool {
-        self.rates.as_ref().is_none_or(|rates| rates.take(Source::of(source).network()).is_ok())
-    }
-
-    fn handle_client_hello(self: &Arc<Self>, hello: &ClientHello<'_>, datagram: Bytes, path: DatagramPath) {
+    fn handle_client_hello(
+        self: &Arc<Self>,
+        server: &Arc<Server>,
+        hello: &ClientHello<'_>,
+        datagram: Bytes,
+        path: DatagramPath,
+    ) {
         let source = path.peer;
+        let mut handshakes = self.handshakes.lock();
+        // A running handshake retransmits its own response, and a delayed copy must not restart a completed one.
+        if handshakes.get(&source).is_some_and(|handshake| handshake.client_random == hello.random())
+            || self.sessions.lock().at(source).is_some_and(|session| session.is_result_of(hello.random()))
+        {
+            return;
+        }
         if !self.cookies.is_right(source, hello.random(), hello.cookie) {
             // Never rate-limited, because some devices do not retransmit their first message.
             let request = hello.verify_request(self.cookies.of(source, hello.random()));
             return self.socket.send_or_drop(&request, path);
         }
-        let mut peers = self.peers.lock();
-        // A running handshake retransmits its own response.
-        let is_running = peers.handshakes.get(&source).is_some_and(|(random, _)| random == hello.random());
-        if is_running
-            || peers.handshakes.len() >= HANDSHAKES_MAX
-            || !self.admits(source)
+        if handshakes.len() >= HANDSHAKES_MAX
+            || self.rates.as_ref().is_some_and(|rates| rates.take(Source::of(source).network()).is_err())
             || !self.keys.admits(source)
         {
             return;
         }
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        sender.try_send(datagram).expect("a new channel is not full");
-        peers.handshakes.insert(source, (hello.random().to_vec(), sender));
-        tokio::spawn(Arc::clone(self).run_handshake(path, hello.prelude(), receiver));
+        let saved = self.cache.get(hello.session_id());
+        let (datagrams, receiver) = mpsc::channel(WAITING_MAX);
+        datagrams.try_send(datagram).expect("a new channel is not full");
+        let client_random = hello.random().to_vec();
+        handshakes.insert(source, HandshakeHandle { client_random, may_resume: saved.is_some(), datagrams });
+        tokio::spawn(Arc::clone(self).run_handshake(
+            Arc::clone(server),
+            path,
+            hello.prelude(),
+            saved,
+            receiver,
+        ));
     }
 
     async fn run_handshake(
         self: Arc<Self>,
+        server: Arc<Server>,
         path: DatagramPath,
         prelude: Prelude,
+        saved: Option<Arc<SavedSession>>,
         mut datagrams: mpsc::Receiver<Bytes>,
     ) {
         let address = path.peer;
-        let handshake = async { Handshake::new(&self, path, prelude)?.finish(&mut datagrams).await };
+        let handshake =
+            async { Handshake::start(&self, path, prelude, saved).await?.finish(&mut datagrams).await };
         let result = timeout(HANDSHAKE_TIMEOUT, handshake)
             .await
             .unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
-        drop(datagrams);
-        let mut peers = self.peers.lock();
-        if peers.handshakes.get(&address).is_some_and(|(_, sender)| sender.is_closed()) {
-            peers.handshakes.remove(&address);
+        // The lock makes every datagram reach either the channel or the new session.
+        let mut handshakes = self.handshakes.lock();
+        datagrams.close();
+        if handshakes.get(&address).is_some_and(|handshake| handshake.datagrams.is_closed()) {
+            handshakes.remove(&address);
         }
-        let (stream, owner, revocations) = match result {
-            Ok(parts) => parts,
+        let Completion { stream, login, revocations, early_data } = match result {
+            Ok(completion) => completion,
             Err(why) => return tracing::debug!(%address, why, "DTLS handshake failed"),
         };
-        let may_be_revoked = revocations != self.revocations.load(Ordering::Acquire);
+        let saved = SavedSession::new(&stream, &login);
         let session =
-            Arc::new(DtlsSession::new(stream, owner, self.socket.clone(), path, self.gauge.clone()));
-        peers.insert(address, Arc::clone(&session));
-        peers.trim(self.sessions_max);
+            Arc::new(DtlsSession::new(stream, login, self.socket.clone(), path, self.options.gauge.clone()));
+        let predecessor = saved.and_then(|saved| self.cache.put(saved, session.number));
+        self.sessions.lock().insert(Arc::clone(&session), predecessor);
+        drop(handshakes);
         session.flush();
-        drop(peers);
-        if may_be_revoked {
-            session.close();
-        } else {
-            self.keys.accepted(&session.owner, address);
+        if revocations != self.revocations.load(Ordering::Acquire) {
+            return session.close();
         }
-    }
-}
-
-impl Peers {
-    fn insert(&mut self, address: SocketAddr, session: Arc<DtlsSession>) {
-        self.remove(address).into_iter().for_each(|older| older.discard());
-        self.addresses.insert(address);
-        *self.counts.entry(session.owner.identity.clone()).or_default() += 1;
-        self.sessions.put(address, session);
-    }
-
-    fn remove(&mut self, address: SocketAddr) -> Option<Arc<DtlsSession>> {
-        self.addresses.remove(&address);
-        let session = self.sessions.pop(&address)?;
-        match self.counts.get_mut(&session.owner.identity) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => _ = self.counts.remove(&session.owner.identity),
-        }
-        Some(session)
-    }
-
-    /// Returns the address of the longest idle session among the identities that have more than `share` sessions.
-    fn oldest_above(&self, share: usize) -> Option<SocketAddr> {
-        // Usually most identities have one session, and nothing has to be searched.
-        if self.counts.len() + share > self.sessions.len() {
-            return None;
-        }
-        for (address, session) in self.sessions.iter().rev() {
-            if self.counts.get(&session.owner.identity).is_some_and(|count| *count > share) {
-                return Some(*address);
-            }
-        }
-        None
-    }
-
-    /// Closes the longest idle sessions while there are too many or their idle timeout has expired.
-    fn trim(&mut self, sessions_max: usize) {
-        while self.sessions.len() > sessions_max
-            && let Some(address) = self.oldest_above(sessions_max.div_ceil(IDENTITY_SHARE))
-        {
-            self.remove(address).into_iter().for_each(|session| session.close());
-        }
-        while let Some((address, session)) = self.sessions.peek_lru()
-            && (self.sessions.len() > sessions_max
-                || session.is_closed()
-                || session.last_heard().elapsed() > IDLE_TIMEOUT)
-        {
-            let address = *address;
-            self.remove(address).into_iter().for_each(|session| session.close());
+        let counters = &self.options.counters;
+        let counter = if session.is_resumed { &counters.resumed } else { &counters.established };
+        counter.inc();
+        self.keys.accepted(&session.owner, address);
+        for datagram in early_data.into_iter().chain(std::iter::from_fn(|| datagrams.try_recv().ok())) {
+            self.deliver(&server, &session, &datagram, path);
         }
     }
 }

@@ -45,7 +45,7 @@ const PING_TIMEOUT: Duration = Duration::from_millis(400);
 #[derive(Clone)]
 pub struct Link {
     endpoint: Arc<Endpoint>,
-    route: Route,
+    pub(super) route: Route,
     ack_timeout: Option<Duration>,
 }
 

@@ -8,13 +8,15 @@ use crate::{
 use banyan_client::{Client, RequestError};
 use banyan_edge_core::{
     config::{ConfigError, SharedConfig},
-    guard::{DeviceLogin, Guard},
+    guard::{DeviceLogin, Guard, Removals},
     inbound::EdgeContext,
 };
 use banyan_http::identity::device_key;
 use banyan_management::common::DeviceId;
 use banyan_model::{Path, Timestamp, security::KeyRef};
 use banyan_proto::v1::LoginKind;
+use banyan_registry::secrets::user_of_identity;
+use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -29,6 +31,7 @@ pub(super) struct Keys {
     /// The keys from the settings and the credentials file, by identity.
     pub(super) listed: RwLock<HashMap<Vec<u8>, PskOwner>>,
     guard: Arc<Guard>,
+    removals: Arc<Removals>,
     client: Client,
     metrics: Arc<CoapMetrics>,
 }
@@ -38,12 +41,14 @@ impl Keys {
         edge: &EdgeContext,
         settings: Coap,
         metrics: Arc<CoapMetrics>,
+        removals: Arc<Removals>,
         config: &SharedConfig,
     ) -> Result<Keys, ConfigError> {
         Ok(Keys {
             listed: RwLock::new(settings.pre_shared_keys(config)?),
             settings,
             guard: Arc::clone(&edge.guard),
+            removals,
             client: edge.client.clone(),
             metrics,
         })
@@ -97,11 +102,10 @@ impl Keys {
 
     /// Returns the current key of a device. A cached account is not used, because a wrong key cannot be noticed and retried.
     async fn find_in_registry(&self, identity: &[u8]) -> Result<Option<(Vec<u8>, DeviceLogin)>, String> {
-        let Ok(identity) = str::from_utf8(identity) else { return Ok(None) };
         let account = self
             .guard
             .accounts()
-            .look_up(LoginKind::User, identity)
+            .look_up(LoginKind::User, &user_of_identity(identity))
             .await
             .map_err(|error| error.to_string())?;
         Ok(account.and_then(|account| {
@@ -157,6 +161,16 @@ impl PskLookup for Keys {
         });
     }
 
+    fn may_resume<'a>(&'a self, owner: &'a PskOwner) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async move {
+            // The cluster returns no key for a blocked device, but the settings still list one.
+            let Some(device) = self.local_path(owner).filter(|_| owner.origin.is_none()) else {
+                return Ok(true);
+            };
+            Ok(!self.removals.is_removed(&device).await.map_err(|error| error.to_string())?)
+        })
+    }
+
     fn admits(&self, peer: SocketAddr) -> bool {
         self.guard.count_source(peer).is_ok()
     }
@@ -167,9 +181,6 @@ pub(super) fn is_in_registry(owner: &PskOwner) -> bool {
     matches!(owner.origin, Some((KeyRef::Kmr { index: REGISTRY_INDEX, .. }, ..)))
 }
 
-fn rejected_device_id(identity: &[u8]) -> DeviceId {
-    DeviceId {
-        serial_number: String::from_utf8_lossy(identity).chars().take(128).collect(),
-        ..DeviceId::default()
-    }
+pub(super) fn rejected_device_id(identity: &[u8]) -> DeviceId {
+    DeviceId { serial_number: user_of_identity(identity).chars().take(128).collect(), ..DeviceId::default() }
 }

@@ -77,8 +77,8 @@ impl KeyedSessions {
             *self.keys.listed.write() = listed;
             let listed = self.keys.listed.read();
             self.listener.close_sessions(|owner| {
-                let is_same = |current: &PskOwner| current.key == owner.key && current.entity == owner.entity;
-                owner.origin.is_none() && !listed.get(&owner.identity).is_some_and(is_same)
+                let is_same = |current: &PskOwner| current.is_same(owner);
+                owner.has_listed_key() && !listed.get(&owner.identity).is_some_and(is_same)
             });
         }
     }

@@ -45,7 +45,10 @@ impl std::fmt::Debug for CredentialEntry {
 #[serde(deny_unknown_fields)]
 pub struct KeyEntry {
     /// The PSK identity that the client sends in the handshake.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub identity: String,
+    /// The PSK identity in hexadecimal, instead of `identity`.
+    pub identity_hex: Option<String>,
     /// The key as text.
     #[serde(serialize_with = "settings_sample::hide")]
     pub key: Option<String>,
@@ -60,6 +63,7 @@ impl std::fmt::Debug for KeyEntry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KeyEntry")
             .field("identity", &self.identity)
+            .field("identity_hex", &self.identity_hex)
             .field("entity", &self.entity)
             .finish_non_exhaustive()
     }
@@ -177,7 +181,7 @@ fn incomplete_entry(text: &str) -> Option<String> {
         let has = |field: &str| fields.contains_key(field);
         let kinds = ["user", "token", "certificate"].into_iter().filter(|field| has(field)).count();
         let fault = match kind {
-            "key" if !has("identity") => "`identity` is missing",
+            "key" if !has("identity") && !has("identity_hex") => "`identity` is missing",
             "key" if !has("key") && !has("key_hex") => "`key` or `key_hex` is missing",
             "credential" if has("user") && !has("password") => "`password` is missing",
             "credential" if has("password") && !has("user") => "`user` is missing",
@@ -185,7 +189,7 @@ fn incomplete_entry(text: &str) -> Option<String> {
             _ if !has("entity") => "`entity` is missing",
             _ => return None,
         };
-        let name = ["user", "identity", "certificate", "entity"]
+        let name = ["user", "identity", "identity_hex", "certificate", "entity"]
             .into_iter()
             .find_map(|field| Some(format!(" ({field} {:?})", fields.get(field)?.as_str()?)));
         let line = text.get(..entry.span().start)?.matches('\n').count() + 1;
@@ -262,7 +266,7 @@ impl SharedConfig {
                     Ok(Credential::Bearer { token: Secret(token.clone()), entity })
                 }
                 (None, None, None, Some(_)) if !self.certifies_clients() => {
-                    wrong("a certificate needs tls.client_ca")
+                    wrong("a certificate needs tls.client_ca or coap.client_ca")
                 }
                 (None, None, None, Some(subject)) => {
                     Ok(Credential::Certificate { subject: subject.clone(), entity })
@@ -277,7 +281,7 @@ impl SharedConfig {
 
     /// Returns true if clients can present certificates.
     pub fn certifies_clients(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
+        self.has_dtls_client_ca || self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
     }
 }
 

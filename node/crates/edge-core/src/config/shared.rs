@@ -18,6 +18,8 @@ pub struct SharedConfig {
     pub tokens: bool,
     /// Passwords and tokens are accepted without TLS.
     pub plaintext_credentials: bool,
+    /// The DTLS listener accepts client certificates.
+    pub has_dtls_client_ca: bool,
     /// Scheme and authority at which others reach this SCL.
     pub public_uri: Option<String>,
     /// The edition in which representations are written.

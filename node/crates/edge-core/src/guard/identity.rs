@@ -33,7 +33,21 @@ impl Guard {
         if self.config.open {
             return Ok(Arc::new(OpenMode { scl: scl.clone() }));
         }
-        let identity = CurrentCredentials {
+        let identity = self.new_credentials(scl)?;
+        Ok(Arc::clone(self.identity.get_or_init(|| Arc::new(identity))) as _)
+    }
+
+    /// Returns the identity provider for a listener that authenticates its peers even in open mode. The edge calls it
+    /// after [`Guard::open`].
+    pub fn authenticator(&self, scl: &Scl) -> Result<Arc<dyn Identity>, ConfigError> {
+        match self.identity.get() {
+            Some(identity) => Ok(Arc::clone(identity) as _),
+            None => Ok(Arc::new(self.new_credentials(scl)?)),
+        }
+    }
+
+    fn new_credentials(&self, scl: &Scl) -> Result<CurrentCredentials, ConfigError> {
+        Ok(CurrentCredentials {
             listed: watch::Sender::new(Arc::new(self.listed(&self.config, scl)?)),
             resolver: self.with_tokens(Credentials::new(scl.clone(), Vec::new())?),
             tokens: self.tokens.clone(),
@@ -43,8 +57,7 @@ impl Guard {
                 watches: Arc::clone(&self.account_watches),
                 presence: Arc::clone(&self.presence),
             },
-        };
-        Ok(Arc::clone(self.identity.get_or_init(|| Arc::new(identity))) as _)
+        })
     }
 
     /// Returns a watch that ends when the credential expires, is revoked, or is changed or deleted in the `--credentials`

@@ -167,7 +167,7 @@ fn a_credentials_file_is_validated_like_the_settings_and_named_in_errors() {
         ),
         (
             "[[credentials]]\ncertificate = \"c\"\nentity = \"e\"",
-            ": credentials: a certificate needs tls.client_ca",
+            ": credentials: a certificate needs tls.client_ca or coap.client_ca",
         ),
     ] {
         let message = with_causes(&further(text).unwrap_err());

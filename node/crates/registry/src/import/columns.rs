@@ -4,12 +4,13 @@ use crate::values::{self, is_key_character};
 use banyan_proto::v1::DeviceValue;
 
 /// The fields with their usual headings. If a table has several headings of a field, the first in this list counts.
-const HEADINGS: [(&str, &[&str]); 12] = [
+const HEADINGS: [(&str, &[&str]); 13] = [
     (
         "name",
         &["name", "devicename", "device", "deviceid", "endpoint", "endpointname", "clientid", "scl", "id"],
     ),
     ("user", &["user", "username", "login", "identity", "pskidentity", "pskid"]),
+    ("identity_hex", &["identityhex", "pskidentityhex", "pskidhex"]),
     ("password", &["password", "passwd", "pass", "pwd"]),
     ("key_hex", &["keyhex", "pskhex", "hexkey"]),
     ("certificate", &["certificate", "commonname", "cn"]),

@@ -26,6 +26,7 @@ struct Coap {
 struct Entry {
     #[serde(alias = "identity")]
     user: String,
+    identity_hex: String,
     password: String,
     token: String,
     certificate: String,
@@ -105,7 +106,7 @@ impl Entry {
         let key_hex =
             if other.key.is_empty() { other.key_hex } else { HEXLOWER.encode(other.key.as_bytes()) };
         let fields = [
-            (&mut self.user, other.user),
+            (&mut self.user, secrets::parse_user(&other.user, &other.identity_hex)?),
             (&mut self.password, other.password),
             (&mut self.token, other.token),
             (&mut self.certificate, other.certificate),

@@ -128,6 +128,7 @@ fn fill(
     is_padded: bool,
 ) -> Result<(), String> {
     let (mut password, mut key_hex) = ("", "");
+    let mut identity_hex = "";
     let cells =
         || columns.iter().zip(cells).filter(|(column, _)| !matches!(column, Column::Ignored | Column::Blank));
     if let Some((_, name)) = cells().find(|(column, _)| **column == Column::Field("name")) {
@@ -152,6 +153,7 @@ fn fill(
             Column::Field("certificate") => text.clone_into(&mut device.logins.certificate),
             Column::Field("protocol") => device.protocol = Some(text.parse()?),
             Column::Field("password") => password = text,
+            Column::Field("identity_hex") => identity_hex = text,
             Column::Field("key_hex") => key_hex = text,
             Column::Field("token") => device.logins.token = secrets::new_token_login(text)?,
             Column::Field(fact) => values::set(&mut device.facts, values::value(*fact, text)),
@@ -162,6 +164,7 @@ fn fill(
     if device.protocol.is_none() {
         return Err("the protocol is missing; fill it in, or pass --protocol".to_owned());
     }
+    device.logins.user = secrets::parse_user(&device.logins.user, identity_hex)?;
     device.secret = secrets::parse(password, key_hex)?;
     Ok(())
 }

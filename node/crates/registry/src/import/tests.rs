@@ -56,6 +56,22 @@ fn files_as_spreadsheets_save_them_are_read_like_the_clean_one() {
 }
 
 #[test]
+fn a_hexadecimal_identity_becomes_the_user() {
+    let keys = "[[coap.keys]]\nidentity_hex = '00FF'\nkey = 'k'\nentity = '/m2m/scls/a'";
+    for (text, user) in [
+        ("name,identity_hex\na,0x00:FF", "hex:00ff"),
+        ("name,PSK identity (hex)\na,6d31", "m1"),
+        (keys, "hex:00ff"),
+    ] {
+        assert_eq!(devices(text)[0].logins.user, user, "{text}");
+    }
+    let long = format!(",{}", "00".repeat(63));
+    for (cells, cause) in [(",0", "pairs of"), ("other,00", "differs"), (&long, "62 bytes")] {
+        assert!(file(format!("name,user,identity_hex\na,{cells}")).rejected[0].reason.contains(cause));
+    }
+}
+
+#[test]
 fn long_serial_numbers_keep_their_digits() {
     let names = devices("name\n004930051005928001234\n=\"0071\"\n'0072\n").into_iter().map(|one| one.name);
     assert_eq!(names.collect::<Vec<_>>(), ["004930051005928001234", "0071", "0072"]);

@@ -1,156 +1,180 @@
 //! The handshake with a peer whose address is verified.
 //!
-//! An unknown identity gets a random key, so that it fails exactly like a wrong key: without a response.
+//! An unknown identity gets a random key, so that it fails exactly like a wrong key: without a response. A certificate is
+//! checked when OpenSSL has completed the handshake, but before the final flight is sent.
 
 use super::{
-    DtlsListener,
-    hello::{Prelude, records},
-    session::{Datagrams, flush},
+    DtlsListener, HANDSHAKES_MAX, WAITING_MAX,
+    context::Secrets,
+    hello::{Prelude, access_denied, records},
+    login::{Chain, Login, LoginError, common_name},
+    resumption::SavedSession,
+    session::Datagrams,
 };
 use crate::protocol::{DatagramPath, psk_owner::PskOwner};
-use banyan_net::mid::PskError;
+use banyan_net::tls::CertificateDer;
 use bytes::Bytes;
-use openssl::{
-    ex_data::Index,
-    ssl::{
-        ErrorCode, Ssl, SslContext, SslMethod, SslMode, SslOptions, SslSessionCacheMode, SslStream,
-        SslVersion,
-    },
-};
+use openssl::ssl::{ErrorCode, SslStream};
 use std::{
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep, timeout},
+};
 use zeroize::Zeroizing;
 
-/// The suite that CoAP requires comes first, because its records are the shortest. LwM2M also requires the last suite.
-const SUITES: &str = "PSK-AES128-CCM8:PSK-AES128-CCM:PSK-AES128-GCM-SHA256:PSK-AES128-CBC-SHA256";
-/// `SSL_OP_NO_ENCRYPT_THEN_MAC`. With that extension, a record with a wrong MAC closes the session, and anyone can send
-/// such a record.
-const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
-const MTU: u32 = 1_200;
-/// Interval at which OpenSSL can retransmit its messages.
+/// Interval at which OpenSSL can retransmit its messages, and at which a failed lookup is retried.
 const TICK: Duration = Duration::from_secs(1);
-
-type KeySlot = Arc<OnceLock<Zeroizing<Vec<u8>>>>;
-
-/// The settings of all handshakes.
-pub(super) struct Context {
-    context: SslContext,
-    key: Index<Ssl, KeySlot>,
-}
-
-impl Context {
-    pub(super) fn new() -> Result<Context, PskError> {
-        let key = Ssl::new_ex_index::<KeySlot>()?;
-        let mut context = SslContext::builder(SslMethod::dtls())?;
-        context.set_min_proto_version(Some(SslVersion::DTLS1_2))?;
-        // OpenSSL's security level 1 excludes the CCM_8 cipher suites.
-        context.set_security_level(0);
-        context.set_cipher_list(SUITES)?;
-        context.set_options(
-            SslOptions::NO_TICKET
-                | SslOptions::NO_RENEGOTIATION
-                | SslOptions::NO_COMPRESSION
-                | SslOptions::CIPHER_SERVER_PREFERENCE
-                | SslOptions::NO_QUERY_MTU
-                | SslOptions::COOKIE_EXCHANGE
-                | NO_ENCRYPT_THEN_MAC,
-        );
-        context.set_session_cache_mode(SslSessionCacheMode::OFF);
-        context.set_mode(SslMode::RELEASE_BUFFERS);
-        // The listener has sent and checked the real cookie; OpenSSL's own HelloVerifyRequest is discarded.
-        context.set_cookie_generate_cb(|_, _| Ok(1));
-        context.set_cookie_verify_cb(|_, _| true);
-        context.set_psk_server_callback(move |ssl, _, out| {
-            let secret = ssl.ex_data(key).and_then(|slot| slot.get());
-            let Some((secret, out)) = secret.and_then(|secret| Some((secret, out.get_mut(..secret.len())?)))
-            else {
-                return Ok(0);
-            };
-            out.copy_from_slice(secret);
-            Ok(secret.len())
-        });
-        Ok(Context { context: context.build(), key })
-    }
-}
+/// Handshake timeout while the listener cannot start any more handshakes.
+const TIMEOUT_WHEN_FULL: Duration = Duration::from_secs(60);
+/// Maximum size of a client's certificates, which stay in memory with the session.
+const CHAIN_BYTES_MAX: usize = 8 << 10;
 
 /// A handshake in progress.
 pub(super) struct Handshake<'a> {
     listener: &'a DtlsListener,
     path: DatagramPath,
     stream: SslStream<Datagrams>,
-    key: KeySlot,
+    secrets: Arc<Secrets>,
+    /// The session that the peer may resume, and its renewed login.
+    offer: Option<(Arc<SavedSession>, Login)>,
     /// The identity that the peer has presented, and its owner if known.
     claim: Option<(Vec<u8>, Option<PskOwner>)>,
-    /// The listener's count of revocations before the key was looked up.
+    /// True if a ChangeCipherSpec has followed the claim, so that only a wrong key makes the Finished unreadable.
+    expects_finished: bool,
+    /// The listener's count of revocations before the credential was looked up.
     revocations: u64,
     is_reported: bool,
+    early_data: Vec<Bytes>,
+}
+
+/// A completed handshake whose final flight is not sent yet.
+pub(super) struct Completion {
+    pub(super) stream: SslStream<Datagrams>,
+    pub(super) login: Login,
+    pub(super) revocations: u64,
+    /// The records with application data that have arrived during the handshake.
+    pub(super) early_data: Vec<Bytes>,
 }
 
 impl<'a> Handshake<'a> {
     /// Starts a handshake at the point that the stateless cookie exchange has reached.
-    pub(super) fn new(
+    pub(super) async fn start(
         listener: &'a DtlsListener,
         path: DatagramPath,
         prelude: Prelude,
+        saved: Option<Arc<SavedSession>>,
     ) -> Result<Self, String> {
-        let key = KeySlot::default();
+        let secrets = Arc::<Secrets>::default();
         let stream = || {
-            let mut ssl = Ssl::new(&listener.context.context)?;
-            ssl.set_mtu(MTU)?;
-            ssl.set_ex_data(listener.context.key, Arc::clone(&key));
+            let mut ssl = listener.context.new_ssl(Arc::clone(&secrets))?;
+            if let Some((files, _)) = &listener.options.certificates {
+                files.current().configure(&mut ssl)?;
+            }
             SslStream::new(ssl, Datagrams::default())
         };
-        let stream = stream().map_err(|error| error.to_string())?;
-        let mut handshake =
-            Handshake { listener, path, stream, key, claim: None, revocations: 0, is_reported: false };
+        let mut handshake = Handshake {
+            listener,
+            path,
+            stream: stream().map_err(|error| error.to_string())?,
+            secrets,
+            offer: None,
+            claim: None,
+            expects_finished: false,
+            revocations: listener.revocations.load(Ordering::Acquire),
+            is_reported: false,
+            early_data: Vec::new(),
+        };
         for hello in prelude.hellos {
             handshake.step(Some(hello.into()))?;
         }
         let datagrams = handshake.stream.get_mut();
         datagrams.output.clear();
         datagrams.sequence_offset = prelude.sequence_offset;
+        if let Some(saved) = saved {
+            handshake.offer_resumption(saved).await?;
+        }
         Ok(handshake)
     }
 
-    /// Processes the peer's datagrams until the handshake is complete. The final flight is not sent yet.
+    /// Lets OpenSSL resume a session if its credential is still valid. After an error, the peer's next ClientHello starts
+    /// another attempt.
+    async fn offer_resumption(&mut self, saved: Arc<SavedSession>) -> Result<(), String> {
+        match self.listener.renew_login(&saved.login, self.path.peer).await {
+            Ok(login) => {
+                if self.listener.keys.may_resume(&login.owner).await? {
+                    *self.secrets.session.lock() = Some(saved.der.clone());
+                    self.offer = Some((saved, login));
+                }
+            }
+            Err(LoginError::Rejected(why)) => {
+                tracing::debug!(peer = %self.path.peer, why, "DTLS session not resumed")
+            }
+            Err(LoginError::Unavailable(why)) => return Err(why),
+        }
+        Ok(())
+    }
+
+    /// Processes the peer's datagrams until the handshake is complete.
     pub(super) async fn finish(
         mut self,
         datagrams: &mut mpsc::Receiver<Bytes>,
-    ) -> Result<(SslStream<Datagrams>, PskOwner, u64), String> {
+    ) -> Result<Completion, String> {
+        let start = Instant::now();
         loop {
-            let datagram = match timeout(TICK, datagrams.recv()).await {
-                Ok(datagram) => Some(datagram.ok_or("the peer started another handshake")?),
-                Err(_) => None,
+            let result = match timeout(TICK, datagrams.recv()).await {
+                Ok(datagram) => self.receive(datagram.ok_or("the peer started another handshake")?).await,
+                Err(_) => self.step(None),
             };
-            let all = || records(datagram.as_deref().unwrap_or_default());
-            let has_finished = all().any(|record| record.is_finished());
-            if let Some(identity) =
-                all().find_map(|record| record.identity()).filter(|_| self.claim.is_none())
-                && !self.look_up(identity).await
-            {
-                continue;
-            }
-            let result = self.step(datagram);
             if result == Ok(true) {
-                let owner = self.confirmed_owner().await?;
-                return Ok((self.stream, owner, self.revocations));
+                let login = self.authenticate().await?;
+                let Handshake { stream, revocations, early_data, .. } = self;
+                return Ok(Completion { stream, login, revocations, early_data });
             }
-            flush(&mut self.stream, &self.listener.socket, self.path);
-            match (result, &self.claim) {
-                (Err(why), None) => return Err(self.report(&why)),
-                (Err(why), Some(_)) => return Err(self.report_key().unwrap_or(why)),
-                (Ok(_), Some(_)) if has_finished => drop(self.report_key()),
-                (Ok(_), _) => {}
+            for datagram in std::mem::take(&mut self.stream.get_mut().output) {
+                self.listener.socket.send_or_drop(&datagram, self.path);
+            }
+            if let Err(why) = result {
+                self.report_key();
+                self.report(&[], &why);
+                return Err(why);
+            }
+            if start.elapsed() > TIMEOUT_WHEN_FULL && self.listener.handshakes.lock().len() >= HANDSHAKES_MAX
+            {
+                return Err("the handshake timed out while others were waiting".to_owned());
             }
         }
     }
 
+    /// Returns true if the handshake is complete.
+    async fn receive(&mut self, datagram: Bytes) -> Result<bool, String> {
+        let mut rest = datagram.clone();
+        let mut is_complete = false;
+        for record in records(&datagram) {
+            let bytes = rest.split_to(record.size());
+            if record.is_application_data() {
+                self.early_data.push(bytes);
+                self.early_data.truncate(WAITING_MAX);
+            } else if !is_complete {
+                if let Some(identity) = record.identity().filter(|_| self.claim.is_none())
+                    && !self.look_up(identity).await
+                {
+                    break;
+                }
+                is_complete = self.step(Some(bytes))?;
+                self.expects_finished |= self.claim.is_some() && record.is_change_cipher_spec();
+                if !is_complete && self.expects_finished && record.is_finished() {
+                    self.report_key();
+                }
+            }
+        }
+        Ok(is_complete)
+    }
+
     /// Returns false if the key lookup failed; the peer then retransmits its message.
     async fn look_up(&mut self, identity: &[u8]) -> bool {
-        self.revocations = self.listener.revocations.load(Ordering::Acquire);
         let owner = match self.listener.keys.find(identity, self.path.peer).await {
             Ok(owner) => owner,
             Err(why) => {
@@ -159,30 +183,69 @@ impl<'a> Handshake<'a> {
             }
         };
         let stand_in = || Zeroizing::new(rand::random::<[u8; 16]>().to_vec());
-        self.key.get_or_init(|| owner.as_ref().map_or_else(stand_in, |owner| owner.key.clone()));
+        self.secrets.key.get_or_init(|| owner.as_ref().map_or_else(stand_in, |owner| owner.key.clone()));
         self.claim = Some((identity.to_vec(), owner));
         true
     }
 
-    /// Returns the owner of the key with which the peer authenticated. The key is looked up again if any key was
-    /// revoked in the meantime.
-    async fn confirmed_owner(&mut self) -> Result<PskOwner, String> {
-        let owner = self
-            .claim
-            .take()
-            .and_then(|(_, owner)| owner)
-            .ok_or("the handshake completed without a known key")?;
+    /// Returns the login of a completed handshake. Only OpenSSL's result selects the credential, because a peer can offer
+    /// a session ID or an identity whose secret it does not have, and then use another credential.
+    async fn authenticate(&mut self) -> Result<Login, String> {
+        let ssl = self.stream.ssl();
+        let login = if ssl.session_reused() {
+            let (saved, login) = self.offer.take().ok_or("an unknown session was resumed")?;
+            self.stream.get_mut().fragment_bytes_max = saved.fragment_bytes_max;
+            login
+        } else if ssl.current_cipher().is_some_and(|suite| suite.name().starts_with("PSK-")) {
+            let owner = self.claim.take().and_then(|(_, owner)| owner);
+            Login { owner: owner.ok_or("the handshake completed without a known key")?, certificate: None }
+        } else {
+            self.check_certificate().await?
+        };
         let revocations = self.listener.revocations.load(Ordering::Acquire);
         if std::mem::replace(&mut self.revocations, revocations) == revocations {
-            return Ok(owner);
+            return Ok(login);
         }
-        let current = self.listener.keys.find(&owner.identity, self.path.peer).await?;
-        current.filter(|current| current.key == owner.key).ok_or_else(|| "the key was revoked".to_owned())
+        let renewed = self.listener.renew_login(&login, self.path.peer).await;
+        renewed.map_err(|(LoginError::Rejected(why) | LoginError::Unavailable(why))| why)
+    }
+
+    async fn check_certificate(&mut self) -> Result<Login, String> {
+        let chain = self.peer_chain()?;
+        let why = loop {
+            if chain.iter().map(|certificate| certificate.len()).sum::<usize>() > CHAIN_BYTES_MAX {
+                break format!("the certificate chain is longer than {CHAIN_BYTES_MAX} bytes");
+            }
+            match self.listener.certificate_login(&chain, self.path.peer).await {
+                Ok(login) => return Ok(login),
+                Err(LoginError::Rejected(why)) => break why,
+                Err(LoginError::Unavailable(why)) => {
+                    tracing::debug!(peer = %self.path.peer, why, "failed to look up a DTLS certificate");
+                    sleep(TICK).await;
+                }
+            }
+        };
+        self.report(&common_name(&chain), &why);
+        if let Some(record) = self.stream.get_ref().output.first().and_then(|flight| records(flight).next()) {
+            self.listener.socket.send_or_drop(&access_denied(record), self.path);
+        }
+        Err(why)
+    }
+
+    fn peer_chain(&self) -> Result<Chain, String> {
+        let ssl = self.stream.ssl();
+        let leaf = ssl.peer_certificate().ok_or("the client presented no certificate")?;
+        let chain = std::iter::once(&*leaf).chain(ssl.peer_cert_chain().into_iter().flatten());
+        chain
+            .map(|certificate| {
+                certificate.to_der().map(CertificateDer::from).map_err(|error| error.to_string())
+            })
+            .collect()
     }
 
     /// Returns true if the handshake is complete.
-    fn step(&mut self, datagram: Option<Bytes>) -> Result<bool, String> {
-        self.stream.get_mut().input = datagram;
+    fn step(&mut self, record: Option<Bytes>) -> Result<bool, String> {
+        self.stream.get_mut().input = record;
         match self.stream.accept() {
             Ok(()) => Ok(true),
             Err(error) if error.code() == ErrorCode::WANT_READ => Ok(false),
@@ -193,20 +256,19 @@ impl<'a> Handshake<'a> {
         }
     }
 
-    fn report_key(&mut self) -> Option<String> {
-        let why = match &self.claim.as_ref()?.1 {
+    fn report_key(&mut self) {
+        let Some((identity, owner)) = self.claim.clone() else { return };
+        let why = match owner {
             Some(owner) => format!("wrong key; the expected key has {} bytes", owner.key.len()),
             None => "unknown identity".to_owned(),
         };
-        Some(self.report(&why))
+        self.report(&identity, &why);
     }
 
     /// Reports to the operator, once, why the peer is rejected.
-    fn report(&mut self, why: &str) -> String {
+    fn report(&mut self, identity: &[u8], why: &str) {
         if !std::mem::replace(&mut self.is_reported, true) {
-            let identity = self.claim.as_ref().map_or(&[][..], |(identity, _)| identity);
             self.listener.keys.refused(identity, self.path.peer, why);
         }
-        why.to_owned()
     }
 }

@@ -4,6 +4,8 @@ use bytes::BufMut;
 
 const RECORD_HEADER: usize = 13;
 const HANDSHAKE_HEADER: usize = 12;
+const CHANGE_CIPHER_SPEC: u8 = 20;
+const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;
 const APPLICATION_DATA: u8 = 23;
 const CLIENT_HELLO: u8 = 1;
@@ -52,6 +54,11 @@ pub(super) fn renumber(datagram: &[u8], offset: u64) -> Vec<u8> {
     renumbered
 }
 
+/// Returns a fatal access_denied alert that takes the place of an unencrypted record.
+pub(super) fn access_denied(replaced: Record<'_>) -> Vec<u8> {
+    [&[ALERT], &replaced.header[1..11], &[0, 2, 2, 49]].concat()
+}
+
 impl<'a> Record<'a> {
     /// Returns the length of the record with its header.
     pub(super) fn size(self) -> usize {
@@ -65,6 +72,10 @@ impl<'a> Record<'a> {
 
     pub(super) fn is_application_data(self) -> bool {
         self.header[0] == APPLICATION_DATA
+    }
+
+    pub(super) fn is_change_cipher_spec(self) -> bool {
+        self.header[0] == CHANGE_CIPHER_SPEC
     }
 
     /// Returns true for the encrypted message that ends a handshake.
@@ -151,7 +162,12 @@ pub(super) struct Prelude {
 impl ClientHello<'_> {
     /// Returns the bytes that distinguish this handshake from others of the same client.
     pub(super) fn random(&self) -> &[u8] {
-        &self.before[..RANDOM_END]
+        &self.before[DTLS_1_2.len()..RANDOM_END]
+    }
+
+    /// Returns the ID of the session that the client wants to resume; empty if there is none.
+    pub(super) fn session_id(&self) -> &[u8] {
+        &self.before[RANDOM_END + 1..]
     }
 
     pub(super) fn prelude(&self) -> Prelude {

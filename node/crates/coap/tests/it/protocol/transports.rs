@@ -1,7 +1,10 @@
 //! UDP and DTLS over loopback sockets, with OpenSSL as the client.
 
+mod mobility;
+
 use banyan_coap::protocol::{
-    Answer, DtlsListener, KeyFuture, Limits, Link, Message, PskLookup, PskOwner, Request, Server, Service,
+    Answer, Code, DtlsListener, KeyFuture, Limits, Link, Message, PskLookup, PskOwner, Request, Server,
+    Service,
 };
 use banyan_net::Budget;
 use futures_util::future::{BoxFuture, ready};
@@ -19,13 +22,16 @@ const SUITES: [&str; 4] =
 const PING: [u8; 4] = [0x40, 0, 0, 7];
 const RESET: [u8; 4] = [0x70, 0, 0, 7];
 const HELLO_VERIFY_REQUEST: u8 = 3;
+const RESPONSE_BYTES: usize = 500;
 
-/// Accepts every identity with one key, and serves no resource.
+/// Accepts every identity with one key, and gives every request the same response.
 struct Mock;
 
 impl Service for Mock {
     fn call<'a>(&'a self, _: Request, _: &'a Link) -> BoxFuture<'a, Option<Answer>> {
-        Box::pin(ready(None))
+        let mut response = Message::new(Code::CONTENT);
+        response.payload = vec![0; RESPONSE_BYTES].into();
+        Box::pin(ready(Some(response.into())))
     }
 
     fn needs_silence(&self, _: &Message) -> bool {
@@ -61,7 +67,7 @@ async fn listen(address: &str, is_secure: bool) -> u16 {
         Limits { block_bytes: 512, body_bytes_max: 1_024, in_flight_max: 16, source_messages_per_second: 0 };
     let server = Server::new(Arc::new(Mock), limits, Budget::new(1_024), Arc::default());
     if is_secure {
-        let listener = DtlsListener::new(socket, Arc::new(Mock), 16, 0, Default::default()).unwrap();
+        let listener = DtlsListener::new(socket, Arc::new(Mock), 2_000, 0, Default::default()).unwrap();
         tokio::spawn(async move { listener.serve(&server).await });
     } else {
         tokio::spawn(async move { server.serve_udp(&socket).await });
@@ -121,7 +127,7 @@ impl Device {
         context.set_cipher_list(suites).unwrap();
         context.set_options(SslOptions::NO_QUERY_MTU);
         context.set_psk_client_callback(|_, _, identity, key| {
-            identity[..6].copy_from_slice(b"meter\0");
+            identity[..17].copy_from_slice(format!("{:016x}\0", rand::random::<u64>()).as_bytes());
             key[..6].copy_from_slice(b"sesame");
             Ok(6)
         });
