@@ -28,7 +28,7 @@ const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
 /// Maximum size of a datagram with handshake messages.
 pub(super) const MTU: u16 = 1_200;
 /// Maximum size of an outgoing message, which determines the size of each session's write buffer.
-const MESSAGE_BYTES_MAX: c_long = 4_096;
+pub(super) const MESSAGE_BYTES_MAX: u16 = 2_048;
 
 /// The secrets that OpenSSL may request during one handshake.
 #[derive(Default)]
@@ -113,7 +113,7 @@ fn configure_sessions(
         SSL_CTX_ctrl(
             context.as_ptr().cast(),
             SSL_CTRL_SET_MAX_SEND_FRAGMENT,
-            MESSAGE_BYTES_MAX,
+            MESSAGE_BYTES_MAX.into(),
             std::ptr::null_mut(),
         )
     };

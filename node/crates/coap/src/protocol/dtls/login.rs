@@ -75,6 +75,10 @@ impl DtlsListener {
         files.verify(chain).map_err(|error| LoginError::Rejected(error.to_string()))?;
         let peer = Peer { address, certificates: chain.to_vec(), secure: true, session: None };
         let CertificateOwner { entity, watch } = owners.find(&common_name(chain), &peer).await?;
+        // The verifier accepts a certificate during its last second, in which the watch has already ended.
+        if watch.has_ended() {
+            return Err(LoginError::Rejected("the certificate has expired or was revoked".to_owned()));
+        }
         let identity = certificate::sha256(&chain[0]).to_vec();
         Ok(Login {
             owner: PskOwner { identity, key: Vec::new().into(), entity, origin: None },

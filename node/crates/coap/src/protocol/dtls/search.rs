@@ -152,7 +152,8 @@ impl DtlsListener {
                 continue;
             };
             let start = Instant::now();
-            if start < search.deadline {
+            // Under overload, every long search would otherwise time out shortly after it has started.
+            if start < search.deadline || search.tried > CANDIDATES_PER_TURN {
                 self.take_turn(server, search);
             } else {
                 self.options.counters.dropped.inc();

@@ -1,7 +1,7 @@
 //! A DTLS session whose handshake is complete.
 
 use super::{
-    context::MTU,
+    context::{MESSAGE_BYTES_MAX, MTU},
     hello::{records, renumber},
     login::{CertificateLogin, Login},
     probation::Probation,
@@ -257,7 +257,13 @@ impl State {
 
     fn send(&mut self, message: &[u8], socket: &DatagramSocket) -> Result<(), LinkError> {
         self.flush(socket);
-        self.stream.as_mut().ok_or(LinkError::Closed)?.ssl_write(message).map_err(|_| LinkError::Closed)?;
+        let stream = self.stream.as_mut().ok_or(LinkError::Closed)?;
+        let limit = stream.get_ref().fragment_bytes_max.unwrap_or(usize::MAX).min(MESSAGE_BYTES_MAX.into());
+        if message.len() > limit {
+            tracing::debug!(peer = %self.path.peer, bytes = message.len(), limit, "a message exceeds the DTLS record size");
+            return Err(LinkError::Closed);
+        }
+        stream.ssl_write(message).map_err(|_| LinkError::Closed)?;
         self.flush(socket);
         Ok(())
     }
