@@ -1,4 +1,4 @@
-//! A CoAP client over UDP, DTLS with a pre-shared key, and TCP, with block-wise transfers and Observe.
+//! A CoAP client over UDP, DTLS and TCP, with block-wise transfers and Observe.
 //!
 //! A background task owns the socket. It acknowledges confirmable messages, drops their duplicates, responds to pings,
 //! and responds to requests of an LwM2M server with 4.04. No method has a timeout: the caller sets one.
@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use banyan_coap::protocol::{Block, Code, Kind, Message, option};
 use bytes::BytesMut;
-use openssl::ssl::{Ssl, SslContext, SslMethod, SslOptions};
+use openssl::pkey::PKey;
+use openssl::ssl::{Ssl, SslContext, SslContextBuilder, SslMethod, SslOptions};
+use openssl::x509::X509;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::sync::mpsc;
@@ -69,7 +71,6 @@ impl Client {
     pub async fn dtls(source: IpAddr, server: SocketAddr, identity: &str, key: &[u8]) -> io::Result<Client> {
         let mut context = SslContext::builder(SslMethod::dtls_client())?;
         context.set_cipher_list("PSK-AES128-GCM-SHA256")?;
-        context.set_options(SslOptions::NO_QUERY_MTU);
         let identity = [identity.as_bytes(), &[0]].concat();
         let key = key.to_vec();
         context.set_psk_client_callback(move |_, _, identity_buffer, key_buffer| {
@@ -77,6 +78,26 @@ impl Client {
             key_buffer[..key.len()].copy_from_slice(&key);
             Ok(key.len())
         });
+        Client::handshake(context, source, server).await
+    }
+
+    /// Establishes a DTLS session with a certificate and its key, which are both in `pem`. The server is not verified.
+    ///
+    /// # Errors
+    /// `PermissionDenied` if the server rejects the handshake.
+    pub async fn dtls_with_certificate(source: IpAddr, server: SocketAddr, pem: &[u8]) -> io::Result<Client> {
+        let mut context = SslContext::builder(SslMethod::dtls_client())?;
+        context.set_certificate(&*X509::from_pem(pem)?)?;
+        context.set_private_key(&*PKey::private_key_from_pem(pem)?)?;
+        Client::handshake(context, source, server).await
+    }
+
+    async fn handshake(
+        mut context: SslContextBuilder,
+        source: IpAddr,
+        server: SocketAddr,
+    ) -> io::Result<Client> {
+        context.set_options(SslOptions::NO_QUERY_MTU);
         let mut ssl = Ssl::new(&context.build())?;
         ssl.set_mtu(1_400)?;
         let mut stream = SslStream::new(ssl, Datagrams::open(source, server).await?)?;

@@ -37,6 +37,9 @@ impl Coap {
                     timeout(HANDSHAKE_TIMEOUT, Client::dtls(source, address, identity, key)).await;
                 handshake.map_err(|_| Failure::new(Reason::Denied, "the handshake does not complete"))??
             }
+            (Transport::Dtls, Login::Certificate { pem, .. }) => {
+                Client::dtls_with_certificate(source, address, pem).await?
+            }
             (Transport::Tcp, _) => Client::tcp(source, address).await?,
             _ => Client::udp(source, address).await?,
         };
@@ -115,7 +118,7 @@ impl Coap {
             Login::Password { user, password } => {
                 message.add(option::URI_QUERY, format!("Authorization={user}:{password}"));
             }
-            Login::Key { .. } | Login::Certificate(_) | Login::Address => {}
+            Login::Key { .. } | Login::Certificate { .. } | Login::Address => {}
         }
         if self.endpoint.column.is_onem2m() {
             message.add(ORIGINATOR, self.endpoint.name().to_owned());

@@ -29,7 +29,7 @@ impl Device {
         let column = endpoint.column;
         let (user, password) = match endpoint.login.clone() {
             Login::Password { user, password } => (user, password),
-            Login::Certificate(_) => (endpoint.name().to_owned(), String::new()),
+            Login::Certificate { .. } => (endpoint.name().to_owned(), String::new()),
             login => unreachable!("a managed device has no {login:?}"),
         };
         self.continuation = Some(if column.way == AccessMethod::Tr069 {

@@ -125,7 +125,7 @@ impl Http {
                     BASE64_STANDARD.encode(format!("{user}:{password}"))
                 );
             }
-            Login::Key { .. } | Login::Certificate(_) | Login::Address => {}
+            Login::Key { .. } | Login::Certificate { .. } | Login::Address => {}
         }
         if endpoint.column.is_onem2m() {
             head += &format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n", endpoint.name());

@@ -39,7 +39,7 @@ impl Mqtt {
         let (flags, fields): (u8, &[&str]) = match &endpoint.login {
             Login::Token(token) => (0xc2, &[&client_id, "token", token]),
             Login::Password { user, password } => (0xc2, &[&client_id, user, password]),
-            Login::Certificate(_) => (0x02, &[&client_id]),
+            Login::Certificate { .. } => (0x02, &[&client_id]),
             login => unreachable!("MQTT has no {login:?}"),
         };
         // Version 5; no keep-alive; no properties.

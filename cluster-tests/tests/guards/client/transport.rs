@@ -8,6 +8,8 @@ use banyan_net::{
     session::Key,
     tls::ClientConfig,
 };
+use banyan_testkit::certificates::Factory;
+use cluster_tests::certificates::tls_client;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -25,8 +27,16 @@ pub(crate) enum Login {
     Token(String),
     Password { user: String, password: String },
     Key { identity: String, key: Vec<u8> },
-    Certificate(Arc<ClientConfig>),
+    Certificate { tls: Arc<ClientConfig>, pem: Vec<u8> },
     Address,
+}
+
+impl Login {
+    /// Reads a certificate that `issuer` has issued. Over TLS, the client trusts the CA of `server`.
+    pub(crate) fn certificate(issuer: &Factory, name: &str, server: &Factory) -> Login {
+        let files = issuer.pair(name).map(|file| std::fs::read(file).expect("the file is readable"));
+        Login::Certificate { tls: tls_client(issuer, name, server), pem: files.concat() }
+    }
 }
 
 /// Everything that a client needs to reach a listener as one entity.
@@ -76,7 +86,7 @@ impl Endpoint {
                 let key = Key::from_slice(key).expect("a root key has 32 bytes");
                 return Ok(Box::new(connector.connect(socket, identity.as_bytes(), &key).await?.0));
             }
-            (_, Login::Certificate(tls)) => tls,
+            (_, Login::Certificate { tls, .. }) => tls,
             _ => &self.tls,
         };
         let name = "nscl".try_into().expect("a valid host name");

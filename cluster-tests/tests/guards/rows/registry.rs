@@ -91,7 +91,7 @@ impl<'a> Fleet<'a> {
             devices.push(device(kind, first, Operator::Http(second)));
         }
         // OMA DM authenticates only in its messages.
-        if column.transport == Transport::Tls && column.way != AccessMethod::OmaDm {
+        if matches!(column.transport, Transport::Tls | Transport::Dtls) && column.way != AccessMethod::OmaDm {
             devices.push(device(CredentialKind::Certificate, second, Operator::Http(first)));
         }
         let bystanders = [first, second].map(|edge| device(CredentialKind::Secret, edge, operator));
@@ -112,7 +112,7 @@ impl<'a> Fleet<'a> {
         let trials = for_each(&self.devices, nothing(&self.devices), async |device, ()| {
             let trial = start(device, ()).await?;
             require_rejection(device.edge, &site.with_wrong_secret(&device.account)).await?;
-            if let Login::Certificate(_) = device.account.login {
+            if let Login::Certificate { .. } = device.account.login {
                 let unknown = site.new_certificate(&format!("unknown-{}", device.account.name()));
                 require_rejection(device.edge, &device.account.with_login(unknown)).await?;
             }

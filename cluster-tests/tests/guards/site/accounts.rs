@@ -11,7 +11,6 @@ use banyan_proto::v1::keys_question::Kind;
 use banyan_proto::v1::{CreateToken, ImportKeys, ProvisionedKey, RevokeKeys, RevokeToken};
 use banyan_testkit::certificates::{Factory, alt_names};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use cluster_tests::certificates::tls_client;
 use data_encoding::HEXLOWER;
 use serde_json::{Value as Json, json};
 
@@ -168,7 +167,7 @@ impl Site {
             Login::Token(_) => Login::Token(new_token()),
             Login::Password { user, .. } => Login::Password { user, password: "wrong".to_owned() },
             Login::Key { identity, key } => Login::Key { identity, key: vec![7; key.len()] },
-            Login::Certificate(_) => {
+            Login::Certificate { .. } => {
                 let other = Factory::with_name("other");
                 let name = common_name(account);
                 if account.column.is_mid() {
@@ -176,7 +175,7 @@ impl Site {
                 } else {
                     other.issue(&name, 2, |_| {});
                 }
-                Login::Certificate(tls_client(&other, &name, &self.factory))
+                Login::certificate(&other, &name, &self.factory)
             }
             Login::Address => unreachable!("an address has no secret"),
         };
@@ -227,7 +226,7 @@ impl Site {
                 certificate.not_after = rcgen::date_time_ymd(1970, 1, 1) + expiry;
             }
         });
-        Ok(Login::Certificate(tls_client(&self.factory, account.name(), &self.factory)))
+        Ok(Login::certificate(&self.factory, account.name(), &self.factory))
     }
 
     /// Creates the scl or the application of an account, and its container.

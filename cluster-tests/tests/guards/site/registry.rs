@@ -2,7 +2,6 @@
 
 use std::io::Write;
 
-use cluster_tests::certificates::tls_client;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
@@ -52,7 +51,7 @@ impl Site {
     /// Issues a certificate that names no entity by itself.
     pub(crate) fn new_certificate(&self, common_name: &str) -> Login {
         self.factory.issue(common_name, u64::from(next_number()) + 2, |_| {});
-        Login::Certificate(tls_client(&self.factory, common_name, &self.factory))
+        Login::certificate(&self.factory, common_name, &self.factory)
     }
 
     /// Imports devices with their credentials in one run of `banyan ctl device import`.
@@ -62,7 +61,7 @@ impl Site {
                 Login::Password { user, password } => format!("{user},{password},,,"),
                 Login::Key { identity, key } => format!("{identity},,{},,", HEXLOWER.encode(key)),
                 Login::Token(token) => format!(",,,{token},"),
-                Login::Certificate(_) => format!(",,,,{}", common_name(account)),
+                Login::Certificate { .. } => format!(",,,,{}", common_name(account)),
                 Login::Address => unreachable!("the registry stores no addresses"),
             };
             format!("{},{},{credential},{REGION}\n", account.name(), protocol(account))
@@ -106,7 +105,7 @@ impl Site {
         let name = account.name();
         let login = match &account.login {
             // A rotation leaves a certificate valid; only an import replaces the commonName.
-            Login::Certificate(_) => {
+            Login::Certificate { .. } => {
                 let renewed = format!("renewed-{name}");
                 let file = format!("name,protocol,certificate\n{name},{},{renewed}\n", protocol(account));
                 self.edge().request("POST", "/m2m/devices?rotate=true", "text/csv", &file, &[200]).await?;

@@ -55,6 +55,8 @@ impl Site {
         }
         if self.options.has_client_ca {
             settings += &format!("tls.client_ca = {:?}\n", self.factory.path("ca.pem"));
+            settings += &format!("coap.certificate = {certificate:?}\ncoap.key = {key:?}\n");
+            settings += &format!("coap.client_ca = {:?}\n", self.factory.path("ca.pem"));
             settings +=
                 "tls.client_certificate_optional = ['listen_tls', 'mqtt.listen_tls', 'devices.listen_tls']\n";
         }
