@@ -13,14 +13,20 @@ node:
 edge:
   coap.awake_ms: 0.3.0
   coap.block_bytes: 0.3.0
+  coap.certificate: 0.4.0
+  coap.client_ca: 0.4.0
+  coap.client_crl: 0.4.0
+  coap.key: 0.4.0
   coap.keys.entity: 0.3.0
   coap.keys.identity: 0.3.0
+  coap.keys.identity_hex: 0.4.0
   coap.keys.key: 0.3.0
   coap.keys.key_hex: 0.3.0
   coap.linger_ms: 0.3.0
   coap.listen: 0.3.0
   coap.listen_dtls: 0.3.0
   coap.listen_tcp: 0.3.0
+  coap.lwm2m_networks: 0.4.0
   coap.plain.entity: 0.3.0
   coap.plain.source: 0.3.0
   coap.public_host: 0.3.0
