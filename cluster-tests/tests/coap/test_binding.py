@@ -163,6 +163,7 @@ class Requests(ClusterTest):
             message(POST, f"{OWNER}/containers{query}", b'{"container": {"id": "large"}}'),
             message(POST, f"{OWNER}/containers{query}", b"<wrong/>"),
             message(POST, "/rd?ep=spoofed", b"</3/0>,</3303/0>"),
+            message(POST, "/rd?ep=rooted", b'</a-long-root-path>;rt="oma.lwm2m",</a-long-root-path/3/0>'),
             message(POST, "/bs?ep=spoofed"),
         ]
         peers = [Peer(self, self.edge.coap) for _ in requests]

@@ -111,6 +111,7 @@ class DeadObservers(ClusterTest):
             self.assertEqual(live.receive(4).payload.decode(), str(number))
         # The last retransmission times out after 93 s at most.
         wait_for("no subscription", lambda: time.sleep(1) or "subscriptions/" not in self.text_at(f"{dead}/subscriptions"), 110)
+        self.assertEqual(len(peers[1].datagrams(0)), 5)
 
     def test_a_slow_observer_gets_each_value_once_and_in_order(self):
         instances = self.container("slow")

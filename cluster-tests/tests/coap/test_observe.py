@@ -1,7 +1,9 @@
 """CoAP Observe, in normal operation and after the observer's edge crashes."""
 
+import asyncio
 import subprocess
 
+import aiocoap
 from aiocoap import GET, RST, Message
 from cluster import LOGIN, OWNER, ClusterTest, wait_for
 from wire import Nat, Peer, message, reply
@@ -34,6 +36,41 @@ class Observation(ClusterTest):
                 self.store(instances, value)
             for _, received in observers:
                 wait_for(f"{count} values", lambda: received() == values[:count])  # noqa: B023
+
+    def test_libcoap_gets_each_of_several_large_values(self):
+        instances = self.container("large")
+        values = [letter * 1_700 for letter in "ABCD"]
+        self.store(instances, values[0])
+        target = f"127.0.0.1:{self.edge.coap}{instances}/latest/content?RequestingEntity=large"
+        observers = [self.observe(f"large-{scheme}", f"{scheme}://{target}")[1] for scheme in ("coap", "coap+tcp")]
+        wait_for("the first value", lambda: all(received() == values[:1] for received in observers))
+        for value in values[1:]:
+            self.store(instances, value)
+        wait_for("all values", lambda: all(received() == values for received in observers))
+
+    def test_aiocoap_gets_each_of_several_large_values(self):
+        instances = self.container("blocks")
+        self.store(instances, "A" * 700)
+
+        async def run():
+            context = await aiocoap.Context.create_client_context()
+            uri = f"coap://127.0.0.1:{self.edge.coap}{instances}/latest/content?RequestingEntity=blocks"
+            request = context.request(Message(code=GET, uri=uri, observe=0))
+            self.assertEqual((await request.response).payload, b"A" * 700)
+            notifications = aiter(request.observation)
+            for letter in "BCD":
+                self.store(instances, letter * 700)
+            for letter in "BCD":
+                self.assertEqual((await anext(notifications)).payload.decode(), letter * 700)
+            await context.shutdown()
+
+        asyncio.run(asyncio.wait_for(run(), 60))
+
+    def test_notifications_use_the_block_size_of_the_observe_request(self):
+        instances, peer = self.container("small"), Peer(self, self.edge.coap)
+        peer.exchange(message(GET, f"{instances}/latest/content?RequestingEntity=small", observe=0, block2=(0, False, 1)))
+        self.store(instances, "x" * 100)
+        self.assertEqual(peer.receive().payload, b"x" * 32)
 
     def test_libcoap_keeps_observing_behind_a_load_balancer_when_its_edge_crashes(self):
         instances, first = self.container("balanced"), self.another_edge()
