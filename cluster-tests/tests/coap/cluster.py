@@ -68,13 +68,13 @@ def libcoap(*arguments, library="openssl"):
 
 
 class Program:
-    def __init__(self, folder, role, settings, *arguments):
+    def __init__(self, folder, role, settings, *arguments, binary=BANYAN):
         self.admin = free_port()
         file = folder / f"{role}-{self.admin}.toml"
         file.write_text(f'admin = "127.0.0.1:{self.admin}"\n{settings}')
         self.log = file.with_suffix(".log")
         with self.log.open("w") as log:
-            self.process = subprocess.Popen([BANYAN, role, "--config", file, *arguments], stdout=log, stderr=log)
+            self.process = subprocess.Popen([binary, role, "--config", file, *arguments], stdout=log, stderr=log)
 
     def wait_until_ready(self):
         def is_ready():
@@ -89,7 +89,7 @@ class Program:
 
 
 class Edge(Program):
-    def __init__(self, folder, node, is_open, settings=""):
+    def __init__(self, folder, node, is_open, settings="", binary=BANYAN):
         self.http, self.coap, self.coaps = free_port(), free_port(), free_port()
         settings = f"""
             listen = "127.0.0.1:{self.http}"
@@ -103,12 +103,12 @@ class Edge(Program):
             coap.listen_tcp = "127.0.0.1:{self.coap}"
             coap.listen_dtls = "127.0.0.1:{self.coaps}"
             coap.public_host = "127.0.0.1"
-            coap.awake_ms = 1000
+            {"" if "coap.awake_ms" in settings else "coap.awake_ms = 1000"}
         """
         self.secrets = folder / f"secrets-{self.http}.toml"
         password = f'credentials = [{{ user = "{IDENTITY}", password = "{KEY}", entity = "{OWNER}" }}]'
         self.secrets.write_text(f"{KEYS}\n{'' if is_open else password}")
-        super().__init__(folder, "edge", settings, "--credentials", self.secrets)
+        super().__init__(folder, "edge", settings, "--credentials", self.secrets, binary=binary)
 
     def replace_secrets(self, text):
         new = self.secrets.with_suffix(".new")
@@ -125,6 +125,7 @@ class Edge(Program):
 class ClusterTest(unittest.TestCase):
     """The tests of a class share one node and one long-lived edge."""
 
+    binary = BANYAN
     edge_settings = ""
 
     @classmethod
@@ -142,10 +143,10 @@ class ClusterTest(unittest.TestCase):
             plaintext = true
             keys.kek = "{cls.folder}/kek"
         """
-        cls.node_program = Program(cls.folder, "node", settings)
+        cls.node_program = Program(cls.folder, "node", settings, binary=cls.binary)
         cls.addClassCleanup(cls.node_program.kill)
         cls.node_program.wait_until_ready()
-        cls.edge = Edge(cls.folder, cls.node, is_open=True, settings=cls.edge_settings)
+        cls.edge = Edge(cls.folder, cls.node, is_open=True, settings=cls.edge_settings, binary=cls.binary)
         cls.addClassCleanup(cls.edge.kill)
         cls.edge.wait_until_ready()
 
@@ -157,7 +158,7 @@ class ClusterTest(unittest.TestCase):
             self.assertNotIn("panicked", text)
 
     def another_edge(self, is_open=True, settings=""):
-        edge = Edge(self.folder, self.node, is_open, settings)
+        edge = Edge(self.folder, self.node, is_open, settings, self.binary)
         self.addCleanup(edge.kill)
         edge.wait_until_ready()
         return edge
@@ -197,6 +198,6 @@ class ClusterTest(unittest.TestCase):
         return json.loads(self.ask(200, "GET", instances))["contentInstances"]["currentNrOfInstances"]
 
     def ctl(self, *arguments):
-        result = subprocess.run([BANYAN, "ctl", "--profile", "", "--node", self.node, *arguments], capture_output=True, text=True, timeout=60, check=False)
+        result = subprocess.run([self.binary, "ctl", "--profile", "", "--node", self.node, *arguments], capture_output=True, text=True, timeout=60, check=False)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         return result.stdout

@@ -9,27 +9,13 @@ import time
 from pathlib import Path
 
 from aiocoap import GET, POST, Code, Message
-from cluster import IDENTITY, KEY, OWNER, ClusterTest
+from cluster import IDENTITY, OWNER, ClusterTest
+from dtls_client import OPENSSL, new_ssl
 from wire import message
 
 REQUESTS, TURNS = 1_000, 5
 # Sessions are created until the machine's available memory falls to this value.
 RESERVE_KIB = 2 << 20
-POINTER = ctypes.c_void_p
-OPENSSL = ctypes.CDLL("libssl.so.3")
-OPENSSL.DTLS_client_method.restype = OPENSSL.SSL_CTX_new.restype = OPENSSL.SSL_new.restype = POINTER
-
-
-@ctypes.CFUNCTYPE(ctypes.c_uint, POINTER, POINTER, POINTER, ctypes.c_uint, POINTER, ctypes.c_uint)
-def login(_ssl, _hint, identity, _identity_max, key, _key_max):
-    ctypes.memmove(identity, IDENTITY.encode(), len(IDENTITY) + 1)
-    ctypes.memmove(key, KEY.encode(), len(KEY))
-    return len(KEY)
-
-
-CONTEXT = POINTER(OPENSSL.SSL_CTX_new(POINTER(OPENSSL.DTLS_client_method())))
-OPENSSL.SSL_CTX_set_cipher_list(CONTEXT, b"PSK-AES128-CCM8:@SECLEVEL=0")
-OPENSSL.SSL_CTX_set_psk_client_callback(CONTEXT, login)
 
 
 class Session:
@@ -39,7 +25,7 @@ class Session:
         self.udp = socket.socket(type=socket.SOCK_DGRAM)
         self.udp.bind((f"127.{number // 62_500 + 1}.{number // 250 % 250}.{number % 250 + 1}", 0))
         self.udp.connect(("127.0.0.1", port))
-        self.ssl = POINTER(OPENSSL.SSL_new(CONTEXT))
+        self.ssl = new_ssl(IDENTITY)
         OPENSSL.SSL_set_fd(self.ssl, self.udp.fileno())
         assert OPENSSL.SSL_connect(self.ssl) == 1
 
