@@ -49,6 +49,9 @@ impl Resolver {
         let path = resolve_name(&name, collector).ok_or_else(|| {
             format!("{}: not a path such as /3303/0/5700; gateway prefixes are not supported", excerpt(&name))
         })?;
+        if name.is_empty() && path.ids().is_empty() {
+            return Err("a record has no name".to_owned());
+        }
         self.entry_at(&path, collector).map_err(|why| format!("{path}: {why}"))
     }
 

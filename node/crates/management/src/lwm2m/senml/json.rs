@@ -20,6 +20,10 @@ pub(in crate::lwm2m) fn read(payload: &[u8], collector: &mut Collector<'_>) -> R
     if is_legacy {
         let mut base: Fields<'_> =
             serde_json::from_str(list.get()).map_err(|error| format.malformed(error))?;
+        // An empty object, instance or multiple resource may have no list.
+        if base.keys().all(|label| label == "bn" || label == "bt") {
+            return Ok(());
+        }
         list = base.remove("e").unwrap_or(list);
         resolver.fields = record(base, true);
     }

@@ -96,7 +96,7 @@ fn names_may_be_relative_or_have_the_alternate_path() {
 fn empty_instances_have_no_values() {
     let named = r#"[{"n":"/3/0"},{"n":"/3/0/6"}]"#;
     for (format, payload) in
-        [(Text, ""), (Tlv, "0000"), (SenmlCbor, "80"), (Lwm2mCbor, "bfff"), (SenmlJson, named)]
+        [(Text, ""), (Json, "{}"), (Tlv, "0000"), (SenmlCbor, "80"), (Lwm2mCbor, "bfff"), (SenmlJson, named)]
     {
         reads(format, "/3", payload, "");
     }
@@ -133,6 +133,7 @@ fn an_unusable_value_is_rejected_and_the_others_are_kept() {
     ] {
         check(Lwm2mCbor, format!("a2 {pair} 83030009 05"), why);
     }
+    reads(SenmlJson, "", r#"[{"v":1}]"#, "a record has no name");
     check(Tlv, "c30a010203 c10905".to_owned(), "/3/0/10: 3 is not a valid length for the type Integer");
     check(Tlv, "c20061ff c10905".to_owned(), "/3/0/0: the text is not valid UTF-8 at byte 1");
 }
@@ -148,7 +149,7 @@ fn a_malformed_payload_gets_its_cause() {
         (Lwm2mCbor, "bf03", "the payload is truncated at byte 2"),
         (SenmlCbor, "8101", "record 1 is not a map"),
         (SenmlJson, "[{", "EOF while parsing an object at line 1 column 2"),
-        (Json, "{}", "expected an array of records"),
+        (Json, r#"{"v":1}"#, "expected an array of records"),
     ] {
         reads(format, "/3/0/9", payload, &format!("the payload is not valid {format}: {cause}"));
     }
