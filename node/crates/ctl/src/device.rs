@@ -3,6 +3,7 @@
 mod access;
 mod import;
 mod list;
+mod outcome;
 mod record;
 mod root_keys;
 mod scls;
@@ -108,9 +109,10 @@ pub(crate) enum Command {
 pub(crate) struct Run {
     /// ID of the device's scl
     scl: String,
-    /// Name of the mgmtCmd: reboot, reset, download, or a custom command
+    /// Name of the mgmtCmd: reboot, reset, download, or a custom command. LwM2M devices also have read, write, execute,
+    /// create, delete, discover, observe, cancel and attributes
     command: String,
-    /// Command arguments, each as name=value
+    /// Command arguments, each as name=value: path=/3/0 for an LwM2M read, /1/0/1=60 for a write
     arguments: Vec<String>,
     /// Do not wait for the command to complete
     #[arg(long)]
@@ -311,13 +313,15 @@ async fn execute(run: Run, output: Output) -> Result<(), CtlError> {
             output.print(
                 json!({ "execInstance": instance.to_string(), "status": status, "results": results }),
                 || match status {
-                    "FINISHED" if code == "0" => "done\n".to_owned(),
-                    "FINISHED" => String::new(),
+                    "FINISHED" if code == "0" => {
+                        outcome::returned(&results).unwrap_or_else(|| "done\n".to_owned())
+                    }
+                    "FINISHED" => outcome::returned(&results).unwrap_or_default(),
                     status => format!("{instance}: {status}\n"),
                 },
             )?;
             return if status == "FINISHED" && code != "0" {
-                Err(CtlError::NotPlaced(fault))
+                Err(CtlError::NotPlaced(fault.replace(char::is_control, " ")))
             } else {
                 Ok(())
             };
