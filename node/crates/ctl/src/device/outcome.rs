@@ -25,10 +25,7 @@ pub(super) fn returned(results: &BTreeMap<String, String>) -> Option<String> {
             _ => table(&[&name.to_uppercase()], vec![vec![text.clone()]]),
         })
     };
-    ["values", "links", "path", "omitted"]
-        .into_iter()
-        .filter_map(section)
-        .reduce(|all, next| all + "\n" + &next)
+    ["values", "links", "path", "omitted"].into_iter().filter_map(section).reduce(|all, next| all + &next)
 }
 
 fn values(json: &str) -> String {
@@ -57,11 +54,11 @@ mod tests {
     fn results_are_tables_without_control_characters() {
         let shown = |name: &str, value: &str| returned(&[(name.to_owned(), value.to_owned())].into());
         let values = r#"[{"path":"/9/0/1","value":"1.5","name":"Volume","unit":"m3"},{"path":"/9/0/2","value":"a\rb"}]"#;
-        let expected = "PATH    NAME    VALUE  UNIT\n/9/0/1  Volume  1.5    m3\n/9/0/2  -       a\\rb\n";
+        let expected = "\nPATH    NAME    VALUE  UNIT\n/9/0/1  Volume  1.5    m3\n/9/0/2  -       a\\rb\n";
         assert_eq!(shown("values", values).unwrap(), expected);
-        assert_eq!(shown("links", r#"</3>;x="a,b",</3/0>"#).unwrap(), "LINK\n</3>;x=\"a,b\"\n</3/0>\n");
-        assert_eq!(shown("path", "/9/2").unwrap(), "PATH\n/9/2\n");
-        assert_eq!(shown("omitted", "1 invalid").unwrap(), "OMITTED\n1 invalid\n");
+        assert_eq!(shown("links", r#"</3>;x="a,b",</3/0>"#).unwrap(), "\nLINK\n</3>;x=\"a,b\"\n</3/0>\n");
+        assert_eq!(shown("path", "/9/2").unwrap(), "\nPATH\n/9/2\n");
+        assert_eq!(shown("omitted", "1 invalid").unwrap(), "\nOMITTED\n1 invalid\n");
         assert_eq!(shown("faultCode", "0"), None);
     }
 }
