@@ -17,7 +17,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::debug;
+use tracing::{debug, warn};
 
 /// Time for which a device without a connection counts as online after a session or a request.
 pub const SESSION_ONLINE_FOR: Duration = Duration::from_secs(300);
@@ -52,6 +52,8 @@ struct Table {
     changed: BTreeSet<DeviceKey>,
     /// Number of devices that have a connection.
     connected: usize,
+    /// Number of contacts that did not fit since the last cleanup.
+    dropped: u64,
 }
 
 struct Entry {
@@ -91,6 +93,8 @@ impl Presence {
         let mut table = self.table.lock();
         if table.unconnected() < 2 * UNCONNECTED_MAX || table.devices.contains_key(&key) {
             table.touch(key, protocol).online_for = online_for;
+        } else {
+            table.dropped += 1;
         }
     }
 
@@ -233,6 +237,12 @@ impl Table {
 
     /// Keeps a device for as long as a new leader could use it, if there is room.
     fn forget_old(&mut self) {
+        if let contacts @ 1.. = std::mem::take(&mut self.dropped) {
+            warn!(
+                contacts,
+                "dropped device contacts, so these devices may appear offline; check the nodes, or add edges"
+            );
+        }
         let is_full = self.unconnected() > UNCONNECTED_MAX;
         self.devices.retain(|key, entry| {
             let is_recent = entry.contact_at.elapsed() < entry.online_for.max(SESSION_ONLINE_FOR);
