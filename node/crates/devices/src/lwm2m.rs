@@ -1,17 +1,35 @@
-//! The LwM2M server, which runs on the CoAP listeners (docs/lwm2m.md).
+//! The LwM2M server, which runs on the CoAP listeners (docs/lwm2m.md, decision 96).
 //!
-//! Registrations are stored in the tree, so every edge knows them (`registrations`). Only the edge that a device
-//! contacted last can reach it, and that edge sends it the tasks queued in the tree (`session`, `commands`). Reported
-//! values are stored in containers (`values`). A missing response is not a failure: the device is asleep, and its tasks
-//! wait for its next message.
+//! - State: the tree has a `record` of each registration with its observations, so every edge understands every
+//!   message. `device` is what one edge remembers, and `identity` finds the device that has sent a message.
+//! - From devices: `registrations`, `bootstrap`, and `notifications`, whose `values` are stored in their `order`.
+//! - To devices: only the edge that a device contacted last can reach it. Its `session` applies `presets`, sets up
+//!   `observations`, updates the `mirrors` of objects in the tree, and runs `commands`: `operations` and `firmware`
+//!   updates. `requester` sends the requests, and `negotiation` chooses their formats.
+//!
+//! A missing response is not a failure: the device is asleep, and its tasks wait for its next message.
+
+mod management;
+
+mod device;
+mod identity;
+mod record;
 
 mod bootstrap;
-mod commands;
-mod management;
-mod presets;
+mod notifications;
+mod order;
 mod registrations;
-mod session;
 mod values;
+
+mod commands;
+mod firmware;
+mod mirrors;
+mod negotiation;
+mod observations;
+mod operations;
+mod presets;
+mod requester;
+mod session;
 
 pub(crate) use management::LwM2mSetup;
 
@@ -20,7 +38,10 @@ use crate::{
     metrics::DeviceMetrics,
 };
 use banyan_client::Client;
-use banyan_coap::protocol::{Answer, Code, Link, Message, TransferLimits, option};
+use banyan_coap::{
+    config::Coap,
+    protocol::{Answer, Code, Link, Message, option},
+};
 use banyan_edge_core::{
     config::millis,
     guard::Guard,
@@ -28,82 +49,71 @@ use banyan_edge_core::{
     outbound::Delivery,
 };
 use banyan_http::Client as HttpClient;
-use banyan_management::lwm2m::{Registration, Resources};
+use banyan_management::lwm2m::Resources;
 use banyan_model::{Entity, Path, Scl, Uri};
 use banyan_net::Budget;
-use banyan_registry::Protocol;
-use lru::LruCache;
+use banyan_registry::profile::Profile;
+use device::{Device, DeviceCache};
 use parking_lot::Mutex;
-use registrations::short_name;
-use session::{Lwm2mSession, PendingWork};
-use std::{net::SocketAddr, num::NonZeroUsize, sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, time::Instant};
+use session::Lwm2mSession;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use values::Observation;
+use tracing::warn;
 
-/// Maximum number of devices that this edge tracks. The least recently active device is evicted first.
-const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
-const OBSERVATIONS_MAX: NonZeroUsize = NonZeroUsize::new(5 * DEVICES_MAX.get()).expect("more than 0");
 /// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
-const SESSIONS_MAX: usize = 2_000;
-/// Maximum size of a device's response.
-const RESPONSE_BYTES_MAX: usize = 256 << 10;
-/// Response timeout, which allows for three transmissions and for a radio to wake up.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+const SESSIONS_MAX: usize = 10_000;
+/// Maximum number of concurrent searches for devices without a key. Each one queries every node.
+const SEARCHES_MAX: usize = 256;
 
 /// The LwM2M management server.
 pub(crate) struct LwM2m {
+    /// Identifies this process in the registrations that it must expire.
+    edge: u64,
     client: Client,
     guard: Arc<Guard>,
     scl: Scl,
+    settings: Coap,
     results: ResultRecorder,
     writer: Arc<ReportWriter>,
     resources: Arc<Resources>,
+    default_profile: Arc<Profile>,
     metrics: Arc<DeviceMetrics>,
     /// Downloads firmware for devices that cannot download it themselves.
     files: HttpClient,
+    packages: firmware::Packages,
     budget: Budget,
-    limits: TransferLimits,
-    /// Time for which a device in queue mode listens after its last message.
-    awake: Duration,
     /// True if devices need no key.
     is_open: bool,
     /// The URIs at which devices reach the plain UDP listener and the DTLS listener.
     plain_uri: Option<String>,
     secure_uri: Option<String>,
-    permits: Semaphore,
+    permits: Arc<Semaphore>,
+    searches: Semaphore,
     memory: Mutex<DeviceCache>,
     stop: CancellationToken,
 }
 
-struct DeviceCache {
-    devices: LruCache<Path, Arc<Device>>,
-    /// Devices without a key, keyed by their last address.
-    addresses: LruCache<SocketAddr, Path>,
-    /// Observations, keyed by token.
-    observations: LruCache<[u8; 8], Observation>,
+/// The reason why a message gets no response. Many devices give up after an error response, but all of them retransmit.
+enum Dropped {
+    /// The message exceeds a rate limit.
+    Limited,
+    /// The cluster or this edge cannot handle the message now.
+    Unavailable(String),
 }
 
-/// A device that has contacted this edge.
-struct Device {
-    /// The device's scl or attachedDevice.
-    path: Path,
-    contact: Mutex<Contact>,
+impl From<String> for Dropped {
+    fn from(why: String) -> Dropped {
+        Dropped::Unavailable(why)
+    }
 }
 
-struct Contact {
-    link: Link,
-    last_heard: Instant,
-    registration: Registration,
-    /// Pending work other than the tasks in the tree.
-    needs: PendingWork,
-    /// The tokens of the device's observations.
-    tokens: Vec<[u8; 8]>,
-    /// True if the tree may have tasks that the device has not received.
-    has_tasks: bool,
-    is_in_session: bool,
-    /// When the values of its presets were last read.
-    checked_at: Instant,
+impl Dropped {
+    fn log(&self, link: &Link) {
+        if let Dropped::Unavailable(why) = self {
+            warn!(source = %link.address(), why, "dropped an LwM2M message; the device must retransmit it");
+        }
+    }
 }
 
 impl LwM2m {
@@ -123,34 +133,30 @@ impl LwM2m {
             .filter(|_| !authority.ends_with(']'))
             .map_or(authority, |(host, _)| host);
         let host = settings.public_host.as_deref().unwrap_or(public_host);
-        let memory = DeviceCache {
-            devices: LruCache::sparse(DEVICES_MAX),
-            addresses: LruCache::sparse(DEVICES_MAX),
-            observations: LruCache::sparse(OBSERVATIONS_MAX),
-        };
-        Arc::new(LwM2m {
+        let server = Arc::new(LwM2m {
+            edge: rand::random(),
             client: client.clone(),
             guard: Arc::clone(&edge.guard),
             scl: cluster.scl().clone(),
+            settings: settings.clone(),
             results: ResultRecorder::new(edge, Arc::clone(metrics)),
             writer: ReportWriter::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
             resources: Arc::clone(resources),
+            default_profile: Arc::default(),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
+            packages: firmware::Packages::default(),
             budget: cluster.budget(),
-            limits: TransferLimits {
-                block_bytes: settings.block_bytes,
-                answer_bytes_max: RESPONSE_BYTES_MAX,
-                timeout: RESPONSE_TIMEOUT,
-            },
-            awake: millis(settings.awake_ms),
             is_open: config.open,
             plain_uri: plain_port.map(|port| format!("coap://{host}:{port}")),
             secure_uri: secure_port.map(|port| format!("coaps://{host}:{port}")),
-            permits: Semaphore::new(SESSIONS_MAX),
-            memory: Mutex::new(memory),
+            permits: Arc::new(Semaphore::new(SESSIONS_MAX)),
+            searches: Semaphore::new(SEARCHES_MAX),
+            memory: Mutex::new(DeviceCache::new()),
             stop: edge.stop.clone(),
-        })
+        });
+        server.spawn(Arc::clone(&server).expire_registrations());
+        server
     }
 
     /// Responds to a request. `entity` is the identity that the device's key or address authenticated.
@@ -161,50 +167,23 @@ impl LwM2m {
         entity: Option<Entity>,
     ) -> Option<Answer> {
         let path = request.texts(option::URI_PATH);
-        let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        let payer = entity.clone().or_else(|| self.claimed_entity(&path, &request, link));
-        if !self.admits(link, payer.as_ref()) {
-            return None;
-        }
+        let path: Vec<&str> = path.iter().map(String::as_str).filter(|segment| !segment.is_empty()).collect();
+        self.count_sender(link, entity.as_ref()).ok()?;
         let result = match (request.code, &path[..]) {
-            (Code::POST, ["rd"]) => self.register(&request, link, entity).await,
+            (Code::POST, ["rd"]) => Box::pin(self.register(&request, link, entity)).await,
             // The LwM2M drafts used PUT.
             (Code::POST | Code::PUT, ["rd", id]) => self.update(id, &request, link, entity).await,
             (Code::DELETE, ["rd", id]) => self.deregister(id, link, entity).await,
-            (Code::POST, ["bs"]) => Ok(self.bootstrap(&request, link, entity)),
+            (Code::POST, ["bs"]) => Box::pin(self.bootstrap(&request, link, entity)).await,
             (Code::POST, ["dp"]) => self.handle_send(&request, link, entity).await,
+            (_, ["bspack"]) => Ok(Message::diagnostic(Code::new(5, 1), "use POST /bs").into()),
             _ => Ok(Message::diagnostic(
                 Code::METHOD_NOT_ALLOWED,
                 "method not allowed; use POST on /rd, /bs or /dp",
             )
             .into()),
         };
-        // Drop the request on failure: many devices give up after an error response, but all of them retransmit.
-        result
-            .inspect_err(
-                |why| tracing::warn!(source = %link.address(), why, "dropped an LwM2M request; the device must retransmit it"),
-            )
-            .ok()
-    }
-
-    /// Returns the device that a request without a key claims to be, in open mode.
-    fn claimed_entity(&self, path: &[&str], request: &Message, link: &Link) -> Option<Entity> {
-        let device = match path {
-            ["rd", id] => self.device_of(id, None).ok()?,
-            ["dp"] => self.memory.lock().addresses.peek(&link.address())?.clone(),
-            _ => {
-                let query = request.texts(option::URI_QUERY);
-                let endpoint = query.iter().rev().find_map(|parameter| parameter.strip_prefix("ep="))?;
-                self.device_of(&short_name(endpoint), None).ok()?
-            }
-        };
-        Some(Entity(self.scl.address(&device)))
-    }
-
-    /// Counts a message against the rate limits. A device above a limit gets no response, so that it retransmits the message.
-    fn admits(&self, link: &Link, entity: Option<&Entity>) -> bool {
-        self.guard.count_source(link.address()).is_ok()
-            && entity.is_none_or(|entity| self.guard.count_entity(&self.scl, entity).is_ok())
+        result.inspect_err(|dropped| dropped.log(link)).ok()
     }
 
     /// Sends a device its pending tasks, if this edge can reach it and it is awake.
@@ -213,13 +192,12 @@ impl LwM2m {
         let Some(device) = device.filter(|device| !device.contact.lock().link.is_closed()) else {
             return Delivery::elsewhere(job);
         };
-        let sleeps = {
+        {
             let mut contact = device.contact.lock();
             contact.has_tasks = true;
             contact.needs.objects = true;
-            contact.registration.is_queued && contact.last_heard.elapsed() > self.awake
-        };
-        if sleeps {
+        }
+        if self.is_asleep(&device) {
             self.metrics.wakes.unanswered.inc();
             // The device may have woken up and contacted another edge.
             return Delivery::elsewhere(job);
@@ -232,72 +210,52 @@ impl LwM2m {
         delivery
     }
 
-    /// Records a message from a device, and returns the device.
-    fn record_contact(&self, path: Path, link: &Link, registration: Registration) -> Arc<Device> {
-        self.guard.presence().contact(&path, Protocol::Lwm2m, registrations::valid_for(&registration));
-        let mut memory = self.memory.lock();
-        if link.owner().is_none() {
-            memory.addresses.put(link.address(), path.clone());
-        }
-        let new = || {
-            let contact = Contact {
-                link: link.clone(),
-                last_heard: Instant::now(),
-                registration: Registration::default(),
-                needs: PendingWork::default(),
-                tokens: Vec::new(),
-                has_tasks: true,
-                is_in_session: false,
-                checked_at: Instant::now(),
-            };
-            Arc::new(Device { path: path.clone(), contact: Mutex::new(contact) })
-        };
-        let device = Arc::clone(memory.devices.get_or_insert(path.clone(), new));
-        drop(memory);
-        let mut contact = device.contact.lock();
-        // Observations do not carry over to a new DTLS session or to another edge.
-        let is_new_session = contact.link.session() != link.session();
-        contact.needs.observations |= is_new_session || contact.registration.objects != registration.objects;
-        let older = std::mem::replace(&mut contact.link, link.clone());
-        contact.last_heard = Instant::now();
-        contact.registration = registration;
-        contact.has_tasks = true;
-        drop(contact);
-        if is_new_session {
-            older.close();
-        }
-        device
+    fn is_asleep(&self, device: &Device) -> bool {
+        let contact = device.contact.lock();
+        let awake = contact.profile.awake.unwrap_or(millis(self.settings.awake_ms));
+        contact.record.registration.is_queued && contact.last_heard.elapsed() > awake
     }
 
     /// Returns a response that starts a session once it has been sent.
     fn then_session(self: &Arc<Self>, message: Message, device: Arc<Device>) -> Answer {
         let server = Arc::clone(self);
-        Answer { message, on_sent: Some(Box::new(move || server.begin_session(device))) }
+        let begin = move || {
+            device.contact.lock().has_tasks = true;
+            server.begin_session(device);
+        };
+        Answer { message, on_sent: Some(Box::new(begin)) }
     }
 
+    /// Starts a session if the device may have tasks, unless one is running.
     fn begin_session(self: &Arc<Self>, device: Arc<Device>) {
-        if std::mem::replace(&mut device.contact.lock().is_in_session, true) {
-            return;
+        {
+            let mut contact = device.contact.lock();
+            if !contact.has_tasks || std::mem::replace(&mut contact.is_in_session, true) {
+                return;
+            }
         }
         let server = Arc::clone(self);
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
+        self.spawn(async move {
             let _permit = server.permits.acquire().await;
-            while let Some(needs) = device.next_session() {
-                Lwm2mSession::new(&server, &device, needs).run().await;
+            let mut is_reachable = true;
+            while let Some(needs) = device.next_session(is_reachable) {
+                let is_complete = Box::pin(Lwm2mSession::run(&server, &device, needs)).await;
+                is_reachable = is_complete || !server.is_asleep(&device);
             }
-        }));
+        });
+    }
+
+    /// Runs a task until the edge stops.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Returns the definitions of all resources.
+    async fn resources(&self) -> Result<Arc<Resources>, String> {
+        Ok(Arc::clone(&self.resources))
     }
 
     fn tree(&self) -> TreeClient<'_> {
         TreeClient { client: &self.client, scl: &self.scl, deadline: self.results.deadline() }
-    }
-}
-
-impl Device {
-    /// Returns the work for another session, if anything has happened since the last one started.
-    fn next_session(&self) -> Option<PendingWork> {
-        let mut contact = self.contact.lock();
-        contact.is_in_session = std::mem::take(&mut contact.has_tasks);
-        contact.is_in_session.then(|| std::mem::take(&mut contact.needs))
     }
 }

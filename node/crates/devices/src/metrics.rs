@@ -26,6 +26,14 @@ counters! {
         refused = "refused",
         /// A message with values was stored.
         values = "values",
+        /// A message had values that cannot be stored, and was not acknowledged.
+        invalid = "invalid",
+        /// A non-confirmable notification without a time arrived after a newer one, and was discarded.
+        outdated = "outdated",
+        /// A notification belonged to no observation.
+        unknown = "unknown",
+        /// A registration ended because its device was silent for its lifetime.
+        expired = "expired",
         /// A device did not respond, so its tasks stay queued.
         silent = "silent",
     }

@@ -453,7 +453,7 @@ impl RequestRouter {
         if collection.is_none() && !discovers {
             match shard.try_retrieve(&request) {
                 Ok(Some(mut response)) => {
-                    self.add_online_status(&shard, &request.target, &mut response);
+                    self.add_presence(&shard, &request.target, &mut response);
                     shard.metrics().reads.took(start.elapsed());
                     return answer(response_of(&response));
                 }
@@ -474,7 +474,7 @@ impl RequestRouter {
                     }
                     None if discovers => Ok(router.with_discovered(response, &request, deadline).await),
                     None => {
-                        router.add_online_status(&shard, &request.target, &mut response);
+                        router.add_presence(&shard, &request.target, &mut response);
                         Ok(response)
                     }
                 },

@@ -4,7 +4,7 @@
 //! - [`values`]: labels, facts and desired values
 //! - [`secrets`]: passwords and keys
 //! - [`Selector`]: the conditions of `--where`
-//! - [`presets`]: the desired values of a device; [`documents`] has their form for MQTT
+//! - [`presets`]: the desired values of a device; [`documents`] has their form for MQTT, and [`profile`] the settings for LwM2M
 //! - [`records`]: the stored tables; [`apply`] changes them, and [`search`] and [`audit`] read them
 //! - [`import`]: device files
 //! - [`show`]: JSON and CSV for `banyan ctl` and the HTTP API; [`times`] parses their durations
@@ -18,6 +18,7 @@ pub mod device;
 pub mod documents;
 pub mod import;
 pub mod presets;
+pub mod profile;
 pub mod records;
 pub mod search;
 pub mod secrets;

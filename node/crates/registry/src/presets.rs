@@ -4,6 +4,7 @@
 
 use crate::{
     Protocol, Selector, device, documents,
+    profile::{self, Profile},
     selector::stored_value,
     values::{self, is_key_character},
 };
@@ -166,7 +167,7 @@ fn protocol_of(key: &str) -> Protocol {
     match key {
         _ if key.starts_with("Device.") || key.starts_with("InternetGatewayDevice.") => Protocol::Tr069,
         _ if key.starts_with("./") => Protocol::OmaDm,
-        _ if key.starts_with('/') => Protocol::Lwm2m,
+        _ if key.starts_with('/') || key.starts_with(profile::PREFIX) => Protocol::Lwm2m,
         _ => Protocol::Mqtt,
     }
 }
@@ -198,6 +199,10 @@ pub(crate) fn check_values(values: &[DeviceValue], protocol: Option<Protocol>) -
             (3..=4).contains(&ids.len()) && ids.iter().all(|id| id.parse::<u16>().is_ok())
         };
         let is_complete = match protocol_of(key) {
+            // The edge checks a value with placeholders, once they are replaced.
+            Protocol::Lwm2m if key.starts_with(profile::PREFIX) => {
+                value.contains('{') || Profile::default().set(key, value).map(|()| true)?
+            }
             Protocol::Lwm2m => is_resource(),
             Protocol::Tr069 => !key.ends_with('.'),
             _ => true,

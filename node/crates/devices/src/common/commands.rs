@@ -55,6 +55,28 @@ pub(crate) async fn start(
     write(client, open, "STARTED", results, deadline).await
 }
 
+/// Returns a result that [`record_progress`] has stored.
+pub(crate) fn progress<'a>(open: &'a OpenCommand, wanted: &str) -> Option<&'a str> {
+    command_values::pairs(open.representation.get("execResult"))
+        .find(|(name, _)| *name == wanted)
+        .map(|(_, value)| value)
+}
+
+/// Stores how far a command has come, and marks it as sent if it is new. Returns false if another session or a
+/// cancellation has changed the command.
+pub(crate) async fn record_progress(
+    client: &Client,
+    open: &mut OpenCommand,
+    now: Timestamp,
+    software: &str,
+    mut results: Vec<(&'static str, String)>,
+    deadline: Instant,
+) -> Result<bool, RequestError> {
+    let sent_time = progress(open, SENT_TIME).map_or_else(|| now.to_string(), str::to_owned);
+    results.extend([(SENT_TIME, sent_time), (SOFTWARE, software.to_owned())]);
+    write(client, open, "STARTED", results, deadline).await
+}
+
 /// Records the completion of a command. Does nothing if the command has already finished or was deleted.
 pub(crate) async fn end(
     client: &Client,

@@ -14,8 +14,7 @@ use banyan_edge_core::outbound::{Delivery, Outbound};
 use banyan_management::location::Position;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, Scl, StatusCode, Timestamp,
-    Value, admit,
-    filter::FilterCriteria,
+    Value,
     query::DEVICE_INFO,
     value::{Content, ContentForm},
 };
@@ -104,14 +103,7 @@ impl TreeClient<'_> {
         position: &Position,
         source: &str,
     ) -> Result<(), String> {
-        let mut search =
-            RequestPrimitive::new(Method::Retrieve, admit::discovery(), Entity(self.scl.base.clone()));
-        let search_string = vec![self.scl.address(device)];
-        search.filter = Ok(FilterCriteria { search_string, ..FilterCriteria::default() });
-        let discovery = self.send(search).await?;
-        let Body::Representation(representation) = &discovery.body else { return Ok(()) };
-        let Some(Value::List(uris)) = representation.get("discoveryURI") else { return Ok(()) };
-        for container in uris.iter().filter_map(|uri| self.scl.local_path(uri)) {
+        for container in self.discover(self.scl.address(device)).await? {
             if self.wants_position(&container, device).await? {
                 let content = content(position, source);
                 let instances = container.child("contentInstances");

@@ -38,6 +38,11 @@ impl PresetRound {
         self.desired.is_some()
     }
 
+    /// Returns all desired values, including those that the device has accepted before.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &v1::DeviceValue> {
+        self.desired.iter().flatten().flat_map(|source| &source.values)
+    }
+
     /// Keeps the outcomes of the presets' changes, and returns the others.
     pub(crate) fn take_outcomes(&mut self, mut outcomes: Vec<Outcome>) -> Vec<Outcome> {
         outcomes.retain(|outcome| {
@@ -61,13 +66,27 @@ impl PresetRound {
 }
 
 impl ResultRecorder {
-    /// Reports the facts in a device's description, and returns the values that it must have.
+    /// Like [`Self::try_start_presets`], for a session that can continue without its presets.
     pub(crate) async fn start_presets(
         &self,
         device: &Path,
         description: &[Object],
         round: &mut PresetRound,
     ) -> Vec<Change> {
+        self.try_start_presets(device, description, round).await.unwrap_or_else(|error| {
+            warn!(%device, %error, "skipped the presets of a device until its next session: the cluster did not respond");
+            round.desired = Some(Vec::new());
+            Vec::new()
+        })
+    }
+
+    /// Reports the facts in a device's description, and returns the values that it must have.
+    pub(crate) async fn try_start_presets(
+        &self,
+        device: &Path,
+        description: &[Object],
+        round: &mut PresetRound,
+    ) -> Result<Vec<Change>, RequestError> {
         let info = description.iter().filter(|object| object.kind == "etsiDeviceInfo");
         let attributes = || info.clone().flat_map(|object| &object.attributes);
         let facts = values::facts_of(|wanted| {
@@ -75,16 +94,12 @@ impl ResultRecorder {
         });
         let desired =
             self.report(device, round.protocol, v1::DeviceReport { facts, ..Default::default() }).await;
-        let desired = round.desired.insert(desired.unwrap_or_else(|error| {
-            self.metrics.presets.failed.inc();
-            warn!(%device, %error, "skipped the presets of a device until its next session: the cluster did not respond");
-            Vec::new()
-        }));
+        let desired = round.desired.insert(desired.inspect_err(|_| _ = self.metrics.presets.failed.inc())?);
         let change = |(index, source)| {
             let parameters = presets::due(source, clock::now_ms(), round.checks_drift);
             (!parameters.is_empty()).then_some(Change { number: FIRST - index, parameters, deleted: None })
         };
-        (0..).zip(desired.iter()).filter_map(change).collect()
+        Ok((0..).zip(desired.iter()).filter_map(change).collect())
     }
 
     /// Stores which presets the device has accepted or rejected.

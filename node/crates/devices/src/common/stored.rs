@@ -5,6 +5,8 @@ use banyan_client::{Client, RequestError};
 use banyan_management::{common::Fault, cwmp::ObjectReport};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, Value,
+    admit,
+    filter::FilterCriteria,
     primitive::Conditions,
     query::{REPORTS, WantedObject},
     value::{Element, Representation},
@@ -44,17 +46,26 @@ impl TreeClient<'_> {
         object: &WantedObject,
         report: &ObjectReport,
     ) -> Result<(), String> {
+        self.write_elements(object, &elements(&object.original, report)).await
+    }
+
+    /// Like [`Self::write_parameters`], for parameters that are already converted to elements.
+    pub(crate) async fn write_elements(
+        &self,
+        object: &WantedObject,
+        children: &[Element],
+    ) -> Result<(), String> {
         for _ in 0..ATTEMPTS_MAX {
             let response = self.send_request(Method::Retrieve, &object.path, Body::None).await?;
             let Body::Representation(stored) = &response.body else {
                 // The object was deleted in the meantime.
                 return Ok(());
             };
-            let children = elements(&object.original, report);
             if stored.elements() == children {
                 return Ok(());
             }
             let mut representation = Representation::new(stored.resource_type);
+            let children = children.to_vec();
             representation.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
             for name in PRESERVED_ATTRIBUTES {
                 if let Some(value) = stored.get(name) {
@@ -155,6 +166,19 @@ impl TreeClient<'_> {
         }
     }
 
+    /// Returns the resources that have a searchString.
+    pub(crate) async fn discover(&self, search_string: String) -> Result<Vec<Path>, String> {
+        let mut search =
+            RequestPrimitive::new(Method::Retrieve, admit::discovery(), Entity(self.scl.base.clone()));
+        search.filter =
+            Ok(FilterCriteria { search_string: vec![search_string], ..FilterCriteria::default() });
+        let response = self.send(search).await?;
+        check_status(&response)?;
+        let Body::Representation(discovery) = &response.body else { return Ok(Vec::new()) };
+        let Some(Value::List(uris)) = discovery.get("discoveryURI") else { return Ok(Vec::new()) };
+        Ok(uris.iter().filter_map(|uri| self.scl.local_path(uri)).collect())
+    }
+
     pub(crate) async fn send_request(
         &self,
         method: Method,
@@ -186,7 +210,7 @@ pub(crate) fn check_status(response: &ResponsePrimitive) -> Result<(), String> {
 }
 
 /// Returns the XML elements that represent a device object.
-fn elements(original: &str, report: &ObjectReport) -> Vec<Element> {
+pub(crate) fn elements(original: &str, report: &ObjectReport) -> Vec<Element> {
     let namespace = if original.starts_with("./") { NAMESPACE_OF_NODES } else { NAMESPACE };
     // Some OMA DM node names are not valid element names.
     let parameters = report.parameters.iter().filter(|(name, _)| is_element_name(name));

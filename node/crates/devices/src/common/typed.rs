@@ -64,10 +64,12 @@ impl TreeClient<'_> {
         resources.delete_gone(tables).await
     }
 
-    /// Adds a command, given as name and type, unless the device already has one with that name.
-    pub(crate) async fn add_command(&self, device: &Path, command: (&str, &str)) -> Result<(), String> {
+    /// Adds commands, given as name and type, unless the device already has them.
+    pub(crate) async fn add_commands(&self, device: &Path, commands: &[(&str, &str)]) -> Result<(), String> {
         let resources = DeviceResources::read(self, device).await?;
-        if resources.names.contains(command.0) { Ok(()) } else { resources.add_command(command).await }
+        let missing = commands.iter().filter(|(name, _)| !resources.names.contains(*name));
+        let all: Vec<_> = missing.map(|command| resources.add_command(*command).boxed()).collect();
+        stream::iter(all).buffer_unordered(REQUESTS_MAX).try_collect().await
     }
 }
 

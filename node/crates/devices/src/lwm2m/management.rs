@@ -27,7 +27,9 @@ struct Server(Arc<LwM2m>);
 
 impl Management for LwM2mSetup {
     fn handles(&self, request: &Message) -> bool {
-        request.value(option::URI_PATH).is_some_and(|first| matches!(&first[..], b"rd" | b"bs" | b"dp"))
+        request
+            .value(option::URI_PATH)
+            .is_some_and(|first| matches!(&first[..], b"rd" | b"bs" | b"bspack" | b"dp"))
     }
 
     fn open(

@@ -1,33 +1,72 @@
-//! Gives an LwM2M device its desired values: reads each resource, and writes it if it has another value.
+//! Applies presets to an LwM2M device. A value is either a setting of its profile, or a resource, which is read and then
+//! written if it differs.
 
-use super::session::{Lwm2mSession, SessionError};
+use super::{
+    LwM2m,
+    requester::{Reply, SessionError, accepted, invalid},
+    session::Lwm2mSession,
+};
 use crate::common::presets::PresetRound;
-use banyan_management::{edit::Outcome, lwm2m::ResourcePath, mapping::Object};
-use banyan_model::query::ParameterChange;
-use banyan_registry::Protocol;
-use std::time::Duration;
+use banyan_management::{common::Fault, edit::Outcome, mapping::Object};
+use banyan_model::Path;
+use banyan_registry::{
+    Protocol,
+    profile::{PREFIX, Profile},
+};
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// Time after which values that the device has accepted are read again.
 const CHECK_EVERY: Duration = Duration::from_secs(3_600);
 
+/// The settings of a profile that have not taken effect, by name.
+pub(super) type SettingFaults = Vec<(String, Fault)>;
+
+impl LwM2m {
+    pub(super) async fn load_profile(&self, device: &Path) -> Result<(Arc<Profile>, SettingFaults), String> {
+        let mut round = PresetRound::new(Protocol::Lwm2m, false);
+        self.results.try_start_presets(device, &[], &mut round).await.map_err(|error| error.to_string())?;
+        Ok(self.profile_of(&round))
+    }
+
+    fn profile_of(&self, round: &PresetRound) -> (Arc<Profile>, SettingFaults) {
+        let mut profile = Arc::clone(&self.default_profile);
+        let mut faults = Vec::new();
+        for setting in round.values().filter(|value| value.key.starts_with(PREFIX)) {
+            if let Err(why) = Arc::make_mut(&mut profile).set(&setting.key, &setting.value) {
+                faults.push((setting.key.clone(), invalid(why)));
+            }
+        }
+        (profile, faults)
+    }
+}
+
 impl Lwm2mSession<'_> {
     /// `description` is empty unless the session has read it, after a registration or on request.
     pub(super) async fn apply_presets(&mut self, description: &[Object]) -> Result<(), SessionError> {
-        let (results, device) = (&self.server.results, self.device);
+        let results = &self.server.results;
+        let device = self.device;
         let checks_drift =
             !description.is_empty() || device.contact.lock().checked_at.elapsed() >= CHECK_EVERY;
         let mut round = PresetRound::new(Protocol::Lwm2m, checks_drift);
-        for change in results.start_presets(&device.path, description, &mut round).await {
-            let mut parameters = Vec::new();
-            for (name, text) in change.parameters {
-                if !self.has_value(&name, &text).await? {
-                    parameters.push((name, text));
-                }
-            }
-            let result = self.change(&ParameterChange { parameters, ..ParameterChange::default() }).await?;
+        let changes = results.try_start_presets(&device.path, description, &mut round).await;
+        let changes = changes.map_err(|error| SessionError::Tree(error.to_string()))?;
+        let (profile, mut faults) = self.server.profile_of(&round);
+        device.contact.lock().profile = Arc::clone(&profile);
+        self.requester.profile = profile;
+        // Without resources to check, a device that falls asleep from here on need not be described again.
+        self.setup.is_described |=
+            changes.iter().flat_map(|change| &change.parameters).all(|(name, _)| name.starts_with(PREFIX));
+        faults.extend(self.set_up_observations().await?);
+        for change in changes {
+            let fault =
+                faults.iter().find(|(setting, _)| change.parameters.iter().any(|(name, _)| name == setting));
+            let result = Box::pin(self.write_differing(&change.parameters)).await?;
+            let result = fault.map_or(result, |(_, fault)| Err(fault.clone()));
             round.take_outcomes(vec![Outcome::Changed(change.number, result)]);
         }
+        self.setup.is_described = true;
+        self.save_setup().await?;
         results.finish_presets(&device.path, &mut round).await;
         if checks_drift {
             device.contact.lock().checked_at = Instant::now();
@@ -35,10 +74,16 @@ impl Lwm2mSession<'_> {
         Ok(())
     }
 
-    async fn has_value(&mut self, name: &str, text: &str) -> Result<bool, SessionError> {
-        let Some(path) = ResourcePath::parse(name) else { return Ok(false) };
-        let wanted = self.value(&path, text).map(|value| value.to_string());
-        let entries = self.read(&path).await?.unwrap_or_default();
-        Ok(matches!(&entries[..], [entry] if Some(entry.value.to_string()) == wanted))
+    async fn write_differing(&mut self, values: &[(String, String)]) -> Reply<()> {
+        let mut differing = Vec::new();
+        for (name, text) in values.iter().filter(|(name, _)| !name.starts_with(PREFIX)) {
+            let wanted = accepted!(self.requester.entry(name, text));
+            let actual = self.requester.read(&wanted.path).await?.unwrap_or_default();
+            if !matches!(&actual[..], [entry] if entry.value.to_string() == wanted.value.to_string()) {
+                differing.push(wanted);
+            }
+        }
+        accepted!(self.requester.write_by_instance(&mut differing).await?);
+        self.follow_lifetime(&differing).await.map(Ok)
     }
 }

@@ -1,92 +1,117 @@
-//! Register, Update and De-register. The management object `registration` stores a device's registration and expires
-//! with it.
+//! Register, Update and De-register (LwM2M 1.2 Core 6.2), and the expiry of registrations.
 
-use super::{LwM2m, session::PendingWork};
-use crate::common::{
-    login::is_device,
-    stored::{PARAMETERS, check_status},
+use super::{
+    Dropped, LwM2m,
+    device::Device,
+    identity::{Clue, rejected_id, scl_of},
+    record::{ATTEMPTS_MAX, CONTENDED, Record},
 };
-use banyan_coap::protocol::{Answer, Code, Link, Message, mapping::entity_tag, option};
-use banyan_management::{common::DeviceId, lwm2m::Registration};
-use banyan_model::{
-    Body, Entity, Method, Path, Representation, ResourceType, StatusCode, Timestamp, Value, value::Element,
-};
+use banyan_coap::protocol::{Answer, Code, Link, Message, option};
+use banyan_management::lwm2m::Registration;
+use banyan_model::{Entity, Path};
 use banyan_program::clock;
 use banyan_registry::Protocol;
-use data_encoding::HEXLOWER;
-use std::time::Duration;
-use tracing::info;
+use data_encoding::BASE64URL_NOPAD;
+use futures_util::{StreamExt, stream};
+use std::{sync::Arc, time::Duration};
+use tracing::{info, warn};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-const NAME: &str = "registration";
-const NAMESPACE: &str = "urn:banyan:lwm2m";
-/// Maximum length of a registration id that Zephyr accepts.
-const ID_CHARACTERS_MAX: usize = 32;
-/// Grace period after a registration's lifetime, which covers the retransmissions of an update.
-const GRACE_SECONDS: u64 = 93;
-/// Replaces a lifetime of 0, which means unlimited.
-const LIFETIME_MAX: u32 = 365 * 86_400;
+const VERSIONS: [&str; 3] = ["1.0", "1.1", "1.2"];
+const EXPIRE_EVERY: Duration = Duration::from_secs(10);
+/// Maximum number of registrations that are expired concurrently.
+const EXPIRIES_MAX: usize = 16;
 
 impl LwM2m {
     pub(super) async fn register(
-        self: &std::sync::Arc<Self>,
+        self: &Arc<Self>,
         request: &Message,
         link: &Link,
         entity: Option<Entity>,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, Dropped> {
         let mut registration = Registration::default();
-        if let Err(error) = registration.update(&request.texts(option::URI_QUERY), &request.payload) {
-            return Ok(self.refuse(&registration.endpoint, link, Code::BAD_REQUEST, &error.to_string()));
+        let query = request.texts(option::URI_QUERY);
+        let parsed = registration.update(&query, &request.payload);
+        let endpoint = &registration.endpoint;
+        if let Err(error) = parsed {
+            return Ok(self.refuse(endpoint, link, Code::BAD_REQUEST, &error.to_string()));
         }
-        let path = match self.device_of(&short_name(&registration.endpoint), entity) {
-            Ok(path) => path,
-            Err(why) => return Ok(self.refuse(&registration.endpoint, link, Code::FORBIDDEN, why)),
-        };
+        if !is_supported(&registration.version) {
+            return Ok(self.refuse(
+                endpoint,
+                link,
+                Code::PRECONDITION_FAILED,
+                "lwm2m: expected version 1.0, 1.1 or 1.2",
+            ));
+        }
+        if request.payload.is_empty() && query.iter().any(|parameter| parameter.starts_with("pid=")) {
+            return Ok(Message::diagnostic(Code::new(4, 9), "pid: unknown profile; list the objects").into());
+        }
         if self.permits.available_permits() == 0 || self.writer.is_full() {
             self.metrics.sessions.full.inc();
-            return Err("too many concurrent device sessions".to_owned());
+            return Err("too many concurrent device sessions".to_owned().into());
         }
-        if !self.store_registration(&path, &registration, link).await? {
-            if path.segments().len() > 2 {
-                return Ok(self.refuse(
-                    &registration.endpoint,
-                    link,
-                    Code::FORBIDDEN,
-                    "the device's attachedDevice does not exist",
-                ));
+        let path = match self.named_device(endpoint, link, entity.as_ref()).await? {
+            Ok(path) => path,
+            Err(why) => return Ok(self.refuse(endpoint, link, Code::FORBIDDEN, why)),
+        };
+        for _ in 0..ATTEMPTS_MAX {
+            let mut record = self.load_record(&path).await?.unwrap_or_default();
+            record.registration = registration.clone();
+            record.generation = record.revision;
+            record.setup.restart();
+            record.address = None;
+            record.contact_ms = clock::now_ms();
+            self.adopt(&mut record, link, entity.is_none());
+            record.id = location(record.tag, request);
+            if !self.save_record(&path, &mut record).await? {
+                continue;
             }
-            self.create_scl(&path).await?;
-            self.store_registration(&path, &registration, link).await?;
+            info!(device = %path, endpoint, source = %link.address(), "LwM2M device registered");
+            self.metrics.lwm2m.registered.inc();
+            self.metrics.strangers.remove(&rejected_id(endpoint), link.address());
+            let mut response = Message::new(Code::CREATED);
+            response.add(option::LOCATION_PATH, "rd");
+            response.add(option::LOCATION_PATH, record.id.clone());
+            let device = self.record_contact(path, link, record).await?;
+            return Ok(self.then_session(response, device));
         }
-        info!(device = %path, endpoint = registration.endpoint, source = %link.address(), "LwM2M device registered");
-        self.metrics.lwm2m.registered.inc();
-        self.metrics.strangers.remove(&stranger(&registration.endpoint), link.address());
-        let mut response = Message::new(Code::CREATED);
-        response.add(option::LOCATION_PATH, "rd");
-        response.add(option::LOCATION_PATH, short_name(path.name().unwrap_or_default()));
-        let device = self.record_contact(path, link, registration);
-        device.contact.lock().needs = PendingWork::ALL;
-        Ok(self.then_session(response, device))
+        Err(CONTENDED.to_owned().into())
     }
 
     pub(super) async fn update(
-        self: &std::sync::Arc<Self>,
+        self: &Arc<Self>,
         id: &str,
         request: &Message,
         link: &Link,
         entity: Option<Entity>,
-    ) -> Result<Answer, String> {
-        let Ok(path) = self.device_of(id, entity) else { return Ok(not_registered()) };
-        let Some(mut registration) = self.stored_registration(&path).await? else {
-            return Ok(not_registered());
-        };
-        if let Err(error) = registration.update(&request.texts(option::URI_QUERY), &request.payload) {
-            return Ok(self.refuse(&registration.endpoint, link, Code::BAD_REQUEST, &error.to_string()));
+    ) -> Result<Answer, Dropped> {
+        for _ in 0..ATTEMPTS_MAX {
+            let Some((path, stored)) = self.at_location(id, link, entity.as_ref()).await? else {
+                return Ok(not_registered());
+            };
+            let mut record = stored.clone();
+            if let Err(error) =
+                record.registration.update(&request.texts(option::URI_QUERY), &request.payload)
+            {
+                return Ok(self.refuse(
+                    &record.registration.endpoint,
+                    link,
+                    Code::BAD_REQUEST,
+                    &error.to_string(),
+                ));
+            }
+            self.adopt(&mut record, link, entity.is_none());
+            let needs_write = record != stored || record.needs_extension();
+            record.contact_ms = clock::now_ms();
+            if needs_write && !Box::pin(self.save_record(&path, &mut record)).await? {
+                continue;
+            }
+            self.metrics.lwm2m.updated.inc();
+            let device = self.record_contact(path, link, record).await?;
+            return Ok(self.then_session(Message::new(Code::CHANGED), device));
         }
-        if !self.store_registration(&path, &registration, link).await? {
-            return Ok(not_registered());
-        }
-        self.metrics.lwm2m.updated.inc();
-        Ok(self.then_session(Message::new(Code::CHANGED), self.record_contact(path, link, registration)))
+        Err(CONTENDED.to_owned().into())
     }
 
     pub(super) async fn deregister(
@@ -94,149 +119,111 @@ impl LwM2m {
         id: &str,
         link: &Link,
         entity: Option<Entity>,
-    ) -> Result<Answer, String> {
-        let Ok(path) = self.device_of(id, entity) else { return Ok(not_registered()) };
-        let response = self.tree().send_request(Method::Delete, &resource(&path), Body::None).await?;
-        if response.status == StatusCode::NotFound {
-            return Ok(not_registered());
-        }
-        check_status(&response)?;
-        info!(device = %path, source = %link.address(), "LwM2M device deregistered");
-        self.metrics.lwm2m.deregistered.inc();
-        self.guard.presence().contact(&path, Protocol::Lwm2m, Duration::ZERO);
-        self.memory.lock().devices.pop(&path);
-        Ok(Message::new(Code::DELETED).into())
-    }
-
-    /// Returns the scl or attachedDevice that a key or address authenticated. In open mode, falls back to the scl with
-    /// this name.
-    pub(super) fn device_of(&self, name: &str, entity: Option<Entity>) -> Result<Path, &'static str> {
-        match entity {
-            Some(entity) => self
-                .scl
-                .local_path(&entity.0)
-                .filter(is_device)
-                .ok_or("the device's key does not belong to an scl"),
-            None if !self.is_open => Err("the device has no key, and its address is not in [[coap.plain]]"),
-            None if name.is_empty() || short_name(name) != name => {
-                Err("ep: a device without a key needs an endpoint name")
+    ) -> Result<Answer, Dropped> {
+        for _ in 0..ATTEMPTS_MAX {
+            let Some((path, record)) = self.at_location(id, link, entity.as_ref()).await? else {
+                return Ok(not_registered());
+            };
+            if self.delete_record(&path, &record).await? {
+                info!(device = %path, source = %link.address(), "LwM2M device deregistered");
+                self.metrics.lwm2m.deregistered.inc();
+                self.guard.presence().contact(&path, Protocol::Lwm2m, Duration::ZERO);
+                let device = self.memory.lock().devices.pop(&path);
+                device.inspect(|device| device.contact.lock().interrupt_session());
+                return Ok(Message::new(Code::DELETED).into());
             }
-            None => Ok(Path::scl_base().child("scls").child(name)),
         }
+        Err(CONTENDED.to_owned().into())
     }
 
-    /// Rejects a device with an error response, and adds it to the list of rejected devices.
-    pub(crate) fn refuse(&self, endpoint: &str, link: &Link, code: Code, why: &str) -> Answer {
-        self.metrics.lwm2m.refused.inc();
-        self.metrics.strangers.add(&stranger(endpoint), endpoint, link.address(), &format!("LwM2M: {why}"));
-        Message::diagnostic(code, why).into()
-    }
-
-    pub(super) async fn stored_registration(&self, device: &Path) -> Result<Option<Registration>, String> {
-        let response = self.tree().send_request(Method::Retrieve, &resource(device), Body::None).await?;
-        match &response.body {
-            Body::Representation(stored) => Ok(Some(Registration::of_parameters(|name| {
-                stored
-                    .elements()
-                    .iter()
-                    .find(|element| element.name == name)
-                    .map_or("", |element| &element.text)
-            }))),
-            _ if response.status == StatusCode::NotFound => Ok(None),
-            _ => check_status(&response).map(|()| None),
+    /// Makes this edge responsible for a registration.
+    fn adopt(&self, record: &mut Record, link: &Link, is_keyless: bool) {
+        record.ensure_tag();
+        record.is_keyless = is_keyless;
+        // Behind a NAT, a device has a new port after every sleep. That is worth a write only if the port identifies it.
+        if is_keyless || record.address.map(|address| address.ip()) != Some(link.address().ip()) {
+            record.address = Some(link.address());
         }
+        record.edge = self.edge;
     }
 
-    /// Stores a registration with the current contact details. It has no accessRightID, so it inherits that of the
-    /// device. Returns false if the device is not in the tree.
-    pub(super) async fn store_registration(
+    /// Reads the sender's registration, if it has this location.
+    async fn at_location(
         &self,
-        device: &Path,
-        registration: &Registration,
+        id: &str,
         link: &Link,
-    ) -> Result<bool, String> {
-        let tree = self.tree();
-        let now = clock::now_ms();
-        let contact = [("address", link.address().to_string()), ("lastContact", Timestamp(now).to_string())];
-        let element = |(name, text): (&str, String)| Element {
-            namespace: NAMESPACE.to_owned(),
-            name: name.to_owned(),
-            text,
-            ..Element::default()
-        };
-        let children = registration.parameters().into_iter().chain(contact).map(element).collect();
-        let expires = Timestamp(now.saturating_add_unsigned(1_000 * valid_for(registration).as_secs()));
-        let mut object = Representation::new(ResourceType::MgmtObj);
-        object.set("expirationTime", Value::Datetime(expires));
-        object.set(PARAMETERS, Value::Any(Element { children, ..Element::default() }));
-        let update = tree
-            .send_request(Method::Update, &resource(device), Body::Representation(object.clone()))
-            .await?;
-        if update.status != StatusCode::NotFound {
-            return check_status(&update).map(|()| true);
+        entity: Option<&Entity>,
+    ) -> Result<Option<(Path, Record)>, Dropped> {
+        let mut found = self.registered_device(link, entity, tag_in(id).map(Clue::Tag)).await?;
+        // Release 0.3.0 stored no location, and used the name of the scl.
+        if found.is_none() && entity.is_none() && self.is_open {
+            let path = scl_of(id);
+            if self.admits_keyless(&path).await? {
+                found = Box::pin(self.load_record(&path)).await?.map(|record| (path, record));
+            }
         }
-        if !matches!(
-            tree.send_request(Method::Retrieve, device, Body::None).await?.body,
-            Body::Representation(_)
-        ) {
-            return Ok(false);
-        }
-        for (name, text) in [("id", NAME), ("moID", NAMESPACE), ("originalMO", "/rd")] {
-            object.set(name, Value::Text(text.to_owned()));
-        }
-        check_status(
-            &tree
-                .send_request(Method::Create, &device.child("mgmtObjs"), Body::Representation(object))
-                .await?,
-        )
-        .map(|()| true)
+        Ok(found.filter(|(_, record)| record.id == id || record.id.is_empty()))
     }
 
-    async fn create_scl(&self, path: &Path) -> Result<(), String> {
-        let id = path.name().unwrap_or_default();
-        let mut scl = Representation::new(ResourceType::Scl);
-        // The link and protocol type are placeholders: the device hosts no resources, and ETSI M2M does not define
-        // LwM2M.
-        let link = format!("http://{}.invalid/m2m", hash(id));
-        for (name, text) in
-            [("sclId", id), ("link", &link), ("mgmtProtocolType", "OMA_DM"), ("sclType", "GSCL")]
+    /// Forgets the devices that have been silent for their lifetime, and ends their registrations.
+    pub(super) async fn expire_registrations(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(EXPIRE_EVERY).await;
+            let mut devices: Vec<_> =
+                self.memory.lock().devices.iter().map(|(_, device)| Arc::clone(device)).collect();
+            devices.retain(|device| is_silent(device));
+            let server = &self;
+            let expire = |device: Arc<Device>| async move {
+                if let Err(why) = server.expire(&device).await {
+                    warn!(device = %device.path, why, "failed to end an expired LwM2M registration; retrying");
+                }
+            };
+            stream::iter(devices).for_each_concurrent(EXPIRIES_MAX, expire).await;
+        }
+    }
+
+    async fn expire(&self, device: &Device) -> Result<(), String> {
+        if let Some(record) = self.load_record(&device.path).await?.filter(|record| record.edge == self.edge)
         {
-            scl.set(name, Value::Text(text.to_owned()));
+            // Another edge may have written a longer lifetime.
+            let record = Arc::new(record);
+            device.contact.lock().cache(&record);
+            if !is_silent(device) || !self.delete_record(&device.path, &record).await? {
+                return Ok(());
+            }
+            info!(device = %device.path, "LwM2M registration expired");
+            self.metrics.lwm2m.expired.inc();
         }
-        let response = self
-            .tree()
-            .send_request(Method::Create, &Path::scl_base().child("scls"), Body::Representation(scl))
-            .await?;
-        if response.status == StatusCode::Conflict { Ok(()) } else { check_status(&response) }
+        if is_silent(device) {
+            self.memory.lock().devices.pop(&device.path);
+        }
+        Ok(())
     }
 }
 
-/// Returns the time for which a registration lasts without an update.
-pub(super) fn valid_for(registration: &Registration) -> Duration {
-    let lifetime =
-        if registration.lifetime == 0 { LIFETIME_MAX } else { registration.lifetime.min(LIFETIME_MAX) };
-    Duration::from_secs(u64::from(lifetime) + GRACE_SECONDS)
+/// Returns the id of a new registration. It has 12 characters, because some builds of Wakaama misread longer ones.
+fn location(tag: u64, register: &Message) -> String {
+    // A retransmission gets the same id at every edge, so it does not matter which response arrives.
+    let message = xxh3_64_with_seed(&register.token, register.id.into());
+    BASE64URL_NOPAD.encode(&[&tag.to_be_bytes()[2..], &message.to_be_bytes()[..3]].concat())
 }
 
-/// Returns a name that is valid both for an scl and as a registration id: the text itself if possible, or else a hash.
-pub(super) fn short_name(text: &str) -> String {
-    let is_plain = text.len() <= ID_CHARACTERS_MAX
-        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._:".contains(c))
-        && !banyan_model::holds::is_reserved(ResourceType::Scls, text);
-    if is_plain || text.is_empty() { text.to_owned() } else { format!("lwm2m-{}", hash(text)) }
+fn tag_in(location: &str) -> Option<u64> {
+    let bytes = BASE64URL_NOPAD.decode(location.as_bytes()).ok()?;
+    Some(u64::from_be_bytes(*bytes.first_chunk()?) >> 16)
 }
 
-fn hash(text: &str) -> String {
-    HEXLOWER.encode(&entity_tag(text.as_bytes()))
+fn is_silent(device: &Device) -> bool {
+    let contact = device.contact.lock();
+    !contact.is_in_session && contact.last_heard.elapsed() > contact.record.valid_for()
 }
 
-fn resource(device: &Path) -> Path {
-    device.child("mgmtObjs").child(NAME)
-}
-
-fn stranger(endpoint: &str) -> DeviceId {
-    DeviceId { serial_number: endpoint.to_owned(), ..DeviceId::default() }
+/// Some devices add the revision of the specification, as in 1.0.2.
+fn is_supported(version: &str) -> bool {
+    VERSIONS
+        .iter()
+        .filter_map(|known| version.strip_prefix(known))
+        .any(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 fn not_registered() -> Answer {

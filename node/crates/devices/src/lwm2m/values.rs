@@ -1,229 +1,130 @@
-//! Stores the values that devices report with notifications or Send, as readings in containers of the device's scl.
+//! Stores the values of a device as readings in the containers of its scl.
 
-use super::{
-    LwM2m,
-    commands::update,
-    session::{Lwm2mSession, SessionError},
-};
+use super::{LwM2m, device::Device, record::Record};
 use crate::common::stored::check_status;
-use banyan_coap::protocol::{Answer, Code, Link, Message, option};
+use banyan_client::as_one_request;
 use banyan_http::request::readings::store_senml;
-use banyan_management::lwm2m::{self, Container, Entry, ResourcePath, Value as DeviceValue, objects};
-use banyan_model::{Body, Entity, Method, Path, Representation, ResourceType, StatusCode, Value};
-use serde_json::{Map, Value as Json};
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
-use tracing::warn;
+use banyan_management::lwm2m::{Container, Entry, ResourcePath, Resources, Value as DeviceValue};
+use banyan_model::{
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
+};
+use serde::Serialize;
+use serde_json::Number;
+use std::{collections::BTreeMap, slice};
 
-/// Maximum number of observed resources per device.
-const OBSERVED_MAX: usize = 64;
 /// Maximum number of containers that one message writes to.
 const CONTAINERS_MAX: usize = 64;
-/// Resource ids of a sensor's value and unit.
-const SENSOR_VALUE: u16 = 5_700;
-const SENSOR_UNIT: u16 = 5_701;
+/// The resource with a sensor's unit, and the resources that have this unit: the value, its extremes and its range.
+pub(super) const SENSOR_UNIT: u16 = 5_701;
+const SENSOR_VALUES: [u16; 5] = [5_700, 5_601, 5_602, 5_603, 5_604];
+/// Maximum number of object instances whose units are remembered.
+const UNITS_MAX: usize = 256;
+const UNIT_BYTES_MAX: usize = 32;
+/// SenML times below this number are relative to now (RFC 8428 4.5.3).
+const ABSOLUTE_FROM: f64 = (1 << 28) as f64;
 
-/// An observed resource of a device.
-#[derive(Clone)]
-pub(super) struct Observation {
-    device: Path,
-    path: ResourcePath,
-    /// The unit that the device reported.
-    unit: Option<String>,
-}
+/// The reason why a value can never be stored.
+pub(super) type Rejection = String;
 
-impl Lwm2mSession<'_> {
-    /// Observes the resources that are mapped to containers, and the state of a running firmware update.
-    pub(super) async fn observe_all(&mut self) -> Result<(), SessionError> {
-        let tokens = std::mem::take(&mut self.device.contact.lock().tokens);
-        tokens.iter().for_each(|token| drop(self.server.memory.lock().observations.pop(token)));
-        let instances = self.registration.objects.iter().filter(|path| path.ids().len() == 2);
-        let paths: Vec<_> = instances
-            .flat_map(|instance| self.server.resources.observed(instance))
-            .take(OBSERVED_MAX)
-            .collect();
-        for path in paths {
-            let mut unit = None;
-            if let [object, instance, SENSOR_VALUE] = *path.ids() {
-                let entries =
-                    self.read(&ResourcePath::of(&[object, instance, SENSOR_UNIT])).await?.unwrap_or_default();
-                unit = objects::text(&entries, SENSOR_UNIT).filter(|unit| (1..=32).contains(&unit.len()));
-            }
-            self.observe(&path, unit).await?;
-        }
-        if self.state.commands.iter().any(|command| command.cmd_type == "DOWNLOAD") {
-            self.observe(&update(&[3]), None).await?;
-        }
-        Ok(())
-    }
-
-    /// Observes a resource, if the device has it.
-    pub(super) async fn observe(
-        &mut self,
-        path: &ResourcePath,
-        unit: Option<String>,
-    ) -> Result<(), SessionError> {
-        let token: [u8; 8] = rand::random();
-        let observation = Observation { device: self.device.path.clone(), path: path.clone(), unit };
-        // Register the token first, because a notification may overtake the response.
-        self.device.contact.lock().tokens.push(token);
-        self.server.memory.lock().observations.put(token, observation.clone());
-        let mut request = Message::new(Code::GET);
-        request.token = token.to_vec().into();
-        request.set_number(option::OBSERVE, 0);
-        match self.request(request, path).await? {
-            Ok(response) => {
-                self.server.store_notification(&observation, &response).await.map_err(SessionError::Tree)
-            }
-            Err(_) => {
-                self.server.memory.lock().observations.pop(&token);
-                Ok(())
-            }
-        }
-    }
+/// A SenML record.
+#[derive(Default, Serialize)]
+struct Reading {
+    n: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    t: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    u: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    v: Option<Number>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    vb: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    vs: Option<String>,
 }
 
 impl LwM2m {
-    /// Handles a notification. Returns false if its token is unknown, it exceeds a rate limit, or it could not be
-    /// stored.
-    pub(crate) async fn notified(
-        self: &Arc<Self>,
-        mut notification: Message,
-        link: &Link,
-        entity: Option<Entity>,
-    ) -> bool {
-        let look_up = || {
-            let mut memory = self.memory.lock();
-            let observation =
-                memory.observations.get(&<[u8; 8]>::try_from(&notification.token[..]).ok()?)?.clone();
-            let device = Arc::clone(memory.devices.get(&observation.device)?);
-            // The device's address may have changed, but its key must not.
-            let sender = self.device_of(device.path.name()?, entity).ok()?;
-            (sender == device.path).then_some((observation, device))
-        };
-        let Some((observation, device)) = look_up() else { return false };
-        if !self.admits(link, Some(&Entity(self.scl.address(&device.path)))) {
-            return false;
-        }
-        let is_update = observation.path == update(&[3]);
-        let (has_tasks, root) = {
-            let mut contact = device.contact.lock();
-            contact.link = link.clone();
-            contact.last_heard = Instant::now();
-            contact.has_tasks |= is_update || contact.needs.objects;
-            (contact.has_tasks, contact.registration.root.clone())
-        };
-        if has_tasks {
-            self.begin_session(device);
-        }
-        let mut request = Message::new(Code::GET);
-        let target = format!("{root}{}", observation.path);
-        target.split('/').skip(1).for_each(|segment| request.add(option::URI_PATH, segment.to_owned()));
-        let result = async {
-            notification = link
-                .download(&request, notification.clone(), self.limits)
-                .await
-                .map_err(|error| error.to_string())?;
-            self.store_notification(&observation, &notification).await
-        };
-        result
-            .await
-            .inspect_err(|why| warn!(device = %observation.device, why, "failed to store an LwM2M value"))
-            .is_ok()
-    }
-
-    /// Handles a Send request, in which a device pushes values.
-    pub(super) async fn handle_send(
-        self: &Arc<Self>,
-        request: &Message,
-        link: &Link,
-        entity: Option<Entity>,
-    ) -> Result<Answer, String> {
-        let refuse = |why: &str| Ok(Message::diagnostic(Code::BAD_REQUEST, why).into());
-        let path = match entity {
-            Some(entity) => self.device_of("", Some(entity)).ok(),
-            None => self.memory.lock().addresses.get(&link.address()).cloned(),
-        };
-        let registration = match &path {
-            Some(path) => self.stored_registration(path).await?,
-            None => None,
-        };
-        let Some((path, registration)) = path.zip(registration) else {
-            return refuse("the device is not registered; send Register or Update first");
-        };
-        let format = request.number(option::CONTENT_FORMAT);
-        let entries = match lwm2m::read(format, &ResourcePath::default(), &request.payload, &self.resources) {
-            Ok(entries) => entries,
-            Err(error) => return refuse(&error.to_string()),
-        };
-        if let Err(why) = self.store_values(&path, entries).await? {
-            return refuse(&why);
-        }
-        Ok(self.then_session(Message::new(Code::CHANGED), self.record_contact(path, link, registration)))
-    }
-
-    async fn store_notification(
+    /// Stores values, and returns the reasons for those that it rejects. After an error, the device may retry. Calls
+    /// with the same `number` store the values once.
+    pub(super) async fn store_values(
         &self,
-        observation: &Observation,
-        notification: &Message,
-    ) -> Result<(), String> {
-        let Observation { device, path, unit } = observation;
-        if !notification.code.is_success() || *path == update(&[3]) {
-            return Ok(());
-        }
-        let entries = lwm2m::read(
-            notification.number(option::CONTENT_FORMAT),
-            path,
-            &notification.payload,
-            &self.resources,
-        );
-        let result = match entries {
-            Ok(mut entries) => {
-                entries.iter_mut().for_each(|entry| entry.unit = entry.unit.take().or_else(|| unit.clone()));
-                self.store_values(device, entries).await?
-            }
-            Err(error) => Err(error.to_string()),
-        };
-        // Acknowledge the notification anyway, because a retransmission would be rejected again.
-        result.unwrap_or_else(|why| warn!(%device, %path, why, "rejected an LwM2M value"));
-        Ok(())
-    }
-
-    /// Stores values. The inner error is a permanent rejection; after the outer error, the device may retry.
-    async fn store_values(&self, device: &Path, entries: Vec<Entry>) -> Result<Result<(), String>, String> {
-        let mut containers = BTreeMap::<String, Vec<Json>>::new();
+        device: &Device,
+        resources: &Resources,
+        mut entries: Vec<Entry>,
+        number: Option<u64>,
+    ) -> Result<Vec<Rejection>, String> {
+        self.remember_units(device, &entries).await?;
+        add_units(&mut entries, &device.record());
+        let names_readings = device.contact.lock().profile.names_readings;
+        let mut rejected = Vec::new();
+        let mut containers = BTreeMap::<String, Vec<Reading>>::new();
         for entry in entries {
-            let Some(container) = self.resources.container(&entry.path) else { continue };
-            containers.entry(container.name.clone()).or_default().push(senml(container, entry));
+            match reading(resources, entry, names_readings) {
+                Ok((container, reading)) => containers.entry(container).or_default().push(reading),
+                Err(why) => rejected.push(why),
+            }
         }
         if containers.len() > CONTAINERS_MAX {
-            return Ok(Err(format!("the message has values for more than {CONTAINERS_MAX} containers")));
+            return Ok(vec![format!("the message has values for more than {CONTAINERS_MAX} containers")]);
         }
         // An attached device has no containers, so it uses its gateway's, prefixed with its name.
-        let scl = Path::from_segments(device.segments()[..2].to_vec());
-        let prefix = device.segments().get(3).map(|name| format!("{name}-")).unwrap_or_default();
+        let scl = Path::from_segments(device.path.segments()[..2].to_vec());
+        let prefix = device.path.segments().get(3).map(|name| format!("{name}-")).unwrap_or_default();
         let tree = self.tree();
-        for (name, records) in containers {
+        let mut has_stored = false;
+        for (name, readings) in containers {
             let container = scl.child("containers").child(prefix.clone() + &name);
-            let request = match store_senml(
-                &container,
-                Entity(self.scl.base.clone()),
-                &Json::from(records).to_string().into(),
-            ) {
-                Ok(request) => request,
-                Err(refusal) => return Ok(Err(refusal.info)),
-            };
-            let mut response = tree.send(request.clone()).await?;
+            let Some(request) = self.valid_batch(&container, readings, &mut rejected) else { continue };
+            let mut response = as_one_request(number, tree.send(request.clone())).await?;
             if response.status == StatusCode::NotFound {
-                self.create_container(device, &scl, &container).await?;
-                response = tree.send(request).await?;
+                Box::pin(self.create_container(&device.path, &scl, &container)).await?;
+                response = as_one_request(number, tree.send(request)).await?;
             }
-            if let Err(why) = check_status(&response) {
-                return Ok(Err(why));
+            match check_status(&response) {
+                Ok(()) => has_stored = true,
+                Err(why) if is_permanent(response.status) => rejected.push(format!("{name}: {why}")),
+                Err(why) => return Err(why),
             }
         }
-        self.metrics.lwm2m.values.inc();
-        Ok(Ok(()))
+        if has_stored {
+            self.metrics.lwm2m.values.inc();
+        }
+        Ok(rejected)
+    }
+
+    /// Stores the sensor units among some values in the registration, for later values that arrive without them.
+    pub(super) async fn remember_units(&self, device: &Device, entries: &[Entry]) -> Result<(), String> {
+        let units: BTreeMap<_, _> = entries.iter().filter_map(reported_unit).collect();
+        if units.iter().all(|(instance, unit)| known_unit(&device.record(), *instance) == Some(unit)) {
+            return Ok(());
+        }
+        let remember = |record: &mut Record| {
+            record.units.retain(|(instance, _)| !units.contains_key(instance));
+            record.units.extend(units.iter().map(|(instance, unit)| (*instance, (*unit).to_owned())));
+            record.units.drain(..record.units.len().saturating_sub(UNITS_MAX));
+            true
+        };
+        Box::pin(self.edit_record(device, remember)).await.map(drop)
+    }
+
+    /// Returns the request that stores the valid ones among some readings, and adds the others to `rejected`.
+    fn valid_batch(
+        &self,
+        container: &Path,
+        mut readings: Vec<Reading>,
+        rejected: &mut Vec<Rejection>,
+    ) -> Option<RequestPrimitive> {
+        let batch = |readings: &[Reading]| {
+            let senml = serde_json::to_vec(readings).expect("a reading has only numbers and text");
+            store_senml(container, Entity(self.scl.base.clone()), &senml.into())
+        };
+        batch(&readings).ok().or_else(|| {
+            let mut check = |readings: &[Reading]| {
+                let name = &readings.first()?.n;
+                batch(readings).map_err(|refusal| rejected.push(format!("{name}: {}", refusal.info))).ok()
+            };
+            readings.retain(|reading| check(slice::from_ref(reading)).is_some());
+            check(&readings)
+        })
     }
 
     /// Creates a container for the values of a device. Without an accessRightID, it inherits that of the device's scl.
@@ -246,21 +147,75 @@ impl LwM2m {
     }
 }
 
-/// Converts a value to a SenML record.
-fn senml(container: Container, entry: Entry) -> Json {
-    let value = match entry.value {
-        DeviceValue::Integer(number) => ("v", number.into()),
-        DeviceValue::Float(number) => ("v", number.into()),
-        DeviceValue::Boolean(value) => ("vb", value.into()),
-        value => ("vs", value.to_string().into()),
+pub(super) fn has_own_time(entry: &Entry) -> bool {
+    entry.time.is_some_and(|time| time >= ABSOLUTE_FROM)
+}
+
+/// Returns the object instance whose [`SENSOR_UNIT`] applies to a resource.
+pub(super) fn sensor_of(path: &ResourcePath) -> Option<[u16; 2]> {
+    match *path.ids() {
+        [object, instance, resource, ..] if SENSOR_VALUES.contains(&resource) => Some([object, instance]),
+        _ => None,
+    }
+}
+
+/// Gives sensor values the unit that the device has reported for the same time, or else its last one.
+pub(super) fn add_units(entries: &mut [Entry], record: &Record) {
+    let time = |entry: &Entry| entry.time.map(f64::to_bits);
+    let unit = |entry| reported_unit(entry).map(|(sensor, unit)| ((sensor, time(entry)), unit.to_owned()));
+    let units: BTreeMap<_, _> = entries.iter().filter_map(unit).collect();
+    for entry in entries.iter_mut().filter(|entry| entry.unit.is_none()) {
+        let Some(sensor) = sensor_of(&entry.path) else { continue };
+        let unit = units.get(&(sensor, time(entry))).map(String::as_str);
+        entry.unit = unit.or_else(|| known_unit(record, sensor)).map(str::to_owned);
+    }
+}
+
+fn reported_unit(entry: &Entry) -> Option<([u16; 2], &str)> {
+    let (&[object, instance, SENSOR_UNIT], DeviceValue::Text(unit)) = (entry.path.ids(), &entry.value) else {
+        return None;
     };
-    let unit = entry.unit.or(container.unit).map(|unit| ("u", unit.into()));
-    let fields =
-        [Some(("n", container.reading.into())), Some(value), unit, entry.time.map(|time| ("t", time.into()))];
-    fields
-        .into_iter()
-        .flatten()
-        .map(|(label, value): (&str, Json)| (label.to_owned(), value))
-        .collect::<Map<_, _>>()
-        .into()
+    // Some devices include the terminator of a C string.
+    let unit = unit.trim_end_matches('\0');
+    (1..=UNIT_BYTES_MAX).contains(&unit.len()).then_some(([object, instance], unit))
+}
+
+fn known_unit(record: &Record, sensor: [u16; 2]) -> Option<&str> {
+    record.units.iter().find(|(instance, _)| *instance == sensor).map(|(_, unit)| unit.as_str())
+}
+
+/// Converts a value to a reading, and returns it with the name of its container.
+fn reading(
+    resources: &Resources,
+    entry: Entry,
+    names_readings: bool,
+) -> Result<(String, Reading), Rejection> {
+    let Entry { path, value, time, unit } = entry;
+    let Container { name: container, reading: mut name, unit: usual_unit } =
+        resources.container(&path).ok_or_else(|| format!("{path}: not the path of a resource"))?;
+    if names_readings
+        && path.parameter().as_ref() == Some(&name)
+        && let Some(definition) = resources.definition(&path)
+    {
+        // The id stays in the name, because an object may have two resources with the same name.
+        let words = definition.name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+        name = words.chain([name.as_str()]).collect::<Vec<_>>().join("-").to_lowercase();
+    }
+    let mut reading = Reading { n: name, t: time, u: unit.or(usual_unit), ..Reading::default() };
+    match value {
+        DeviceValue::Integer(number) => reading.v = Some(number.into()),
+        DeviceValue::Float(number) if number.is_finite() => reading.v = Number::from_f64(number),
+        DeviceValue::Boolean(value) => reading.vb = Some(value),
+        value => reading.vs = Some(value.to_string()),
+    }
+    Ok((container, reading))
+}
+
+/// Returns true if the tree would reject the same values again.
+fn is_permanent(status: StatusCode) -> bool {
+    use StatusCode::{BadRequest, Conflict, Forbidden, MethodNotAllowed, PayloadTooLarge, PermissionDenied};
+    matches!(
+        status,
+        BadRequest | Conflict | Forbidden | MethodNotAllowed | PayloadTooLarge | PermissionDenied
+    )
 }

@@ -26,7 +26,6 @@ pub(crate) const DELIVERY_METHOD: &str = "/5/0/9";
 const OBJECTS: &str = "</1/0>,</3/0>,</5/0>,</6/0>,</3303/0>,</3311>";
 const LINK_FORMAT: u32 = 40;
 const SENML_JSON: u32 = 110;
-const NOT_ACCEPTABLE: Code = Code::new(4, 6);
 
 /// A way in which real devices deviate from the standard.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,6 +40,9 @@ pub(crate) enum Quirk {
     RejectsLargeBlocks,
 }
 
+/// Returns the response to a request for a path, or `None` for the usual behavior. A response with the empty code is not sent.
+type Behavior = Box<dyn FnMut(&mut State, &Message, &str) -> Option<Message> + Send>;
+
 pub(crate) struct Device {
     name: String,
     state: Arc<Mutex<State>>,
@@ -54,8 +56,12 @@ pub(crate) struct State {
     pub(crate) values: BTreeMap<String, Value>,
     /// Tokens by the observed path.
     pub(crate) observations: HashMap<String, Bytes>,
-    /// Method, path and payload of each received request.
-    pub(crate) requests: Vec<(Code, String, Bytes)>,
+    /// The received requests with their paths.
+    pub(crate) requests: Vec<(String, Message)>,
+    /// The types and ids of the received empty messages.
+    pub(crate) replies: Vec<(Kind, u16)>,
+    behavior: Option<Behavior>,
+    sequence: u32,
     /// The methods and paths to reject.
     pub(crate) rejections: Vec<(Code, &'static str)>,
     pub(crate) package: Vec<u8>,
@@ -92,7 +98,14 @@ pub(crate) fn with_senml(mut message: Message, payload: impl Into<Bytes>) -> Mes
     message
 }
 
-fn reply(request: &Message, code: Code) -> Message {
+pub(crate) fn content(request: &Message, format: u32, payload: impl Into<Bytes>) -> Message {
+    let mut response = reply(request, Code::CONTENT);
+    response.set_number(option::CONTENT_FORMAT, format);
+    response.payload = payload.into();
+    response
+}
+
+pub(crate) fn reply(request: &Message, code: Code) -> Message {
     let mut reply = Message::new(code);
     reply.kind = Kind::Acknowledgement;
     reply.id = request.id;
@@ -132,6 +145,9 @@ impl Device {
             values: serde_json::from_value(values).unwrap(),
             observations: HashMap::new(),
             requests: Vec::new(),
+            replies: Vec::new(),
+            behavior: None,
+            sequence: 0,
             rejections: Vec::new(),
             package: Vec::new(),
             block_bytes: 512,
@@ -147,7 +163,7 @@ impl Device {
         Device { name: name.to_owned(), receiver: spawn_receiver(&state), state }
     }
 
-    /// Registers a new device, and waits until the server has stored its temperature.
+    /// Registers a new device, and waits until the server has stored its temperature and its observations.
     pub(crate) async fn registered(
         scl: &Scl,
         name: &str,
@@ -158,6 +174,7 @@ impl Device {
         set_up(&mut device.state());
         assert_eq!(device.register(query).await, Code::CREATED);
         scl.wait_for_temperature(name, 21.5).await;
+        scl.wait_for_setup(name).await;
         device
     }
 
@@ -167,6 +184,7 @@ impl Device {
 
     pub(crate) async fn exchange(&self, request: Message) -> Message {
         self.state().is_awake = true;
+        self.state().responses.clear();
         self.state().send(&request);
         let response =
             || self.state().responses.iter().find(|response| response.token == request.token).cloned();
@@ -211,9 +229,27 @@ impl Device {
 
     /// Returns the payloads of the received requests with this method and path.
     pub(crate) fn received(&self, code: Code, path: &str) -> Vec<Bytes> {
+        self.requests(code, path).into_iter().map(|request| request.payload).collect()
+    }
+
+    pub(crate) fn requests(&self, code: Code, path: &str) -> Vec<Message> {
         let state = self.state();
-        let requests = state.requests.iter().filter(|request| request.0 == code && request.1 == path);
-        requests.map(|(.., payload)| payload.clone()).collect()
+        let requests =
+            state.requests.iter().filter(|(target, request)| request.code == code && target == path);
+        requests.map(|(_, request)| request.clone()).collect()
+    }
+
+    /// Sends a confirmable notification, and returns the type of the reply.
+    pub(crate) async fn confirm(&self, notification: &Message) -> Kind {
+        self.state().replies.clear();
+        self.state().send(notification);
+        let reply =
+            || self.state().replies.iter().find(|(_, id)| *id == notification.id).map(|(kind, _)| *kind);
+        until_some("the server replies", reply).await
+    }
+
+    pub(crate) async fn send_values(&self, senml: Value) -> Message {
+        self.exchange(with_senml(message(Code::POST, "/dp"), senml.to_string())).await
     }
 }
 
@@ -224,6 +260,13 @@ impl Drop for Device {
 }
 
 impl State {
+    pub(crate) fn behave(
+        &mut self,
+        behavior: impl FnMut(&mut State, &Message, &str) -> Option<Message> + Send + 'static,
+    ) {
+        self.behavior = Some(Box::new(behavior));
+    }
+
     pub(crate) fn send(&mut self, message: &Message) {
         self.last_activity = Instant::now();
         self.socket.send_to(&message.to_datagram(), self.server).unwrap();
@@ -240,11 +283,20 @@ impl State {
     }
 
     fn notify(&mut self, path: &str, kind: Kind) {
-        let Some(token) = self.observations.get(path).cloned() else { return };
-        let mut notification = with_senml(message(Code::CONTENT, ""), self.senml(path).unwrap());
-        notification.set_number(option::OBSERVE, u32::try_from(self.requests.len()).unwrap() + 1);
-        (notification.token, notification.kind) = (token, kind);
-        self.send(&notification);
+        if self.observations.contains_key(path) {
+            let mut notification = self.notification(path, self.senml(path).unwrap());
+            notification.kind = kind;
+            self.send(&notification);
+        }
+    }
+
+    /// Returns the next notification of an observed path, which is confirmable.
+    pub(crate) fn notification(&mut self, path: &str, senml: impl Into<Bytes>) -> Message {
+        let mut notification = with_senml(message(Code::CONTENT, ""), senml);
+        self.sequence += 1;
+        notification.set_number(option::OBSERVE, self.sequence);
+        notification.token = self.observations[path].clone();
+        notification
     }
 
     /// Returns the values at or below a path; `None` if there are none.
@@ -273,7 +325,9 @@ impl State {
             }
             self.send(&reply);
         }
-        if message.code != Code::EMPTY {
+        if message.code == Code::EMPTY {
+            self.replies.push((message.kind, message.id));
+        } else {
             self.responses.push(message);
         }
     }
@@ -291,7 +345,15 @@ impl State {
 
     fn serve(&mut self, request: &Message) {
         let path = format!("/{}", request.texts(option::URI_PATH).join("/"));
-        self.requests.push((request.code, path.clone(), request.payload.clone()));
+        self.requests.push((path.clone(), request.clone()));
+        let mut behavior = self.behavior.take();
+        let response = behavior.as_mut().and_then(|behavior| behavior(self, request, &path));
+        self.behavior = behavior;
+        if let Some(response) = response {
+            return if response.code != Code::EMPTY {
+                self.respond(response)
+            };
+        }
         let text = String::from_utf8_lossy(&request.payload).into_owned();
         match (request.code, path.as_str()) {
             asked if self.rejections.contains(&asked) => {
@@ -300,6 +362,17 @@ impl State {
             (Code::GET, _) => {
                 let response = self.read(request, &path);
                 self.respond(response);
+            }
+            (Code::PUT, _) if request.value(option::URI_QUERY).is_some() => {
+                self.respond(reply(request, Code::CHANGED))
+            }
+            (_, PACKAGE | PACKAGE_URI)
+                if matches!(&request.payload[..], [] | [0]) && request.value(option::BLOCK1).is_none() =>
+            {
+                self.package.clear();
+                self.set(UPDATE_STATE, 0);
+                self.set(UPDATE_RESULT, 0);
+                self.respond(reply(request, Code::CHANGED));
             }
             (_, PACKAGE) => self.store_block(request),
             (_, "/3311") => {
@@ -316,11 +389,11 @@ impl State {
                 }
                 self.respond(reply(request, Code::CHANGED));
                 self.set(&path, text.as_str());
-                if path == PACKAGE_URI && !text.is_empty() {
+                if path == PACKAGE_URI {
                     self.change(UPDATE_STATE, if self.is_slow_to_download { 1 } else { 2 });
                 }
             }
-            (Code::POST, _) => {
+            (Code::POST | Code::IPATCH, _) => {
                 self.respond(reply(request, Code::CHANGED));
                 if path == UPDATE {
                     self.set("/3/0/3", "2.0");
@@ -334,7 +407,7 @@ impl State {
 
     fn read(&mut self, request: &Message, path: &str) -> Message {
         if self.quirk == Some(Quirk::OnlyText) {
-            let Some(value) = self.values.get(path) else { return reply(request, NOT_ACCEPTABLE) };
+            let Some(value) = self.values.get(path) else { return reply(request, Code::NOT_ACCEPTABLE) };
             let mut response = reply(request, Code::CONTENT);
             response.payload = value.as_str().map_or_else(|| value.to_string(), str::to_owned).into();
             return response;
@@ -343,7 +416,9 @@ impl State {
         let mut response = with_senml(reply(request, Code::CONTENT), whole.clone());
         if request.number(option::OBSERVE) == Some(0) {
             self.observations.insert(path.to_owned(), request.token.clone());
-            response.set_number(option::OBSERVE, 0);
+            response.set_number(option::OBSERVE, self.sequence);
+        } else if request.number(option::OBSERVE) == Some(1) {
+            self.observations.retain(|_, token| *token != request.token);
         }
         if whole.len() > self.block_bytes {
             let offset = Block::of(request, option::BLOCK2).map_or(0, |block| block.offset);
@@ -363,6 +438,7 @@ impl State {
             Block { offset: 0, size, has_more: false }.write(option::BLOCK1, &mut response);
             return self.respond(response);
         }
+        self.set(UPDATE_STATE, 1);
         self.package.truncate(block.offset);
         self.package.extend(&request.payload);
         let mut response = reply(request, if block.has_more { Code::CONTINUE } else { Code::CHANGED });

@@ -1,10 +1,12 @@
 //! Firmware updates through object 5.
 
 use crate::{
-    device::{DELIVERY_METHOD, Device, PACKAGE, PACKAGE_URI, Quirk, UPDATE, UPDATE_RESULT, UPDATE_STATE},
+    device::{
+        DELIVERY_METHOD, Device, PACKAGE, PACKAGE_URI, Quirk, UPDATE, UPDATE_RESULT, UPDATE_STATE, reply,
+    },
     scl::with_scl,
 };
-use banyan_coap::protocol::Code;
+use banyan_coap::protocol::{Block, Code, option};
 use banyan_testkit::wait::until;
 use bytes::Bytes;
 use tokio::{
@@ -97,5 +99,77 @@ fn an_update_continues_after_the_device_has_rejected_reads() {
         device.state().rejections = vec![(Code::GET, "/5/0")];
         device.state().change(UPDATE_STATE, 2);
         scl.wait_for_success(&execution).await;
+    });
+}
+
+#[test]
+fn an_interrupted_push_resumes_at_another_edge() {
+    with_scl(async |scl| {
+        scl.set_profile(serde_json::json!({"lwm2m.response_timeout": "3s", "lwm2m.block_bytes": "256"}))
+            .await;
+        let package: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
+        let url = serve(package.clone()).await;
+        let mut device = Device::registered(scl, "deaf", "", |_| {}).await;
+        device.state().behave(|device, request, _| {
+            (device.package.len() == 1_280).then(|| reply(request, Code::EMPTY))
+        });
+        let execution = scl.execute("deaf", "download", &[("url", &url), ("method", "push")]).await;
+        scl.wait_for_text(&execution, r#""1280""#).await;
+        device.move_port();
+        device.state().behave(|_, _, _| None);
+        device.state().server = scl.coap[1];
+        assert_eq!(device.update().await, Code::CHANGED);
+        scl.wait_for_success(&execution).await;
+        assert!(device.state().package == package);
+        let blocks = device.requests(Code::PUT, PACKAGE);
+        assert_eq!(
+            blocks.iter().filter(|put| Block::of(put, option::BLOCK1).unwrap().offset == 0).count(),
+            1
+        );
+        assert!(blocks.iter().all(|put| put.token == blocks[0].token));
+        scl.wait_for_text("/m2m/scls/deaf/mgmtObjs/deviceInfo", r#""firmwareVersion":"2.0""#).await;
+    });
+}
+
+/// Anjay Lite ignores an empty URI, appends every block, and reports no transfer. This device also never clears its result.
+#[test]
+fn a_push_whose_edge_has_vanished_starts_again_despite_an_earlier_success() {
+    with_scl(async |scl| {
+        let package: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
+        let url = serve(package.clone()).await;
+        let mut device = Device::registered(scl, "lite", "", |device| device.set(UPDATE_RESULT, 1)).await;
+        let first_edge = scl.coap[0];
+        device.state().behave(move |device, request, path| {
+            match (path, Block::of(request, option::BLOCK1)) {
+                (PACKAGE_URI, _) => {}
+                (PACKAGE, None) => device.package.clear(),
+                (PACKAGE, Some(block)) if block.offset > 1_000 && device.server == first_edge => {
+                    return Some(reply(request, Code::EMPTY));
+                }
+                (PACKAGE, Some(block)) => {
+                    device.package.extend(&request.payload);
+                    device.set(UPDATE_STATE, if block.has_more { 0 } else { 2 });
+                }
+                _ => return None,
+            }
+            Some(reply(request, Code::CHANGED))
+        });
+        let execution = scl.execute("lite", "download", &[("url", &url), ("method", "push")]).await;
+        until("the push stalls", || device.state().package.len() == 1_024).await;
+        device.move_port();
+        device.state().server = scl.coap[1];
+        assert_eq!(device.update().await, Code::CHANGED);
+        scl.wait_for_success(&execution).await;
+        assert!(device.state().package == package);
+        assert_eq!(device.received(Code::POST, UPDATE).len(), 1);
+    });
+}
+
+#[test]
+fn an_update_to_another_version_than_the_expected_one_fails() {
+    with_scl(async |scl| {
+        let _device = Device::registered(scl, "other", "", |_| {}).await;
+        let results = scl.run("other", "download", &[("url", URL), ("version", "3.0")]).await;
+        assert_eq!(results["faultString"], r#"version: the device runs "2.0" instead of "3.0""#);
     });
 }

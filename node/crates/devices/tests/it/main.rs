@@ -2,9 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
 
+mod bootstrap;
 mod device;
 mod firmware;
+mod notifications;
 mod objects;
+mod operations;
+mod profiles;
 mod quirks;
 mod registration;
 mod scl;

@@ -5,7 +5,10 @@ use crate::{
     scl::{AWAKE, with_scl},
 };
 use banyan_coap::protocol::{Block, Code, option};
-use banyan_testkit::wait::until;
+use banyan_model::Timestamp;
+use banyan_program::clock;
+use banyan_testkit::wait::{TIMEOUT, eventually, until};
+use serde_json::{Value, json};
 use std::{env, time::Duration};
 use tokio::time::sleep;
 
@@ -22,13 +25,13 @@ fn a_device_appears_with_its_objects_and_leaves() {
 }
 
 #[test]
-fn a_long_name_gets_a_location_that_zephyr_accepts() {
+fn a_long_name_gets_a_location_that_zephyr_and_wakaama_accept() {
     with_scl(async |scl| {
         let device = Device::new(scl, &format!("urn:imei:{}", "1234567890".repeat(4)));
         assert_eq!(device.register("").await, Code::CREATED);
         let location = device.state().location.clone();
         let id = location.strip_prefix("rd/").unwrap();
-        assert!((1..=32).contains(&id.len()) && !id.contains('/'), "{location}");
+        assert!((1..=12).contains(&id.len()) && !id.contains('/'), "{location}");
         assert_eq!(device.update().await, Code::CHANGED);
     });
 }
@@ -59,8 +62,6 @@ fn a_device_is_observed_again_after_each_registration() {
         device.state().observations.clear();
         device.state().set(TEMPERATURE, 7.5);
         assert_eq!(device.register("").await, Code::CREATED);
-        // Wait first, because the server may store a notification before an earlier Observe response that it is still
-        // storing.
         scl.wait_for_temperature("forgetful", 7.5).await;
         device.state().change(TEMPERATURE, 8.5);
         scl.wait_for_temperature("forgetful", 8.5).await;
@@ -104,5 +105,57 @@ fn a_notification_from_a_new_port_is_stored_and_fetches_the_tasks() {
         device.state().change(TEMPERATURE, 7.5);
         scl.wait_for_temperature("hidden", 7.5).await;
         scl.wait_for_success(&execution).await;
+    });
+}
+
+#[test]
+fn each_register_gets_a_new_location_and_needs_a_known_version() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "twice", "", |_| {}).await;
+        assert_eq!(device.register("").await, Code::CREATED);
+        let old = device.to_registration(Code::POST);
+        assert_eq!(device.register("&lwm2m=9.9").await, Code::PRECONDITION_FAILED);
+        let mut request = message(Code::POST, "/rd?ep=twice");
+        request.add(option::URI_PATH, "");
+        assert_eq!(device.exchange(request).await.code, Code::CREATED);
+        assert_eq!(device.exchange(old).await.code, Code::NOT_FOUND);
+        scl.wait_for_text("/m2m/scls/twice/onlineStatus", "ONLINE").await;
+    });
+}
+
+#[test]
+fn an_update_that_changes_nothing_is_not_written_but_is_the_last_contact() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "steady", "", |_| {}).await;
+        let read = async || {
+            let response = scl.expect(200, "GET", "/m2m/scls/steady/mgmtObjs/registration", None).await;
+            let object: Value = serde_json::from_str(response.body()).unwrap();
+            let contact =
+                object["mgmtObj"]["{urn:banyan:lwm2m}lastContact"].as_str().and_then(Timestamp::parse);
+            (response.headers()["etag"].clone(), contact.unwrap().0)
+        };
+        let (etag, _) = read().await;
+        device.wait_for_silence(AWAKE).await;
+        let before = clock::now_ms();
+        assert_eq!(device.update().await, Code::CHANGED);
+        eventually(TIMEOUT, async || (read().await.1 >= before).then_some(()).ok_or("lastContact is old"))
+            .await;
+        assert_eq!(read().await.0, etag);
+    });
+}
+
+#[test]
+fn a_registration_of_release_0_3_0_keeps_its_location_and_is_observed_again() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "old", "", |_| {}).await;
+        let stored = json!({"mgmtObj": {
+            "{urn:banyan:lwm2m}endpoint": "old", "{urn:banyan:lwm2m}version": "1.1", "{urn:banyan:lwm2m}objects": "/3/0 /3303/0",
+        }});
+        scl.update("/m2m/scls/old/mgmtObjs/registration", stored).await;
+        device.state().location = "rd/old".to_owned();
+        device.state().set(TEMPERATURE, 7.5);
+        assert_eq!(device.update().await, Code::CHANGED);
+        scl.wait_for_temperature("old", 7.5).await;
+        assert_eq!(device.update().await, Code::CHANGED);
     });
 }

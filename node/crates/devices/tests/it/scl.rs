@@ -10,12 +10,13 @@ use banyan_testkit::wait::{TIMEOUT, eventually, until};
 use bytes::Bytes;
 use http::{Request, Response, Uri, header};
 use serde_json::{Value, json};
-use std::{fs, net::SocketAddr, time::Duration};
+use std::{collections::HashMap, fs, net::SocketAddr, time::Duration};
 use tokio::{net::TcpListener, runtime, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 /// The setting `coap.awake_ms` of the edges.
 pub(crate) const AWAKE: Duration = Duration::from_millis(500);
+pub(crate) const PROFILE: &str = "/m2m/presets/profile";
 
 pub(crate) struct Scl {
     /// The CoAP listeners of the two edges.
@@ -164,9 +165,59 @@ impl Scl {
         location.path().to_owned()
     }
 
+    /// Runs a command, and returns its results by name.
+    pub(crate) async fn run(
+        &self,
+        device: &str,
+        command: &str,
+        arguments: &[(&str, &str)],
+    ) -> HashMap<String, String> {
+        self.results(&self.execute(device, command, arguments).await).await
+    }
+
+    /// Waits until a command has finished, and returns its results by name.
+    pub(crate) async fn results(&self, execution: &str) -> HashMap<String, String> {
+        let instance: Value = serde_json::from_str(&self.wait_for_text(execution, "FINISHED").await).unwrap();
+        let items = instance["execInstance"]["execResult"]["execResultItem"].as_array().unwrap().iter();
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        items.map(|item| (text(&item["name"]), text(&item["value"]))).collect()
+    }
+
+    /// Waits until the server has stored that a device is described and observed.
+    pub(crate) async fn wait_for_setup(&self, device: &str) {
+        let attempt = async || match self.text_at(&format!("/m2m/scls/{device}/mgmtObjs/registration")).await
+        {
+            text if text.contains(r#"isDescribed\":true"#) && !text.contains("pending") => Ok(()),
+            text => Err(text),
+        };
+        eventually(TIMEOUT, attempt).await;
+    }
+
+    /// Returns the readings in a device's container as `name,value,unit`, oldest first.
+    pub(crate) async fn readings(&self, device: &str, container: &str) -> Vec<String> {
+        let table = self.csv_at(&format!("/m2m/scls/{device}/containers/{container}/readings")).await;
+        table.lines().skip(1).filter_map(|line| Some(line.split_once(',')?.1.to_owned())).collect()
+    }
+
+    /// Sets the preset for all devices, and waits until the node uses it.
+    pub(crate) async fn set_profile(&self, values: Value) {
+        let attempt = async || match self
+            .send("PUT", PROFILE, "application/json", Some(json!({"values": values})))
+            .await
+        {
+            response if response.status().is_success() => Ok(()),
+            response => Err(response.into_body()),
+        };
+        eventually(TIMEOUT, attempt).await;
+        let probe = "/m2m/devices/probe";
+        self.send("PUT", probe, "application/json", Some(json!({"protocol": "lwm2m"}))).await;
+        for value in values.as_object().unwrap().values() {
+            self.wait_for_text(probe, &value.to_string()).await;
+        }
+    }
+
     pub(crate) async fn wait_for_success(&self, execution: &str) {
-        let text = self.wait_for_text(execution, "FINISHED").await;
-        let fault = text.split_once("\"faultCode\"").and_then(|(_, rest)| rest.split('}').next());
-        assert!(fault.is_some_and(|fault| fault.contains("\"0\"")), "{text}");
+        let results = self.results(execution).await;
+        assert_eq!(results["faultCode"], "0", "{results:?}");
     }
 }

@@ -14,6 +14,7 @@ use crate::{
 };
 use banyan_model::{
     Path, ResourceType,
+    contact::LWM2M_SCHEME,
     query::{DeviceState, OpenCommand},
 };
 use banyan_proto::{
@@ -215,12 +216,16 @@ async fn look(shard: &ShardHandle, router: &RequestRouter, edges: &Edges, scl: &
     }
 }
 
-/// Returns true if the device has something to fetch: an unsent command, a cancellation, or an object to add.
+/// Returns true if the device has something to fetch: an unsent command, a cancellation, or an object to add. An LwM2M
+/// device is also read as soon as an application requests an object.
 fn waits(state: &DeviceState) -> bool {
     let status = |command: &OpenCommand| {
         command.representation.text("execStatus").is_some_and(|status| status != "STARTED")
     };
-    !state.additions.is_empty() || state.commands.iter().any(status)
+    let is_lwm2m = state.trigger_address.as_ref().is_some_and(|address| address.starts_with(LWM2M_SCHEME));
+    is_lwm2m && state.objects.iter().any(|object| !object.is_filled)
+        || !state.additions.is_empty()
+        || state.commands.iter().any(status)
 }
 
 async fn wait_until(at: Option<Instant>) {

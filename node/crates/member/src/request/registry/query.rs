@@ -6,7 +6,9 @@ use crate::{
     request::{Kind, RequestRouter, pending, response_of},
     subtree::{ShardError, ShardHandle},
 };
-use banyan_model::{Body, Path, ResponsePrimitive, Value, path::Slot, placement::ShardId};
+use banyan_model::{
+    Body, Path, Representation, ResponsePrimitive, Timestamp, Value, path::Slot, placement::ShardId,
+};
 use banyan_proto::v1::{
     self, answer::What, registry_query::Kind as Query, registry_response::Kind as Response,
 };
@@ -270,33 +272,52 @@ impl RequestRouter {
         Ok(state.presence.report(&report, Instant::now(), now_ms))
     }
 
-    /// Sets the onlineStatus in the response about a managed device's scl. The stored one follows only its m2mPocs.
-    pub(in crate::request) fn add_online_status(
+    /// Adds to a response what the tree does not store for each contact: the onlineStatus of a managed device's scl, and the
+    /// `lastContact` of an LwM2M registration.
+    pub(in crate::request) fn add_presence(
         &self,
         shard: &ShardHandle,
         target: &Path,
         response: &mut ResponsePrimitive,
     ) {
         const STATUS: &str = "onlineStatus";
-        let name = match target.segments() {
-            [scls, name] if scls == "scls" => name,
-            [scls, name, attribute] if scls == "scls" && attribute == STATUS => name,
+        let (name, is_registration) = match target.segments() {
+            [scls, name] if scls == "scls" => (name, false),
+            [scls, name, attribute] if scls == "scls" && attribute == STATUS => (name, false),
+            [scls, name, objects, object]
+                if scls == "scls" && objects == "mgmtObjs" && object == "registration" =>
+            {
+                (name, true)
+            }
             _ => return,
         };
         let Ok(Some(record)) = shard.read_records(device::slot(name), |view| records::device(view, name))
         else {
             return;
         };
-        if !Protocol::stored(&record.protocol).is_managed()
-            || !self.leader_state(shard).lock().presence.of(&record, clock::now().0).0
-        {
+        if !Protocol::stored(&record.protocol).is_managed() {
             return;
         }
-        let online = Value::Text("ONLINE".to_owned());
+        let (is_online, contact_ms) = self.leader_state(shard).lock().presence.of(&record, clock::now().0);
+        let online = || Value::Text("ONLINE".to_owned());
         match &mut response.body {
-            Body::Representation(scl) if scl.get(STATUS).is_some() => scl.set(STATUS, online),
-            Body::Attribute { value, .. } => *value = online,
+            Body::Representation(object) if is_registration => {
+                advance_last_contact(object, Timestamp(contact_ms))
+            }
+            Body::Representation(scl) if is_online && scl.get(STATUS).is_some() => scl.set(STATUS, online()),
+            Body::Attribute { value, .. } if is_online && !is_registration => *value = online(),
             _ => {}
+        }
+    }
+}
+
+fn advance_last_contact(registration: &mut Representation, time: Timestamp) {
+    for (_, value) in &mut registration.attributes {
+        if let Value::Any(parameters) = value
+            && let Some(stored) = parameters.children.iter_mut().find(|element| element.name == "lastContact")
+            && Timestamp::parse(&stored.text).is_some_and(|stored| stored < time)
+        {
+            stored.text = time.to_string();
         }
     }
 }

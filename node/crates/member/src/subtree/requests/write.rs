@@ -164,9 +164,12 @@ impl WriteJob {
                     Operation::Execute(Execution::Command { path, .. } | Execution::Cancel { path }) => {
                         Some(path.clone())
                     }
-                    // Creates an object that the managed device may have to add, too.
+                    // Creates an object that the managed device may have to add or to report.
                     Operation::Create { path, representation, .. }
-                        if representation.resource_type == ResourceType::Parameters =>
+                        if matches!(
+                            representation.resource_type,
+                            ResourceType::Parameters | ResourceType::MgmtObj
+                        ) =>
                     {
                         Some(path.clone())
                     }

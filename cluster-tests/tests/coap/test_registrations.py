@@ -1,0 +1,46 @@
+"""The expiry of LwM2M registrations, and devices without a key in a trusted network."""
+
+import time
+
+from aiocoap import POST, Code
+from cluster import http, wait_for
+from device import Device
+from managed import DeviceTest
+from wire import message
+
+
+class Registrations(DeviceTest):
+    def test_a_registration_ends_with_its_lifetime_unless_another_edge_gets_updates(self):
+        other = self.another_edge()
+        moved, silent = self.device("moved"), self.device("silent")
+        start = time.monotonic()
+        for device in (moved, silent):
+            self.assertEqual(device.exchange(message(POST, f"{device.location}?lt=1")).code, Code.CHANGED)
+        moved.server = ("127.0.0.1", other.coap)
+
+        def has_expired():
+            time.sleep(2)
+            self.assertEqual(moved.update(), Code.CHANGED)
+            return http(self.edge.http, "GET", "/m2m/scls/silent/mgmtObjs/registration")[0] == 404
+
+        wait_for("the expiry", has_expired, 180)
+        self.assertGreater(time.monotonic() - start, 93, "the grace period")
+        self.assertEqual((moved.update(), silent.update()), (Code.CHANGED, Code.NOT_FOUND))
+
+    def test_a_trusted_network_needs_no_key_but_cannot_act_for_other_devices(self):
+        trusting = self.another_edge(is_open=False, settings='coap.lwm2m_networks = ["127.0.0.0/8"]')
+        strict = self.another_edge(is_open=False, settings='coap.lwm2m_networks = ["10.0.0.0/8"]')
+        self.ctl("device", "add", "keyed", "--protocol", "lwm2m")
+        self.assertEqual(Device(self, "keyed", trusting.coap).register(), Code.FORBIDDEN)
+
+        device = Device(self, "keyless", trusting.coap)
+        self.assertEqual(device.register(), Code.CREATED)
+        self.wait_for_temperature("keyless", 21.5)
+        device.server = ("127.0.0.1", strict.coap)
+        self.assertEqual((device.update(), device.register()), (Code.NOT_FOUND, Code.FORBIDDEN))
+
+        device.server = ("127.0.0.1", trusting.coap)
+        self.assertEqual((device.register(), device.update()), (Code.CREATED, Code.CHANGED))
+        self.ctl("device", "block", "keyless")
+        wait_for("the block", lambda: device.update() == Code.NOT_FOUND)
+        self.assertEqual(device.register(), Code.FORBIDDEN)

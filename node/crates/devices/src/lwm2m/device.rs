@@ -1,0 +1,193 @@
+//! What an edge remembers about the devices that have contacted it. Losing it loses no value and no task.
+
+use super::{LwM2m, identity::Clue, order::Sequences, record::Record, requester::Traits};
+use banyan_coap::protocol::Link;
+use banyan_model::Path;
+use banyan_registry::{Protocol, profile::Profile};
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::{
+    mem,
+    net::SocketAddr,
+    num::NonZeroUsize,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::{sync::Semaphore, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+/// Maximum number of devices that this edge tracks. The least recently active device is evicted first.
+const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0");
+const CLUES_MAX: NonZeroUsize = NonZeroUsize::new(2 * DEVICES_MAX.get()).expect("more than 0");
+/// Minimum interval at which notifications are reported as contacts.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+pub(super) struct DeviceCache {
+    pub(super) devices: LruCache<Path, Arc<Device>>,
+    /// The devices without a key.
+    pub(super) keyless: LruCache<Clue, Weak<Device>>,
+}
+
+impl DeviceCache {
+    pub(super) fn new() -> DeviceCache {
+        DeviceCache { devices: LruCache::sparse(DEVICES_MAX), keyless: LruCache::sparse(CLUES_MAX) }
+    }
+}
+
+/// A device that has contacted this edge.
+pub(super) struct Device {
+    /// The device's scl or attachedDevice.
+    pub(super) path: Path,
+    pub(super) contact: Mutex<Contact>,
+    /// Queues the device's messages, so that their values are stored in the order of arrival.
+    pub(super) turn: Semaphore,
+}
+
+pub(super) struct Contact {
+    pub(super) link: Link,
+    /// The source of the last message. A DTLS link already has the new address when a message arrives from there.
+    address: SocketAddr,
+    pub(super) last_heard: Instant,
+    /// The registration as this edge last read or wrote it.
+    pub(super) record: Arc<Record>,
+    pub(super) profile: Arc<Profile>,
+    pub(super) traits: Traits,
+    pub(super) sequences: Sequences,
+    pub(super) needs: PendingWork,
+    /// True if the tree may have tasks that the device has not received.
+    pub(super) has_tasks: bool,
+    pub(super) is_in_session: bool,
+    /// Ends the running session when the device appears on another link, or registers again.
+    pub(super) interrupt: Option<CancellationToken>,
+    /// When the values of its presets were last read.
+    pub(super) checked_at: Instant,
+    reported_at: Instant,
+}
+
+/// Pending work for a device that has no corresponding task in the tree.
+#[derive(Default)]
+pub(super) struct PendingWork {
+    /// A session is due at the next message, even if that is only a notification.
+    pub(super) is_unchecked: bool,
+    /// The device may have lost all its observations.
+    pub(super) observations: bool,
+    /// The numbers of the observations that have ended.
+    pub(super) ended: Vec<u16>,
+    /// Objects that already have parameters must be read again.
+    pub(super) objects: bool,
+}
+
+impl Contact {
+    pub(super) fn is_on(&self, link: &Link) -> bool {
+        self.link.session() == link.session() && self.address == link.address()
+    }
+
+    /// Replaces the cached registration, unless a concurrent request has already brought a newer one.
+    pub(super) fn cache(&mut self, record: &Arc<Record>) {
+        if record.tag == self.record.tag && record.revision < self.record.revision {
+            return;
+        }
+        if !record.is_same_registration(&self.record) {
+            self.interrupt_session();
+            self.sequences = Sequences::default();
+            self.traits.accepted_format = None;
+            self.needs.is_unchecked = true;
+        }
+        self.record = Arc::clone(record);
+    }
+
+    pub(super) fn interrupt_session(&self) {
+        self.interrupt.iter().for_each(CancellationToken::cancel);
+    }
+}
+
+impl Device {
+    pub(super) fn record(&self) -> Arc<Record> {
+        Arc::clone(&self.contact.lock().record)
+    }
+
+    /// Returns the work for another session, if anything has happened since the last one started.
+    pub(super) fn next_session(&self, is_reachable: bool) -> Option<PendingWork> {
+        let mut contact = self.contact.lock();
+        contact.is_in_session = is_reachable && mem::take(&mut contact.has_tasks);
+        contact.is_in_session.then(|| mem::take(&mut contact.needs))
+    }
+}
+
+impl LwM2m {
+    /// Records a message from a device whose registration has just been read or written, and returns the device.
+    pub(super) async fn record_contact(
+        &self,
+        path: Path,
+        link: &Link,
+        record: Record,
+    ) -> Result<Arc<Device>, String> {
+        self.guard.presence().contact(&path, Protocol::Lwm2m, record.valid_for());
+        let record = Arc::new(record);
+        let known = self.memory.lock().devices.get(&path).cloned();
+        let is_new = known.is_none();
+        let device = match known {
+            Some(device) => device,
+            None => Box::pin(self.add_device(path, link, &record)).await?,
+        };
+        let mut contact = device.contact.lock();
+        contact.cache(&record);
+        if !contact.is_on(link) {
+            contact.interrupt_session();
+            // Another edge may have left tasks unfinished.
+            contact.needs.is_unchecked = true;
+        }
+        let is_new_session = contact.link.session() != link.session();
+        // Observations end with a connection, and with a DTLS session that is not resumed (RFC 7641 7, RFC 8323 7.4).
+        contact.needs.observations |=
+            (is_new || is_new_session) && link.session().is_some() && !link.is_resumed();
+        contact.address = link.address();
+        let older = mem::replace(&mut contact.link, link.clone());
+        contact.last_heard = Instant::now();
+        contact.reported_at = contact.last_heard;
+        drop(contact);
+        if is_new_session {
+            older.close();
+        }
+        if record.is_keyless {
+            let keyless = &mut self.memory.lock().keyless;
+            keyless.pop(&Clue::Address(older.address()));
+            keyless.put(Clue::Address(link.address()), Arc::downgrade(&device));
+            keyless.put(Clue::Tag(record.tag), Arc::downgrade(&device));
+        }
+        Ok(device)
+    }
+
+    /// Records a notification that has arrived on the device's known link.
+    pub(super) fn record_notification(&self, device: &Device, link: &Link) {
+        let mut contact = device.contact.lock();
+        // The newest link has the unused allowance for requests to an unverified address.
+        contact.link = link.clone();
+        contact.last_heard = Instant::now();
+        contact.has_tasks |= contact.needs.is_unchecked;
+        if contact.last_heard - contact.reported_at >= REPORT_EVERY {
+            contact.reported_at = contact.last_heard;
+            self.guard.presence().contact(&device.path, Protocol::Lwm2m, contact.record.valid_for());
+        }
+    }
+
+    async fn add_device(&self, path: Path, link: &Link, record: &Arc<Record>) -> Result<Arc<Device>, String> {
+        let contact = Contact {
+            profile: self.load_profile(&path).await?.0,
+            link: link.clone(),
+            address: link.address(),
+            last_heard: Instant::now(),
+            record: Arc::clone(record),
+            traits: Traits::default(),
+            sequences: Sequences::default(),
+            needs: PendingWork { is_unchecked: true, ..PendingWork::default() },
+            has_tasks: false,
+            is_in_session: false,
+            interrupt: None,
+            checked_at: Instant::now(),
+            reported_at: Instant::now(),
+        };
+        let device = Device { path: path.clone(), contact: Mutex::new(contact), turn: Semaphore::new(1) };
+        Ok(Arc::clone(self.memory.lock().devices.get_or_insert(path, || Arc::new(device))))
+    }
+}
