@@ -30,8 +30,8 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/raft", "storage proto model"),
     ("node/crates/net", "metrics model"),
     ("node/crates/http", "net codec model program"),
-    ("node/crates/console", "http net client model program proto"),
-    ("node/crates/ctl", "http net backup client model program proto registry"),
+    ("node/crates/console", "http net client management model program proto"),
+    ("node/crates/ctl", "http net backup client management model program proto registry"),
     ("node/crates/data", "http net backup codec model program"),
     // Uses none of the edge crates.
     (

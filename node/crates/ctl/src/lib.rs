@@ -17,6 +17,7 @@ mod keys;
 mod leave;
 mod members;
 mod new_files;
+mod object;
 mod output;
 mod place;
 mod preset;
@@ -174,6 +175,9 @@ enum Command {
     /// Keep the settings of many devices as desired
     #[command(subcommand)]
     Preset(preset::Command),
+    /// Manage LwM2M object definitions: the names, types and units of resources
+    #[command(subcommand)]
+    Object(object::Command),
     /// Show who has changed what, and when
     ///
     /// Example: banyan ctl audit --since 1d --device box-7
@@ -495,6 +499,7 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Saf { node } => saf::run(&node, output).await?,
         Command::Device(command) => device::run(command, output).await?,
         Command::Preset(command) => preset::run(command, output).await?,
+        Command::Object(command) => object::run(command, output).await?,
         Command::Audit(audit) => audit::run(audit, output).await?,
         Command::Campaign(command) => campaign::run(command, output).await?,
         Command::Check(check) => check::run(check, output).await?,
