@@ -1,7 +1,7 @@
 //! Handles requests under `/console/`.
 
 use crate::{
-    Config, People, Recorder, SclAccess, SclHandler, files, handler,
+    Config, People, Recorder, SclAccess, SclHandler, files, handler, lwm2m,
     overview::Selection,
     people::Person,
     queries::ClusterQueries,
@@ -211,6 +211,7 @@ impl<D: SclHandler> Console<D> {
                 below => self.questions.subscriptions(scl, below.flatten()).await,
             },
             "explain" => self.questions.explain(scl, &text("from"), &text("method"), &text("target")).await,
+            "lwm2m-objects" => lwm2m::objects(&self.client, scl, &text("ids")).await,
             "onem2m" => {
                 let ri =
                     scl.local_path(&text("path")).as_ref().and_then(banyan_model::onem2m::id::of_visible);

@@ -19,6 +19,7 @@ mod config;
 mod console;
 mod files;
 mod handler;
+mod lwm2m;
 mod overview;
 mod people;
 mod proxy;

@@ -1,6 +1,6 @@
 /** Commands for managed devices: execInstances, and readable descriptions of TR-069 faults. */
 import type { WakeFailure } from "./api";
-import { isLwM2m } from "./lwm2m";
+import { OPERATIONS, isLwM2m } from "./lwm2m";
 import type { Attributes } from "./resource";
 
 /** A command that was issued to a device. */
@@ -13,7 +13,21 @@ export interface Execution {
   created: string;
   /** Undefined until the device has received the command. */
   sent?: string;
+  modified: string;
   fault?: Fault;
+  /** The result of an LwM2M read or observe. */
+  values?: ResourceValue[];
+  /** The links of an LwM2M discover, or the path of a created instance. */
+  output: string;
+  /** The reason why `values` is incomplete; empty otherwise. */
+  omitted: string;
+}
+
+export interface ResourceValue {
+  path: string;
+  value: string;
+  name?: string;
+  unit?: string;
 }
 
 export interface Fault {
@@ -66,6 +80,7 @@ export function execution(path: string, attributes: Attributes, { name, cmdType 
   const items = ((attributes.execResult as Attributes | undefined)?.execResultItem ?? []) as { name: string; value?: unknown }[];
   const result = (name: string) => String(items.find(item => item.name === name)?.value ?? "");
   const code = result("faultCode");
+  const values = parseValues(result("values"));
   return {
     path,
     name,
@@ -74,10 +89,25 @@ export function execution(path: string, attributes: Attributes, { name, cmdType 
     created: String(attributes.creationTime),
     sent: result("sentTime") || undefined,
     fault: code && code !== "0" ? fault(code, result("faultString")) : undefined,
+    modified: String(attributes.lastModifiedTime),
+    values,
+    omitted: result("omitted"),
+    output: values ? "" : result("values") || result("links") || result("path"),
   };
 }
 
-export const transfers = ({ cmdType }: Pick<Execution, "cmdType">) => /LOAD$/.test(cmdType);
+/** Returns undefined for any other content, because a custom command may have a result with the same name. */
+function parseValues(json: string): ResourceValue[] | undefined {
+  try {
+    const values: ResourceValue[] = JSON.parse(json);
+    return values.every(({ path, value, name = "", unit = "" }) => [path, value, name, unit].every(text => typeof text === "string")) ? values : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** LwM2M operations have the cmdType UPLOAD, but transfer no file. */
+export const transfers = ({ cmdType, name }: Pick<Execution, "cmdType" | "name">) => /LOAD$/.test(cmdType) && !OPERATIONS.includes(name);
 
 /** Explains why a command is pending. `address` is the device's wake-up address, and `failure` the last failed wake-up. */
 export function reason(one: Execution, all: Execution[], address: unknown, failure?: WakeFailure): string {

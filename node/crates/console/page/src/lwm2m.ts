@@ -3,6 +3,9 @@ import type { Resource } from "./resource";
 
 const NAMESPACE = "urn:banyan:lwm2m";
 
+/** The names of the mgmtCmds that operate on a device's resources. */
+export const OPERATIONS = ["read", "discover", "observe", "cancel", "attributes", "write", "execute", "create", "delete"];
+
 export interface Registration {
   endpoint: string;
   version: string;

@@ -1,39 +1,17 @@
-/** A fake LwM2M device that registers over CoAP, reports ACME as its manufacturer, and rejects all other requests. */
-import { createSocket } from "node:dgram";
 import { open, pictures } from "./look";
+import { CHANGED, CONTENT, CREATED, DELETED, LINKS, NOT_ALLOWED, type Reply, SENML_JSON, TLV, register } from "./lwm2m-device";
 import { expect, test } from "./sign-in";
 
-const [CONFIRMABLE, ACKNOWLEDGEMENT, RESET] = [0x40, 0x60, 0x70];
-const [GET, POST, DELETE, CONTENT, NOT_ALLOWED] = [1, 2, 4, 0x45, 0x85];
-const [URI_PATH, CONTENT_FORMAT, URI_QUERY, PAYLOAD] = [11, 12, 15, 0xff];
-const SENML_JSON = 110;
-
-/** Encodes an option of at most 12 bytes; `step` is the delta from the previous option number. */
-const option = (step: number, text: string) => [(step << 4) | text.length, ...Buffer.from(text, "latin1")];
-const payload = (text: string) => [PAYLOAD, ...Buffer.from(text)];
-
-function reply(message: Buffer): number[] {
-  const tokenLength = message.readUInt8(0) & 15;
-  const [code, idAndToken, options] = [message.readUInt8(1), message.subarray(2, 4 + tokenLength), message.subarray(4 + tokenLength)];
-  if (!code) return [RESET, 0, ...idAndToken];
-  const isDescription = code === GET && options.equals(Buffer.from([...option(URI_PATH, "3"), ...option(0, "0")]));
-  if (!isDescription) return [ACKNOWLEDGEMENT | tokenLength, NOT_ALLOWED, ...idAndToken];
-  const format = option(CONTENT_FORMAT, String.fromCharCode(SENML_JSON));
-  return [ACKNOWLEDGEMENT | tokenLength, CONTENT, ...idAndToken, ...format, ...payload('[{"n":"/3/0/0","vs":"ACME"}]')];
-}
+const DESCRIPTION = { code: CONTENT, format: SENML_JSON, payload: '[{"n":"/3/0/0","vs":"ACME"}]' };
 
 test("an LwM2M device shows its registration, and why a command failed or is pending", async ({ page }) => {
-  const device = createSocket("udp4").bind(0, "127.0.0.1");
-  const send = (octets: number[]) => device.send(Buffer.from(octets), Number(process.env.COAP), "127.0.0.1");
-  device.on("message", message => (message.readUInt8(0) & 0xf0) === CONFIRMABLE && send(reply(message)));
-  const query = [...option(URI_QUERY - URI_PATH, "ep=meter-7"), ...option(0, "lwm2m=1.1"), ...option(0, "lt=7200"), ...option(0, "Q")];
-  send([CONFIRMABLE, POST, 0, 1, ...option(URI_PATH, "rd"), ...query, ...payload("</1/0>,</3/0>")]);
+  const device = register("ep=meter-7&lwm2m=1.1&lt=7200&Q", "</1/0>,</3/0>", ({ line }) => (line === "GET /3/0" ? DESCRIPTION : { code: NOT_ALLOWED }));
 
   await open(page, "/devices/m2m/scls/meter-7");
   const main = page.getByRole("main");
   await expect(main.getByText("ACME")).toBeVisible({ timeout: 15_000 });
   await expect(main).toContainText("1.1, registered as meter-7");
-  await expect(main).toContainText(`from 127.0.0.1:${device.address().port}`);
+  await expect(main).toContainText(`from 127.0.0.1:${device.socket.address().port}`);
   await expect(main).toContainText("(queue mode)");
   page.on("dialog", dialog => dialog.accept());
   const restart = page.getByRole("button", { name: "Restart" });
@@ -42,9 +20,70 @@ test("an LwM2M device shows its registration, and why a command failed or is pen
   await expect(commands).toContainText("the device rejected POST /3/0/4", { timeout: 15_000 });
   await pictures(page, "device-lwm2m");
 
-  send([CONFIRMABLE, DELETE, 0, 2, ...option(URI_PATH, "rd"), ...option(0, "meter-7")]);
+  device.deregister();
   await expect(main).toContainText("not registered", { timeout: 15_000 });
   await restart.click();
   await expect(commands).toContainText("Waiting for the device's next message.");
-  device.close();
+  device.socket.close();
+});
+
+test("the resources and readings of an LwM2M device have names and units, and every operation can be run", async ({ page }) => {
+  test.slow();
+  const volume = "\xc4\x01\x44\x9a\x50\x00";
+  const replies: Record<string, Reply> = {
+    "GET /3/0": DESCRIPTION,
+    "GET /3424/0": { code: CONTENT, format: TLV, payload: `${volume}\xc8\x03\x08<b>x</b>` },
+    "GET /3424/0/1": { code: CONTENT, format: TLV, payload: volume },
+    "DISCOVER /3424": { code: CONTENT, format: LINKS, payload: "</3424/0/1>;pmin=60" },
+    "PUT /3424/0/1?pmin=60": { code: CHANGED },
+    "PUT /3424/0/3": { code: CHANGED },
+    "POST /3424/0/2": { code: CHANGED },
+    "POST /3424": { code: CREATED },
+    "DELETE /3424/1": { code: DELETED },
+  };
+  const device = register("ep=water-1&lwm2m=1.1", "</3/0>,</3424/0>,</33000/0>", ({ line }) => replies[line] ?? { code: NOT_ALLOWED });
+  page.on("dialog", dialog => dialog.accept());
+  await open(page, "/devices/m2m/scls/water-1");
+  const section = page.getByRole("region", { name: "LwM2M resources" });
+  const commands = page.getByRole("table", { name: "Commands" });
+  const run = async (operation: string, path: string, details?: string) => {
+    await section.getByLabel("Operation").selectOption(operation);
+    await section.getByLabel("Path").fill(path);
+    if (details) await section.locator("textarea").fill(details);
+    await section.getByRole("button", { name: "Run" }).click();
+  };
+  await section.getByLabel("Object").selectOption("/33000/0");
+  await expect(section).toContainText("This object has no definition");
+  await section.getByLabel("Object").selectOption({ label: "/3424/0 Water meter" });
+  await run("write", "/3424/0", "0123");
+  await expect(section.getByRole("alert")).toContainText("name=value");
+
+  const operations: Parameters<typeof run>[] = [
+    ["read", "/3424/0"],
+    ["discover", "/3424"],
+    ["attributes", "/3424/0/1", "pmin=60"],
+    ["observe", "/3424/0/1"],
+    ["cancel", "/3424/0/1"],
+    ["execute", "/3424/0/2"],
+    ["create", "/3424/1", "3=cold"],
+    ["delete", "/3424/1"],
+    ["write", "/3424/0", "3=0123"],
+  ];
+  for (const operation of operations) {
+    await run(...operation);
+    await expect(commands.getByRole("link", { name: operation[0] })).toBeVisible();
+  }
+  await expect(commands.getByText("done")).toHaveCount(operations.length);
+  expect(device.received.map(({ line }) => line)).toEqual(expect.arrayContaining(Object.keys(replies)));
+  expect(device.received).toContainEqual({ line: "PUT /3424/0/3", payload: expect.stringContaining("0123") });
+  await expect(section.getByRole("row", { name: "/3424/0/1 Cumulated water volume 1234.5 m3" })).toBeVisible();
+  await expect(section).toContainText("<b>x</b>");
+  await expect(commands).toContainText("Type of meter: <b>x</b>");
+  await expect(commands).toContainText("</3424/0/1>;pmin=60");
+  await pictures(page, "device-lwm2m-resources");
+
+  await open(page, "/tree/m2m/scls/water-1/containers/object3424");
+  await expect(page.getByRole("row", { name: "r1 Cumulated water volume 1234.5 m3" }).first()).toBeVisible();
+  await pictures(page, "readings-lwm2m");
+  device.socket.close();
 });

@@ -12,9 +12,12 @@ import { type Resource, children } from "../resource";
 import { to } from "../route";
 import { useEdges } from "../traffic";
 import { BlockButton, DesiredState, History, RecordRows, Rows, Values, facts, useRecord } from "./device-record";
+import { DeviceResources } from "./device-resources";
 
 /** Maximum number of executions listed, newest first. */
 const LISTED = 20;
+/** A result with more values is collapsed. */
+const EXPANDED_MAX = 5;
 
 interface Found {
   owner: Resource;
@@ -37,6 +40,7 @@ export function Device({ scl, session, route: { path } }: View) {
   const name = record?.name ?? decoded(path.slice(path.lastIndexOf("/") + 1));
   const failure = latestFailure(name, edges ?? []);
   const isApplication = data.owner.type === "application";
+  const registered = registration(data.objects)?.objects.match(/\S+/g);
   return (
     <>
       <div class="bar">
@@ -66,6 +70,7 @@ export function Device({ scl, session, route: { path } }: View) {
       ) : (
         <>
           <Description of={data} record={record} as={as} failure={failure} />
+          {registered && <DeviceResources registered={registered} objects={data.objects} executions={data.executions} as={as} readOnly={session.read_only} done={again} />}
           <h2>Commands</h2>
           <Commands of={data} failure={failure} name={name} as={as} readOnly={session.read_only} done={again} />
         </>
@@ -277,10 +282,21 @@ function status({ status, fault }: Execution) {
 /** Shows the result of a command, or why it is still pending. */
 function result(one: Execution, all: Execution[], address: unknown, failure?: WakeFailure) {
   if (one.status !== "FINISHED") return reason(one, all, address, failure);
-  if (!one.fault) return "–";
+  if (!one.fault && !one.values && !one.omitted) return one.output ? <code>{one.output}</code> : "–";
   return (
     <>
-      {one.fault.words} <small>{one.fault.code}</small>
+      {one.fault?.words} <small>{one.fault?.code}</small>
+      {one.values && (
+        <details class="returned" open={one.values.length <= EXPANDED_MAX}>
+          <summary>{many(one.values.length, "value")}</summary>
+          {one.values.map(({ path, name, value, unit }) => (
+            <div key={path}>
+              <code>{path}</code> {name}: <bdi>{value}</bdi> {unit}
+            </div>
+          ))}
+        </details>
+      )}
+      {one.omitted && `Omitted: ${one.omitted}`}
     </>
   );
 }

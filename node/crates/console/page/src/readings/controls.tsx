@@ -1,5 +1,7 @@
 /** The fields that select series, range, interval and summary. */
+import { useContext } from "preact/hooks";
 import { MINUTE, intervals, localTime } from "../calendar";
+import { ReadingLabel } from "../definitions";
 import { type Series, seriesKey } from "./client";
 import type { ReadingsData } from "./load";
 import { type Selection, ranges, select, summaries } from "./selection";
@@ -10,6 +12,7 @@ const seriesLabel = ({ name, unit }: Series) => `${name || "(no name)"}${unit &&
 const fieldValue = (time: number | undefined) => (time === undefined || Number.isNaN(time) ? "" : localTime(time).slice(0, 16).replace(" ", "T"));
 
 export function Controls({ selection, data }: { selection: Selection; data?: ReadingsData }) {
+  const label = useContext(ReadingLabel);
   const known = data?.series ?? [];
   const { name, unit } = selection;
   const current = name === undefined ? undefined : (known.find(series => series.name === name && series.unit === (unit ?? series.unit)) ?? { name, unit: unit ?? "" });
@@ -29,7 +32,7 @@ export function Controls({ selection, data }: { selection: Selection; data?: Rea
       <Choice
         label="Series"
         value={current ? seriesKey(current) : ""}
-        options={[["", "All series"], ...series.map((one): Option => [seriesKey(one), seriesLabel(one)])]}
+        options={[["", "All series"], ...series.map((one): Option => [seriesKey(one), seriesLabel({ ...one, name: label(one.name) })])]}
         onChange={selectSeries}
       />
       <Choice

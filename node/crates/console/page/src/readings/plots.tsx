@@ -1,5 +1,6 @@
 /** One plot for each selected series. */
-import { useMemo } from "preact/hooks";
+import { useContext, useMemo } from "preact/hooks";
+import { ReadingLabel } from "../definitions";
 import { count, many } from "../parts";
 import { Plot } from "../plot/plot";
 import type { Point } from "../plot/points";
@@ -9,6 +10,7 @@ import type { RangeData } from "./load";
 import { type Selection, type Summary, summaries } from "./selection";
 
 export function Plots({ range, selection }: { range: RangeData; selection: Selection }) {
+  const label = useContext(ReadingLabel);
   // The view renders twice a second, but the plots change only with their data.
   return useMemo(() => {
     const { plotted, rows, interval, numericCount, notice } = range;
@@ -21,7 +23,7 @@ export function Plots({ range, selection }: { range: RangeData; selection: Selec
           {plotted.map(series => {
             const own = rows.filter(({ name, unit }) => name === series.name && unit === series.unit);
             const points = own.flatMap(row => pointOf(row, summary) ?? []);
-            const name = series.name || "Value";
+            const name = label(series.name) || "Value";
             if (!points.length) {
               return (
                 <p key={seriesKey(series)} class="none">
@@ -55,7 +57,7 @@ export function Plots({ range, selection }: { range: RangeData; selection: Selec
         )}
       </>
     );
-  }, [range, selection]);
+  }, [range, selection, label]);
 }
 
 function pointOf(row: Row, summary: Summary): Point | undefined {

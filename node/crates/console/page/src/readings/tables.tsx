@@ -1,6 +1,7 @@
 /** Paged tables of readings and of summaries, newest first. */
-import { useRef, useState } from "preact/hooks";
+import { useContext, useRef, useState } from "preact/hooks";
 import { type Interval, intervalLabel, localTime } from "../calendar";
+import { ReadingLabel } from "../definitions";
 import { Pager } from "../pager";
 import { type Column, Table, Trouble } from "../parts";
 import { rounded, withoutNoise } from "../rounding";
@@ -61,6 +62,8 @@ export function SummariesTable({ rows, interval, summary }: { rows: Row[]; inter
   );
 }
 
+const ReadingName = ({ of }: { of: Row }) => <>{useContext(ReadingLabel)(of.name)}</>;
+
 /** Surrounds the value columns with the time, and with the name and unit if any row has them. */
 function columnsOf(rows: Row[], format: (time: number) => string, values: Column<Row>[]): Column<Row>[] {
   const time = ({ time }: Row) => {
@@ -71,6 +74,6 @@ function columnsOf(rows: Row[], format: (time: number) => string, values: Column
       </time>
     );
   };
-  const optional = (name: string, field: "name" | "unit"): Column<Row>[] => (rows.some(row => row[field]) ? [{ name, of: row => row[field] }] : []);
+  const optional = (name: string, field: "name" | "unit"): Column<Row>[] => (rows.some(row => row[field]) ? [{ name, of: row => (field === "name" ? <ReadingName of={row} /> : row.unit) }] : []);
   return [{ name: "Time", of: time }, ...optional("Name", "name"), ...values, ...optional("Unit", "unit")];
 }

@@ -1,6 +1,7 @@
 /** The contents of a container: its readings by time of measurement, and its latest instances. */
-import { useRef } from "preact/hooks";
+import { useContext, useRef } from "preact/hooks";
 import { localZone } from "../calendar";
+import { ReadingLabel, useReadingLabel } from "../definitions";
 import { Trouble, When, many } from "../parts";
 import { useRoute } from "../route";
 import type { Source } from "./client";
@@ -15,6 +16,17 @@ import { ReadingsTable, SummariesTable } from "./tables";
 import { RoundedValue } from "./value";
 
 export function ContainerContents(source: Source) {
+  const { label, error } = useReadingLabel(source.container);
+  return (
+    <ReadingLabel.Provider value={label}>
+      <Trouble error={error} />
+      <Contents {...source} />
+    </ReadingLabel.Provider>
+  );
+}
+
+function Contents(source: Source) {
+  const label = useContext(ReadingLabel);
   const selection = parseSelection(useRoute().query);
   const problem = problemOf(selection);
   const { data: instances = [], error: streamError } = useInstances(source);
@@ -32,7 +44,7 @@ export function ContainerContents(source: Source) {
     <section aria-label="Values">
       {known?.newest && (
         <div class="newest">
-          {known.newest.name && <span>{known.newest.name}</span>}
+          {known.newest.name && <span>{label(known.newest.name)}</span>}
           <output>
             <RoundedValue row={known.newest} />
           </output>
