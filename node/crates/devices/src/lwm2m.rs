@@ -11,6 +11,7 @@
 
 mod management;
 
+mod definitions;
 mod device;
 mod identity;
 mod record;
@@ -53,6 +54,7 @@ use banyan_management::lwm2m::Resources;
 use banyan_model::{Entity, Path, Scl, Uri};
 use banyan_net::Budget;
 use banyan_registry::profile::Profile;
+use definitions::DefinitionCache;
 use device::{Device, DeviceCache};
 use parking_lot::Mutex;
 use session::Lwm2mSession;
@@ -76,7 +78,7 @@ pub(crate) struct LwM2m {
     settings: Coap,
     results: ResultRecorder,
     writer: Arc<ReportWriter>,
-    resources: Arc<Resources>,
+    definitions: DefinitionCache,
     default_profile: Arc<Profile>,
     metrics: Arc<DeviceMetrics>,
     /// Downloads firmware for devices that cannot download it themselves.
@@ -141,7 +143,7 @@ impl LwM2m {
             settings: settings.clone(),
             results: ResultRecorder::new(edge, Arc::clone(metrics)),
             writer: ReportWriter::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
-            resources: Arc::clone(resources),
+            definitions: DefinitionCache::new(Arc::clone(resources)),
             default_profile: Arc::default(),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
@@ -252,7 +254,7 @@ impl LwM2m {
 
     /// Returns the definitions of all resources.
     async fn resources(&self) -> Result<Arc<Resources>, String> {
-        Ok(Arc::clone(&self.resources))
+        self.definitions.get(self.tree()).await
     }
 
     fn tree(&self) -> TreeClient<'_> {

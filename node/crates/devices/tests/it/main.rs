@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests, too")]
 
 mod bootstrap;
+mod definitions;
 mod device;
 mod firmware;
 mod notifications;
