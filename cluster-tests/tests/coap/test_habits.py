@@ -22,6 +22,7 @@ def lose_port(device):
 
 class Habits(DeviceTest):
     def test_a_command_stays_queued_while_a_device_behind_nat_is_unreachable(self):
+        self.ctl("preset", "put", "impatient", "--where", "name=hidden", "lwm2m.response_timeout=10s")
         device = self.device("hidden")
         lose_port(device)
         silences = self.edge.metric(SILENCES)

@@ -24,17 +24,18 @@ require("./.tools/node_modules/node-red-contrib-lwm2m")({
 });
 
 const sensor = {
-  5700: { type: "FLOAT", value: 21.5, acl: "RW" },
-  5750: { type: "STRING", value: "hall", acl: "RW" },
-  5605: { type: "FUNCTION", acl: "E" },
+  5700: { type: "FLOAT", value: 21.5, acl: "RWD" },
+  5750: { type: "STRING", value: "hall", acl: "RWD" },
+  5605: { type: "FUNCTION", acl: "ED" },
 };
 // The package leaves the object Firmware Update to its user.
 const firmware = {
+  0: { type: "OPAQUE", acl: "W" },
   1: { type: "STRING", value: "", acl: "RW" },
   2: { type: "FUNCTION", acl: "E" },
   3: { type: "INTEGER", value: 0, acl: "RW" },
   5: { type: "INTEGER", value: 0, acl: "RW" },
-  9: { type: "INTEGER", value: 0, acl: "R" },
+  9: { type: "INTEGER", value: 2, acl: "R" },
 };
 const client = new Client({
   clientName: name,
@@ -51,15 +52,15 @@ const client = new Client({
 client.on("clientStateChanged", console.log).on("object-event", (event) => console.log(event.eventType, event.uri));
 // Download and installation take time. A change during the server's next Read makes the package refuse that, and notify nothing.
 const STEP_MS = 2000;
-let url;
+let image;
 client.on("object-event", async ({ eventType, uri, value }) => {
-  if (eventType === "updated" && uri === "/5/0/1" && value.value) {
-    url = value.value;
+  if (eventType === "updated" && ["/5/0/0", "/5/0/1"].includes(uri) && value.value?.length > 1) {
+    image = value.value.toString();
     await pause(STEP_MS);
     await client.objectStore.write("/5/0/3", 2);
   } else if (eventType === "executed" && uri === "/5/0/2") {
     await pause(STEP_MS);
-    console.log("installed", url);
+    console.log("installed", image);
     await client.objectStore.write("/5/0/5", 1);
     await client.objectStore.write("/5/0/3", 0);
   }
