@@ -194,12 +194,14 @@ impl LwM2m {
         let Some(device) = device.filter(|device| !device.contact.lock().link.is_closed()) else {
             return Delivery::elsewhere(job);
         };
+        let is_asleep = self.is_asleep(&device);
         {
             let mut contact = device.contact.lock();
             contact.has_tasks = true;
+            contact.needs.may_have_moved |= !is_asleep;
             contact.needs.objects = true;
         }
-        if self.is_asleep(&device) {
+        if is_asleep {
             self.metrics.wakes.unanswered.inc();
             // The device may have woken up and contacted another edge.
             return Delivery::elsewhere(job);

@@ -69,6 +69,8 @@ pub(super) struct Contact {
 pub(super) struct PendingWork {
     /// A session is due at the next message, even if that is only a notification.
     pub(super) is_unchecked: bool,
+    /// A node has requested the session from all edges, so the device may be at another one by now.
+    pub(super) may_have_moved: bool,
     /// The device may have lost all its observations.
     pub(super) observations: bool,
     /// The numbers of the observations that have ended.

@@ -87,6 +87,10 @@ impl<'a> Lwm2mSession<'a> {
     }
 
     async fn work(&mut self, needs: &mut PendingWork) -> Result<(), SessionError> {
+        if needs.may_have_moved {
+            // Only the edge that gets a response may claim a command.
+            self.requester.last_heard -= ASSUME_AWAKE_FOR;
+        }
         for observation in &mut self.setup.observations {
             if observation.state == State::Active
                 && (needs.observations || needs.ended.contains(&observation.number))

@@ -2,7 +2,7 @@
 
 use crate::{
     device::{Device, TEMPERATURE, content, message, reply, with_senml},
-    scl::{Scl, with_scl},
+    scl::{AWAKE, Scl, with_scl},
 };
 use banyan_coap::protocol::{Code, Kind, Message, option};
 use banyan_testkit::wait::until;
@@ -32,6 +32,7 @@ fn an_edge_that_has_never_seen_the_device_stores_its_values_and_sends_its_comman
         );
         assert_eq!(device.requests(Code::GET, TEMPERATURE).len(), 1);
 
+        sender.wait_for_silence(AWAKE).await;
         sender.state().server = scl.coap[1];
         assert_eq!(sender.send_values(json!([{"n": TEMPERATURE, "v": 1.5}])).await.code, Code::CHANGED);
         assert_eq!(temperatures(scl, "sender").await, [21.5, 1.5]);
