@@ -1,5 +1,6 @@
 """LwM2M while processes pause or stop, and operations through ctl. The other mock device tests are in node/crates/devices."""
 
+import os
 import signal
 import time
 
@@ -48,6 +49,8 @@ class Habits(DeviceTest):
         update = message(POST, device.location)
         self.node_program.process.send_signal(signal.SIGSTOP)
         try:
+            # Until all its threads have stopped, the node can still serve the read that an update needs.
+            os.waitid(os.P_PID, self.node_program.process.pid, os.WSTOPPED)
             device.send(update)
             wait_for("the edge gives up", lambda: "the device must retransmit it" in edge.log.read_text(), 60)
             time.sleep(0.5)
