@@ -171,7 +171,13 @@ class ClusterTest(unittest.TestCase):
 
     def location(self, status, path, body):
         """Sends a POST and returns the path from the Location header."""
-        actual, text, headers = http(self.edge.http, "POST", path, body)
+
+        def post():
+            response = http(self.edge.http, "POST", path, body)
+            # An overloaded node rejects the request without executing it.
+            return None if response[0] == 503 and b"too many requests in flight" in response[1] else response
+
+        actual, text, headers = wait_for("the node has capacity", post)
         self.assertEqual(actual, status, text)
         return urllib.parse.urlsplit(headers["Location"]).path
 
