@@ -9,9 +9,9 @@ import threading
 import time
 from pathlib import Path
 
-from aiocoap import GET, Code, Message
+from aiocoap import GET, POST, Code, Message
 from cluster import IDENTITY, KEY, OWNER, ClusterTest, Edge, libcoap, wait_for
-from wire import Nat, message, udp_socket
+from wire import Nat, message, reply, udp_socket
 
 PING, RESET = bytes.fromhex("40000007"), bytes.fromhex("70000007")
 PSK = ("-psk_identity", IDENTITY, "-psk", KEY.encode().hex())
@@ -78,6 +78,19 @@ class Client:
         while (response := Message.decode(wait_for("a response", self.output.read))).token != request.token:
             pass
         return response.code
+
+    def bootstrap(self) -> dict[str, bytes]:
+        """Returns the payloads that the bootstrap server writes, by path."""
+        self.input.write(message(POST, "/bs?ep=factory").encode())
+        written = {}
+        while "bs" not in written:
+            output = wait_for("a bootstrap message", self.output.read)
+            # The first request may arrive in one piece with the 2.04, which has only a header and a token.
+            if output := output[4 + output[0] % 16 :] if output[1] == Code.CHANGED else output:
+                request = Message.decode(output)
+                written["/".join(request.opt.uri_path)] = request.payload
+                self.input.write(reply(request, Code.BAD_REQUEST if request.code == GET else Code.CHANGED).encode())
+        return written
 
 
 class SlowLink:
@@ -235,6 +248,15 @@ class Dtls(ClusterTest):
         for identity in (b"\xff\x01\xfe", b"\xff\x02"):
             client = self.resumed(edge, "-psk_identity", os.fsdecode(identity), "-psk", "5a")
             self.assertEqual(client.get("/m2m/applications/binary/containers"), Code.CONTENT)
+
+    def test_bootstrap_with_a_certificate_writes_the_key_of_the_registry(self) -> None:
+        file = self.authority.directory / "devices.csv"
+        file.write_text("name,certificate,identity_hex,key_hex\nfactory,serial-factory,ff03fe,5a5b\n")
+        self.ctl("device", "import", str(file), "--protocol", "lwm2m")
+        client = self.openssl(self.secure_edge().coaps, *self.authority.issue("serial-factory")).ping()
+        security = client.bootstrap()["0/1"]
+        # In TLV: the mode for pre-shared keys, the identity, no public key of the server, and the key.
+        self.assertIn(bytes.fromhex("c10200 c303ff03fe c004 c2055a5b"), security)
 
     def test_handshakes_survive_loss_and_round_trips_of_ten_seconds(self) -> None:
         edge = self.secure_edge()

@@ -51,6 +51,12 @@ pub fn user_of_identity(identity: &[u8]) -> String {
     }
 }
 
+/// Returns the PSK identity of a user. This reverses [`user_of_identity`].
+pub fn identity_of_user(user: &str) -> Vec<u8> {
+    let binary = user.strip_prefix("hex:").and_then(|hex| HEXLOWER.decode(hex.as_bytes()).ok());
+    binary.filter(|identity| user_of_identity(identity) == user).unwrap_or_else(|| user.into())
+}
+
 /// Returns the user of a device that has either a user or a PSK identity in hexadecimal.
 pub(crate) fn parse_user(user: &str, identity_hex: &str) -> Result<String, String> {
     if identity_hex.is_empty() {

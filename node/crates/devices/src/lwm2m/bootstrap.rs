@@ -12,7 +12,7 @@ use banyan_management::{
     lwm2m::{Entry, Registration, ResourcePath, Value},
 };
 use banyan_model::{Entity, Path};
-use banyan_registry::Protocol;
+use banyan_registry::{Protocol, secrets::identity_of_user};
 use std::sync::Arc;
 use tracing::{debug, info, warn};
 
@@ -93,7 +93,7 @@ impl LwM2m {
         let account = self.guard.accounts().at(device).await.map_err(|error| error.to_string())?;
         Ok(account.and_then(|account| {
             let (secret, _) = account.secrets(false).next()?;
-            Some((account.user().into(), secret.key.to_vec()))
+            Some((identity_of_user(account.user()), secret.key.to_vec()))
         }))
     }
 
