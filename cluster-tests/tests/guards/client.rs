@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::columns::{AccessMethod, Column};
+use crate::columns::Column;
 use crate::wait::within;
 
 /// A poll counts as accepted if it has had no response for this long.
@@ -213,5 +213,5 @@ impl Client {
 
 /// Returns the name of the container that a column writes to. LwM2M derives it from the object.
 pub(crate) fn container_name(column: Column) -> &'static str {
-    if column.way == AccessMethod::LwM2m { "object10241" } else { "c" }
+    if column.is_lwm2m() { "object10241" } else { "c" }
 }

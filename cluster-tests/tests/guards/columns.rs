@@ -44,6 +44,8 @@ pub(crate) enum AccessMethod {
     CoapObserve,
     CoapOneM2m,
     LwM2m,
+    /// A device in `coap.lwm2m_networks`, which only its endpoint name identifies.
+    LwM2mKeyless,
     Tr069,
     OmaDm,
     Bootstrap,
@@ -58,6 +60,7 @@ const PLAIN_WEB: &[AccessMethod] =
 const ETSI: &[AccessMethod] = &[Http, Readings, Events, LongPoll];
 const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe];
 const COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
+const PLAIN_COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m, LwM2mKeyless];
 const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
 
 /// All listeners, by setting name. A test compares this table with the settings that the binaries print.
@@ -66,8 +69,8 @@ pub(crate) const LISTENERS: &[(Role, &str, Transport, &[AccessMethod])] = &[
     (Role::Edge, "listen_tls", Tls, WEB),
     (Role::Edge, "mqtt.listen", Tcp, MQTT),
     (Role::Edge, "mqtt.listen_tls", Tls, MQTT),
-    (Role::Edge, "coap.listen", Udp, COAP),
-    (Role::Edge, "coap.listen_tcp", Tcp, COAP),
+    (Role::Edge, "coap.listen", Udp, PLAIN_COAP),
+    (Role::Edge, "coap.listen_tcp", Tcp, PLAIN_COAP),
     (Role::Edge, "coap.listen_dtls", Dtls, COAP),
     (Role::Edge, "devices.listen", Tcp, &[Tr069, OmaDm]),
     (Role::Edge, "devices.listen_tls", Tls, &[Tr069, OmaDm]),
@@ -116,7 +119,11 @@ impl Column {
     }
 
     pub(crate) fn is_coap(self) -> bool {
-        COAP.contains(&self.way)
+        PLAIN_COAP.contains(&self.way)
+    }
+
+    pub(crate) fn is_lwm2m(self) -> bool {
+        matches!(self.way, LwM2m | LwM2mKeyless)
     }
 
     pub(crate) fn is_onem2m(self) -> bool {
@@ -124,7 +131,7 @@ impl Column {
     }
 
     pub(crate) fn is_managed_device(self) -> bool {
-        matches!(self.way, LwM2m | Tr069 | OmaDm)
+        self.is_lwm2m() || matches!(self.way, Tr069 | OmaDm)
     }
 
     pub(crate) fn is_poll(self) -> bool {
@@ -146,7 +153,7 @@ impl Column {
 
     /// Returns true if a client stores values in containers.
     pub(crate) fn stores(self) -> bool {
-        self.reads() || matches!(self.way, MqttPublish | WebSocketPublish | LwM2m)
+        self.reads() || self.is_lwm2m() || matches!(self.way, MqttPublish | WebSocketPublish)
     }
 
     /// Returns true if the handshake of the transport authenticates the client.
@@ -156,7 +163,7 @@ impl Column {
 
     /// Returns true if the source address is the only credential.
     pub(crate) fn authenticates_by_address(self) -> bool {
-        (self.is_mid() || self.way == LwM2m) && !self.authenticates_in_handshake()
+        (self.is_mid() || self.is_lwm2m()) && !self.authenticates_in_handshake()
     }
 }
 

@@ -44,7 +44,7 @@ impl Coap {
             _ => Client::udp(source, address).await?,
         };
         let mut coap = Coap { endpoint, client, observation: Message::default() };
-        if coap.endpoint.column.way == AccessMethod::LwM2m {
+        if coap.endpoint.column.is_lwm2m() {
             let mut register =
                 request(Code::POST, &format!("/rd?ep={}&lt=3600&lwm2m=1.1", coap.endpoint.name()));
             register.payload = "</1/0>,</10241/0>".into();
@@ -55,7 +55,9 @@ impl Coap {
 
     pub(super) async fn write(&mut self, target: &Target, value: &Value) -> Result<(), Failure> {
         let (path, format, payload) = match self.endpoint.column.way {
-            AccessMethod::LwM2m => ("/dp".to_owned(), SENML_JSON, senml(value).into_bytes()),
+            AccessMethod::LwM2m | AccessMethod::LwM2mKeyless => {
+                ("/dp".to_owned(), SENML_JSON, senml(value).into_bytes())
+            }
             AccessMethod::CoapOneM2m => (onem2m::address(target), JSON, onem2m::instance(value).into_bytes()),
             _ => {
                 (target.path() + "/contentInstances", content_format(&value.media_type), value.bytes.clone())

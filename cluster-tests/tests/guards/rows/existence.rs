@@ -8,8 +8,8 @@ use crate::site::{Account, Server, Site};
 use crate::wait::eventually;
 
 pub(super) async fn check(site: &Site, column: Column) -> Cell {
-    let names_nothing = column.way == AccessMethod::Bootstrap
-        || column.way == AccessMethod::LwM2m && column.authenticates_by_address();
+    let names_nothing =
+        column.way == AccessMethod::Bootstrap || column.is_lwm2m() && column.authenticates_by_address();
     exempt(names_nothing, "the client names neither a resource nor a user")?;
     let server = site.server(column);
     let owner = site.account(column).await?;

@@ -102,7 +102,7 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
                     )
                 };
                 match store(site.server(column), members[writer], &shared, &value).await {
-                    Ok(()) if column.way == AccessMethod::LwM2m => {}
+                    Ok(()) if column.is_lwm2m() => {}
                     Ok(()) => {
                         let readers = members.iter_mut().filter(|member| member.cell.is_ok());
                         join_all(readers.map(async |reader| {
@@ -185,7 +185,7 @@ fn values(rng: &mut StdRng, column: Column, number: &mut u32) -> Vec<(Value, boo
 
 async fn store(server: &Server, writer: &mut Member, shared: &Target, value: &Value) -> Result<(), Failure> {
     unless_busy(async || writer.client.write(shared, value).await).await?;
-    if writer.account.column.way != AccessMethod::LwM2m {
+    if !writer.account.column.is_lwm2m() {
         return Ok(());
     }
     // LwM2M stores readings in the device's own container, which the other clients cannot address.

@@ -20,6 +20,9 @@ use crate::client::{Login, Target, container_name};
 use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Verdict, exempt};
 
+/// The source addresses of LwM2M devices without a key.
+pub(super) const KEYLESS_NETWORK: &str = "127.192.0.0/11";
+
 #[derive(Clone, Debug)]
 pub(crate) struct Account {
     pub(crate) column: Column,
@@ -58,10 +61,12 @@ impl Account {
 
     pub(super) fn new(column: Column, entity: String) -> Account {
         let [high, low] = next_number().to_be_bytes();
+        // See `KEYLESS_NETWORK`.
+        let first = if column.way == AccessMethod::LwM2mKeyless { 192 } else { 100 };
         Account {
             column,
             login: Login::Address,
-            source: Ipv4Addr::new(127, 100 + high, low, 1).into(),
+            source: Ipv4Addr::new(127, first + high, low, 1).into(),
             container: Target { owner: entity, name: container_name(column).to_owned() },
             node: rand::random(),
         }
@@ -91,6 +96,11 @@ impl Site {
 
     /// Creates an account whose credential is in the settings or in the credentials file.
     pub(crate) async fn listed_account(&self, column: Column) -> Result<Account, Verdict> {
+        if column.way == AccessMethod::LwM2mKeyless {
+            let account = Account::new(column, format!("/m2m/scls/keyless{}", next_number()));
+            self.create_resources(&account).await?;
+            return Ok(account);
+        }
         let (entity, secret, source) = self.listed.take(column.is_managed_device() || column.is_mid());
         let mut account = Account::new(column, entity).with_secret(&secret);
         account.source = source.unwrap_or(account.source);
@@ -238,7 +248,10 @@ impl Site {
         if account.is_scl() {
             let protocol = if account.column.way == AccessMethod::Tr069 { "BBF_TR069" } else { "OMA_DM" };
             let link = format!("http://{id}.invalid/m2m");
-            let scl = json!({"sclId": id, "link": link, "mgmtProtocolType": protocol, "sclType": "GSCL"});
+            let mut scl = json!({"sclId": id, "link": link, "mgmtProtocolType": protocol, "sclType": "GSCL"});
+            if account.column.way == AccessMethod::LwM2mKeyless {
+                scl["searchStrings"] = json!({"searchString": ["lwm2m/keyless"]});
+            }
             server.create("/m2m/scls", &json!({"scl": scl})).await?;
         } else {
             server.create("/m2m/applications", &json!({"application": {"appId": id}})).await?;

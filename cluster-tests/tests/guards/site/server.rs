@@ -12,6 +12,7 @@ use cluster_tests::device::Device;
 use serde_json::Value as Json;
 use tokio::sync::Semaphore;
 
+use super::accounts::KEYLESS_NETWORK;
 use super::listed::OPERATOR_TOKEN;
 use super::{Account, Site};
 use crate::client::{Endpoint, Target};
@@ -53,6 +54,7 @@ impl Site {
         for (name, value) in EDGE_DEFAULTS.into_iter().filter(|(name, _)| !further.contains(name)) {
             settings += &format!("{name} = {value}\n");
         }
+        settings += &format!("coap.lwm2m_networks = ['{KEYLESS_NETWORK}']\n");
         if self.options.has_client_ca {
             settings += &format!("tls.client_ca = {:?}\n", self.factory.path("ca.pem"));
             settings += &format!("coap.certificate = {certificate:?}\ncoap.key = {key:?}\n");

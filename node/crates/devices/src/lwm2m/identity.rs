@@ -70,7 +70,9 @@ impl LwM2m {
             Some(Some(path)) => path,
             Some(None) => return Ok(Err("the device's key does not belong to an scl")),
             None if !self.trusts(link) => {
-                return Ok(Err("the device has no key, and its address is not in [[coap.plain]]"));
+                return Ok(Err(
+                    "the device has no key, and its address is not in [[coap.plain]] or coap.lwm2m_networks",
+                ));
             }
             None if endpoint.is_empty() => {
                 return Ok(Err("ep: a device without a key needs an endpoint name"));

@@ -11,6 +11,7 @@ use super::{
     values::{Rejection, has_own_time},
 };
 use banyan_coap::protocol::{Answer, Code, Kind, Link, LinkError, Message, option};
+use banyan_edge_core::guard::REMOVED;
 use banyan_management::lwm2m::{self, Format, ResourcePath};
 use banyan_model::Entity;
 use banyan_program::clock;
@@ -154,6 +155,12 @@ impl LwM2m {
     ) -> Result<Answer, Dropped> {
         let clue = Some(Clue::Address(link.address()));
         let Some((path, record)) = self.registered_device(link, entity.as_ref(), clue).await? else {
+            if entity.is_none()
+                && let Some(device) = self.cached_device(link, None, clue)
+                && !self.admits_keyless(&device.path).await?
+            {
+                return Ok(Message::diagnostic(Code::FORBIDDEN, REMOVED).into());
+            }
             let why = "the device is not registered; send Register or Update first";
             return Ok(Message::diagnostic(Code::BAD_REQUEST, why).into());
         };
