@@ -41,6 +41,16 @@ impl Arguments {
         let (_, value) = self.0.extract_if(.., |(name, _)| name == wanted).last()?;
         Some(value.trim().to_owned()).filter(|value| !value.is_empty())
     }
+
+    /// Fails if an argument with a value has not been used.
+    pub(super) fn reject_rest(&self) -> Result<(), Fault> {
+        match self.0.iter().find(|(_, value)| !value.is_empty()) {
+            Some((name, _)) => {
+                Err(invalid(format!("{name}: not an argument of this command for LwM2M devices; remove it")))
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 impl Lwm2mSession<'_> {
@@ -51,6 +61,7 @@ impl Lwm2mSession<'_> {
             let is_new = command.send_record.is_none();
             let reply = match command.kind {
                 _ if is_new && command.is_cancelled => Err(invalid("cancelled before it was sent")),
+                _ if is_new && let Err(fault) = check_arguments(&command) => Err(fault),
                 CommandKind::Download if is_new && is_updating => continue,
                 CommandKind::Download => Box::pin(self.update_firmware(&command)).await?,
                 _ => Box::pin(self.run_operation(&command, is_updating)).await?,
@@ -122,6 +133,23 @@ impl Lwm2mSession<'_> {
         }))
         .await
     }
+}
+
+/// Checks the arguments that are not part of an [`Operation`].
+fn check_arguments(command: &Command) -> Result<(), Fault> {
+    let mut arguments = Arguments(command.arguments.clone());
+    if let Some(text) = arguments.take("minutes").filter(|text| text.parse::<u64>().is_err()) {
+        return Err(invalid(format!("minutes: {text:?} is not a whole number")));
+    }
+    if command.kind != CommandKind::Download {
+        return Ok(());
+    }
+    // A campaign for devices of several protocols may name TR-069's file type for firmware.
+    let is_used = |name: &str, value: &str| {
+        matches!(name, "url" | "method" | "version") || name == "fileType" && value.starts_with('1')
+    };
+    arguments.0.retain(|(name, value)| !is_used(name, value));
+    arguments.reject_rest()
 }
 
 fn operation(kind: CommandKind, open: &OpenCommand) -> Result<Operation, Fault> {

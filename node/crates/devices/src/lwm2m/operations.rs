@@ -80,20 +80,16 @@ impl Operation {
             "create" => return Ok(Operation::Create(one(1..=2, "/3303 or /3303/1")?, arguments.0)),
             _ => return Err(invalid("this command is not supported for LwM2M devices")),
         };
-        match arguments.0.first() {
-            Some((unknown, _)) => Err(invalid(format!("{unknown}: not an argument of {name}"))),
-            None => Ok(operation),
-        }
+        arguments.reject_rest().map(|()| operation)
     }
 
     /// Returns the Execute of the argument `resource`, or else of a command's usual resource.
     pub(super) fn execute(usual: &str, mut arguments: Arguments) -> Result<Operation, Fault> {
         // The other commands call this argument `path`.
         let resource = arguments.take("resource").or_else(|| arguments.take("path"));
-        Ok(Operation::Execute(
-            path("resource", resource.as_deref().unwrap_or(usual), 3..=3, usual)?,
-            arguments.take("arguments"),
-        ))
+        let resource = path("resource", resource.as_deref().unwrap_or(usual), 3..=3, usual)?;
+        let operation = Operation::Execute(resource, arguments.take("arguments"));
+        arguments.reject_rest().map(|()| operation)
     }
 
     /// Returns true if the operation may be sent again after its response was lost.

@@ -64,6 +64,10 @@ fn invalid_arguments_are_named() {
             ("cancel", &[("path", "/3")], "is not observed"),
             ("write", &[("/1/0/1", "daily")], "/1/0/1"),
             ("write", &[("/31000/0/1", "1"), ("/31000/0/2", "2")], "the type is unknown"),
+            ("reboot", &[("delaySeconds", "60")], "delaySeconds: not an argument"),
+            ("execute", &[("resorce", "/3/0/12")], "resorce: not an argument"),
+            ("download", &[("url", "coap://a/b"), ("fileType", "3")], "fileType: not an argument"),
+            ("download", &[("url", "coap://a/b"), ("minutes", "1h")], "minutes: "),
             ("delete", &[("path", "/3")], "is not a path like"),
         ] {
             let results = scl.run("m", command, arguments).await;
