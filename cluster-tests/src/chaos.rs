@@ -11,6 +11,7 @@ mod fault;
 mod feeds;
 mod group;
 mod instances;
+mod lwm2m;
 mod meters;
 mod mqtt_clients;
 mod mqtt_subscriber;
@@ -47,6 +48,7 @@ use feeds::Feeds;
 pub use feeds::{CORRUPTING_RELAY, undetected_corruptions};
 use group::Group;
 use instances::Instances;
+use lwm2m::Lwm2m;
 use meters::Meters;
 use mqtt_clients::ProtocolErrors;
 use registers::Registers;
@@ -197,6 +199,7 @@ impl Run<'_> {
         let rights = Rights::start(&context).await;
         let meters = Meters::start(&context).await;
         let devices = Devices::start(&context);
+        let lwm2m = Lwm2m::start(&context).await;
         let wills = Wills::start(&context).await;
         let streams = Streams::start(&context).await;
         let feeds = Feeds::start(&context, &subscriber, &host, self.has_relays).await;
@@ -234,6 +237,7 @@ impl Run<'_> {
         streams.end(self).await;
         meters.end(self).await;
         devices.end(self).await;
+        lwm2m.end(self).await;
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.
         wills.end(self).await;
         self.judge("mqtt protocol", mqtt_errors.check().map_err(shorten));
