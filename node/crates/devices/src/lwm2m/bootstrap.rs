@@ -67,12 +67,17 @@ impl LwM2m {
             let endpoint = &registration.endpoint;
             let mut requester =
                 Requester::new(&server.settings, link.clone(), &registration, profile, resources);
+            let remedy = if key.is_none() && link.has_certificate() {
+                "; if the device cannot reuse its private key, give it a pre-shared key in the registry"
+            } else {
+                ""
+            };
             let why = match server.provision(&mut requester, key).await {
                 Ok(Ok(())) => {
                     server.metrics.lwm2m.bootstrapped.inc();
                     return info!(endpoint, source = %link.address(), "bootstrapped an LwM2M device");
                 }
-                Ok(Err(Fault { code, text })) => format!("{code} {text}"),
+                Ok(Err(Fault { code, text })) => format!("{code} {text}{remedy}"),
                 Err(error) => error.to_string(),
             };
             warn!(endpoint, source = %link.address(), why, "failed to bootstrap an LwM2M device");
