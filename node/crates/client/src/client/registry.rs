@@ -66,7 +66,8 @@ impl Client {
 fn body<M: Message + Default>(response: ResponsePrimitive) -> Result<M, RequestError> {
     match response {
         ResponsePrimitive { body: Body::Raw { bytes, .. }, .. } => {
-            Ok(M::decode(bytes).map_err(ConversionError::from)?)
+            // Decoding a slice copies the keys. A cached account would otherwise keep a whole receive buffer in memory.
+            Ok(M::decode(&bytes[..]).map_err(ConversionError::from)?)
         }
         ResponsePrimitive { status: StatusCode::RequestTimeout, .. } => {
             Err(RequestError::OutcomeUnknown { waited: Duration::ZERO })
@@ -75,5 +76,20 @@ fn body<M: Message + Default>(response: ResponsePrimitive) -> Result<M, RequestE
             Err(RequestError::Refused(format!("{status:?}")))
         }
         ResponsePrimitive { info, .. } => Err(RequestError::Refused(info)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decoded_secret_does_not_keep_the_receive_buffer() {
+        let secret = v1::DeviceSecret { password: String::new(), key: vec![7; 16].into() };
+        let buffer = bytes::Bytes::from(secret.encode_to_vec());
+        let mut response = ResponsePrimitive::status(StatusCode::Ok);
+        response.body = Body::Raw { content_type: String::new(), bytes: buffer.clone() };
+        let decoded: v1::DeviceSecret = body(response).unwrap();
+        assert!(buffer.is_unique() && decoded == secret);
     }
 }
