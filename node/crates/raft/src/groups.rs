@@ -190,7 +190,9 @@ impl Groups {
                 "the state is corrupt: it is older than the last purged log entry".to_owned(),
             ));
         }
-        let network = Network { links: self.links.clone(), shared: shared.clone(), log_end };
+        // Half of the time for which a follower waits for its last commit when it is told to sleep.
+        let commit_delay = self.config.heartbeat / 4;
+        let network = Network { links: self.links.clone(), shared: shared.clone(), log_end, commit_delay };
         let raft = Raft::new(self.node, Arc::new(config), network, log, machine)
             .await
             .map_err(|fatal| storage(fatal.to_string()))?;

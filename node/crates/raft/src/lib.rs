@@ -31,10 +31,12 @@ mod machine;
 mod reclaim;
 mod snapshot;
 
+mod commit_pace;
 mod link;
 mod network;
 mod serve;
 
+mod runtime;
 mod task;
 
 #[cfg(debug_assertions)]

@@ -33,15 +33,11 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// Returns the key range for the data that openraft needs after a restart: `0x02 | group, big-endian`.
 pub(crate) fn meta_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    let key = |tail: u8| [&[2], group.0.to_be_bytes().as_slice(), &[tail]].concat();
-    (key(0), key(u8::MAX))
+    (meta_key(group, 0), meta_key(group, u8::MAX))
 }
 
 fn meta_key(group: GroupId, name: u8) -> Vec<u8> {
-    let (mut key, _) = meta_range(group);
-    key.pop();
-    key.push(name);
-    key
+    [&[2], group.0.to_be_bytes().as_slice(), &[name]].concat()
 }
 
 fn applied_key(group: GroupId) -> Vec<u8> {
@@ -220,7 +216,11 @@ impl StateMachine {
             return Ok(Vec::new());
         }
         // A panic may leave the replica's caches inconsistent; they are not used again, because this replica stops.
-        let applied = catch_unwind(AssertUnwindSafe(|| self.source.replica.apply(&pending.commands, batch)));
+        let failure =
+            match catch_unwind(AssertUnwindSafe(|| self.source.replica.apply(&pending.commands, batch))) {
+                Ok(Ok(replies)) if replies.len() == pending.commands.len() => return Ok(replies),
+                failure => failure,
+            };
         let indices: Vec<u64> = pending
             .entries
             .iter()
@@ -232,8 +232,7 @@ impl StateMachine {
             [one] => format!("at entry {one}"),
             [first, .., last] => format!("at one of the entries {first} to {last}"),
         };
-        let reason = match applied {
-            Ok(Ok(replies)) if replies.len() == pending.commands.len() => return Ok(replies),
+        let reason = match failure {
             Ok(Ok(replies)) => {
                 format!(
                     "apply returned {} replies for {} commands {range}",

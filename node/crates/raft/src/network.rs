@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ use openraft::raft::{
 };
 use tokio::time::{Instant, Sleep};
 
+use crate::commit_pace::CommitPace;
 use crate::link::{Connection, Links, PendingReply};
 use crate::machine::Snapshot;
 use crate::shared::ReplicaContext;
@@ -43,15 +44,14 @@ const STREAM_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long an append stream waits for the link to a disconnected node, and therefore also the retry interval.
 const LINK_WAIT: Duration = Duration::from_secs(1);
 
-/// Maximum delay before a follower that serves no reads learns that its last entries are committed.
-const COMMIT_DELAY: Duration = Duration::from_millis(20);
-
 /// Creates the clients of one group.
 pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
     pub(crate) shared: Arc<ReplicaContext>,
     /// The index after the last entry of this node's log; `None` if followers must learn of each commit immediately.
     pub(crate) log_end: Option<Arc<AtomicU64>>,
+    /// Maximum delay before other followers learn that their last entries are committed.
+    pub(crate) commit_delay: Duration,
 }
 
 /// The client for one group on one node.
@@ -59,6 +59,7 @@ pub(crate) struct Peer {
     links: Arc<Links>,
     shared: Arc<ReplicaContext>,
     log_end: Option<Arc<AtomicU64>>,
+    commit_delay: Duration,
     target: NodeId,
     /// True if this client sends single heartbeats instead of append streams.
     heartbeats: bool,
@@ -69,7 +70,7 @@ impl Network {
         let links = self.links.clone();
         let shared = self.shared.clone();
         let log_end = self.log_end.clone();
-        Peer { links, shared, log_end, target, heartbeats }
+        Peer { links, shared, log_end, commit_delay: self.commit_delay, target, heartbeats }
     }
 }
 
@@ -210,7 +211,7 @@ impl NetStreamAppend<Types> for Peer {
             // would retry in a busy loop.
             let connection = self.links.wait_for(self.target, LINK_WAIT).await;
             let connection = connection.ok_or_else(|| unreachable("no link"))?;
-            let pace = CommitPace::new(self.log_end.clone());
+            let pace = self.log_end.clone().map(|log_end| CommitPace::new(log_end, self.commit_delay));
             let number = self.links.next_stream();
             let stream: BoxStream<'s, _> =
                 Box::pin(AppendStream::new(connection, &self.shared, pace, number, input));
@@ -260,7 +261,7 @@ struct AppendStream<S> {
     stream: u64,
     /// `None` when the input has ended.
     input: Option<S>,
-    pace: CommitPace,
+    pace: Option<CommitPace>,
     in_flight: VecDeque<PendingAppend>,
     idle: Pin<Box<Sleep>>,
     failed: bool,
@@ -275,7 +276,7 @@ impl<S> AppendStream<S> {
     fn new(
         connection: Arc<Connection>,
         shared: &Arc<ReplicaContext>,
-        pace: CommitPace,
+        pace: Option<CommitPace>,
         stream: u64,
         input: S,
     ) -> AppendStream<S> {
@@ -310,17 +311,17 @@ where
         }
         while this.in_flight.len() < APPENDS_IN_FLIGHT && this.connection.has_room(cx) {
             let Some(input) = &mut this.input else { break };
-            if this.pace.waits(cx) {
+            if this.pace.as_mut().is_some_and(|pace| pace.waits(cx)) {
                 break;
             }
             match input.poll_next_unpin(cx) {
                 Poll::Pending => {
-                    this.pace.has_all = true;
+                    this.pace.iter_mut().for_each(CommitPace::drained);
                     break;
                 }
                 Poll::Ready(None) => this.input = None,
-                Poll::Ready(Some(request)) => {
-                    this.pace.sent(&request);
+                Poll::Ready(Some(mut request)) => {
+                    this.pace.iter_mut().for_each(|pace| pace.prepare(&mut request));
                     let prev = request.prev_log_id;
                     let body = Body::Append(wire::append_to(request, this.stream, false));
                     let Some(answer) = this.connection.request(this.shared.group, body) else {
@@ -360,78 +361,9 @@ where
     }
 }
 
-/// Delays commit notifications so that they are piggybacked on the next entries.
-///
-/// openraft's input yields a request without entries as soon as the commit index advances. Each request reflects the
-/// latest state at the time when it is polled, so polling later is enough.
-struct CommitPace {
-    log_end: Option<Arc<AtomicU64>>,
-    /// The index after the last entry that was sent.
-    sent_end: u64,
-    /// True if the input was drained when it was last polled. Any entries that it yields next are then new in the log.
-    has_all: bool,
-    is_waiting: bool,
-    due: Pin<Box<Sleep>>,
-}
-
-impl CommitPace {
-    fn new(log_end: Option<Arc<AtomicU64>>) -> CommitPace {
-        let due = Box::pin(tokio::time::sleep(Duration::ZERO));
-        CommitPace { log_end, sent_end: 0, has_all: false, is_waiting: false, due }
-    }
-
-    fn sent(&mut self, request: &AppendEntriesRequest<Types>) {
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.sent_end = last.map_or(0, |last| last.index + 1);
-        self.has_all = false;
-    }
-
-    /// Returns true if the input need not be polled yet; the task is woken when it must be.
-    fn waits(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(log_end) = &self.log_end else { return false };
-        if !self.has_all || log_end.load(Ordering::Acquire) > self.sent_end {
-            self.is_waiting = false;
-            return false;
-        }
-        // A timer that is already set may fire early, but resetting it costs more than the extra request.
-        if !self.is_waiting && self.due.deadline() <= Instant::now() {
-            self.due.as_mut().reset(Instant::now() + COMMIT_DELAY);
-        }
-        self.is_waiting = self.due.as_mut().poll(cx).is_pending();
-        self.is_waiting
-    }
-}
-
 impl<S> Drop for AppendStream<S> {
     fn drop(&mut self) {
         // The stream was opened on this link and has no further requests.
         self.connection.tell(self.shared.group, Body::End(self.stream));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_commit_notification_waits_for_the_next_entries_or_a_short_delay() {
-        let log_end = Arc::new(AtomicU64::new(5));
-        let mut pace = CommitPace::new(Some(log_end.clone()));
-        let mut cx = Context::from_waker(std::task::Waker::noop());
-        assert!(!pace.waits(&mut cx), "the input was not polled yet");
-        (pace.sent_end, pace.has_all) = (5, true);
-        tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(pace.waits(&mut cx), "only a commit notification can be pending");
-        log_end.store(6, Ordering::Release);
-        assert!(!pace.waits(&mut cx), "a new entry carries the commit index");
-        (pace.sent_end, pace.has_all) = (6, true);
-        let mut asked =
-            std::future::poll_fn(|cx| if pace.waits(cx) { Poll::Pending } else { Poll::Ready(()) });
-        assert!((&mut asked).now_or_never().is_none());
-        let begin = Instant::now();
-        asked.await;
-        assert!(begin.elapsed() <= COMMIT_DELAY, "woken after {:?}", begin.elapsed());
     }
 }

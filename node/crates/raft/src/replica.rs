@@ -39,7 +39,7 @@ pub trait Replica: Send + Sync + 'static {
     }
 
     /// Returns true if followers also read their state, and so must learn of each commit immediately. Otherwise commits
-    /// are piggybacked on the next entries, which halves the number of messages under load.
+    /// are announced in batches, which saves messages and makes applying cheaper.
     fn is_read_by_followers(&self) -> bool {
         true
     }

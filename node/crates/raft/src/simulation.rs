@@ -5,13 +5,9 @@
 //! a simulated node, everything works as in a release build, which omits this module.
 //!
 //! tokio makes random choices in two places: the branch that a `select!` without `biased` polls first, and the order in
-//! which the tasks waiting for a `watch` are woken. Simulated nodes do not use the former, and `Watch` replaces the
-//! latter.
+//! which the tasks waiting for a `watch` are woken. Simulated nodes do not use the former, and openraft gets
+//! another watch channel (`runtime/watch.rs`).
 
 mod member;
-mod runtime;
-mod watch;
 
 pub use member::SimulatedNode;
-pub(crate) use runtime::Runtime;
-pub(crate) use watch::Watch;

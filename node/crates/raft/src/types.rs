@@ -12,12 +12,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, RaftTypeConfig};
 
 use crate::proposal::ProposalResponder;
-
-#[cfg(not(debug_assertions))]
-pub(crate) use openraft::impls::TokioRuntime as Runtime;
-
-#[cfg(debug_assertions)]
-pub(crate) use crate::simulation::Runtime;
+use crate::runtime::Runtime;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Types;

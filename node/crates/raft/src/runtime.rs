@@ -1,4 +1,7 @@
-//! tokio as used by openraft, with tasks that belong to a [`super::SimulatedNode`] and random numbers drawn by it.
+//! tokio as used by openraft, with a cheaper watch channel. In a simulation, tasks belong to their node, which also draws
+//! the random numbers.
+
+mod watch;
 
 use std::time::Duration;
 
@@ -7,8 +10,8 @@ use openraft::impls::TokioRuntime;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::Watch;
 use crate::task;
+use watch::Watch;
 
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
@@ -72,5 +75,29 @@ impl AsyncRuntime for Runtime {
         F: Future<Output = T>,
     {
         self.0.block_on(future)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    type Suite = openraft::rt::testing::Suite<super::Runtime>;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_watch_channel_passes_the_tests_of_openraft() {
+        Suite::test_watch_init_value().await;
+        Suite::test_watch_overwrite_init_value().await;
+        Suite::test_watch_send_error_no_receiver().await;
+        Suite::test_watch_send_if_modified().await;
+        Suite::test_watch_wait_until_ge().await;
+        Suite::test_watch_wait_until().await;
+        Suite::test_watch_changed_marks_as_seen().await;
+        Suite::test_watch_borrow_and_update_marks_seen().await;
+        Suite::test_watch_changed_returns_immediately_when_unseen().await;
+        Suite::test_watch_multiple_borrow_then_changed().await;
+        Suite::test_watch_wait_loop_pattern().await;
+        Suite::test_watch_multiple_receivers().await;
+        Suite::test_watch_subscribe().await;
+        Suite::test_watch_send_if_different().await;
+        Suite::test_watch_send_if_greater().await;
     }
 }
