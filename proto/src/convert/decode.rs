@@ -12,6 +12,7 @@ use crate::v1;
 use banyan_model::{
     Body, Command, Content, Entity, Operation, Path, Representation, RequestId, RequestPrimitive,
     ResourceType, ResponsePrimitive, Timestamp, Trace, Value,
+    primitive::Listing,
     readings::{MeasuredSpan, NewReadings, ReadingsRequest},
     value::ContentForm,
 };
@@ -95,6 +96,10 @@ pub(super) fn request(bytes: &Bytes) -> Option<RequestPrimitive> {
     };
     let reached_at = from.text(v1::RequestPrimitive::REACHED_AT)?.map(str::to_owned);
     let hops = from.nonzero(v1::RequestPrimitive::HOPS)?.try_into().ok()?;
+    let listing = match from.message(v1::RequestPrimitive::LISTING)? {
+        Some(place) => place.end().map(|()| Listing::First)?,
+        None => Listing::Whole,
+    };
     let onem2m = match from.octets(v1::RequestPrimitive::ONEM2M)? {
         Some(octets) => {
             Some(Box::new(v1::OneM2mRequest::decode(bytes.slice_ref(octets)).ok()?.try_into().ok()?))
@@ -111,6 +116,7 @@ pub(super) fn request(bytes: &Bytes) -> Option<RequestPrimitive> {
         readings,
         reached_at,
         hops,
+        listing,
         onem2m,
         ..usual
     })

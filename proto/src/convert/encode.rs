@@ -21,9 +21,16 @@ use banyan_model::{
 };
 use bytes::Bytes;
 use prost::Message;
+use std::cell::Cell;
 
 /// Initial buffer size for a message, excluding its content.
 const USUAL_BYTES: usize = 768;
+const SPARE_BYTES: usize = 4_096;
+
+thread_local! {
+    /// The buffer of the last short message, which is still in the CPU's cache.
+    static SPARE: Cell<Option<Vec<u8>>> = const { Cell::new(None) };
+}
 
 /// Protobuf wire types.
 pub(super) const VARINT: u32 = 0;
@@ -72,7 +79,7 @@ pub(super) fn request(request: &RequestPrimitive) -> Option<Bytes> {
         && request.group_request.is_none()
         && request.rcat.is_none()
         && request.trpdt.is_none()
-        && request.listing == Listing::Whole
+        && !matches!(request.listing, Listing::From(_))
         && !matches!(request.readings, Some(ReadingsRequest::Read(_)))
         && request.conditions == Conditions::default()
         && request.filter.as_ref().is_ok_and(|filter| *filter == FilterCriteria::default());
@@ -82,6 +89,9 @@ pub(super) fn request(request: &RequestPrimitive) -> Option<Bytes> {
     let mut to = Encoder::new(body_bytes(&request.body)?);
     if let Some(onem2m) = &request.onem2m {
         to.text(v1::RequestPrimitive::ONEM2M, &v1::OneM2mRequest::from(onem2m.as_ref()).encode_to_vec());
+    }
+    if request.listing == Listing::First {
+        to.message(v1::RequestPrimitive::LISTING, |_| ());
     }
     to.nonzero(v1::RequestPrimitive::HOPS, request.hops.into());
     to.optional(v1::RequestPrimitive::REACHED_AT, request.reached_at.as_deref());
@@ -183,17 +193,22 @@ struct Encoder {
 impl Encoder {
     fn new(content: usize) -> Encoder {
         let room = USUAL_BYTES + content;
-        Encoder { buffer: vec![0; room], start: room }
+        let spare = if room <= SPARE_BYTES { SPARE.take() } else { None };
+        let buffer = spare.unwrap_or_else(|| vec![0; room.max(SPARE_BYTES)]);
+        Encoder { start: buffer.len(), buffer }
     }
 
     fn finish(self) -> Bytes {
         let message = &self.buffer[self.start..];
         // Copy a short message, which would otherwise keep the unused part of the buffer alive.
-        if self.start > message.len() / 16 {
-            Bytes::copy_from_slice(message)
-        } else {
-            Bytes::from(self.buffer).slice(self.start..)
+        if self.start <= message.len() / 16 {
+            return Bytes::from(self.buffer).slice(self.start..);
         }
+        let copy = Bytes::copy_from_slice(message);
+        if self.buffer.len() == SPARE_BYTES {
+            SPARE.set(Some(self.buffer));
+        }
+        copy
     }
 
     fn length(&self) -> usize {

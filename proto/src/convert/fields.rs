@@ -24,7 +24,7 @@ fields! {
     MeasuredSpan { FIRST_MS = 1, LAST_MS = 2 }
     RequestPrimitive {
         METHOD = 1, TARGET = 2, REQUESTING_ENTITY = 3, BODY = 4, CONDITIONS = 7, NOTIFY_MEDIA = 8,
-        REFERENCE_POINT = 9, VIA = 10, READINGS = 13, REACHED_AT = 20, HOPS = 25, ONEM2M = 500,
+        REFERENCE_POINT = 9, VIA = 10, READINGS = 13, REACHED_AT = 20, HOPS = 25, LISTING = 35, ONEM2M = 500,
     }
     ReadingsRequest { STORE = 1 }
     StoreReadings { SPAN = 1, ONCE = 2, IS_RETAINED = 3 }

@@ -133,3 +133,13 @@ fn a_create_needs_no_generated_types() {
         assert_eq!(direct, Some(generated));
     }
 }
+
+#[test]
+fn a_read_by_an_edge_needs_no_generated_types() {
+    let target = Path::parse("containers/c/contentInstances/latest").expect("a path");
+    let mut request = RequestPrimitive::new(Method::Retrieve, target, Entity("/m2m".to_owned()));
+    request.listing = banyan_model::primitive::Listing::First;
+    let generated = Bytes::from(v1::RequestPrimitive::from(&request).encode_to_vec());
+    assert_eq!(encode::request(&request), Some(generated.clone()));
+    assert_eq!(decode::request(&generated), Some(request));
+}
