@@ -9,4 +9,5 @@ pub(super) mod split_state;
 pub(super) mod territory;
 pub(super) mod view;
 
-mod oldest;
+mod instance_cache;
+mod subscription_lists;

@@ -20,11 +20,11 @@ pub(super) fn acknowledge<V: TreeView>(
     }
     let counter = Key::outbox_next(queue);
     let is_subscription =
-        |resource: Resource| resource.representation.resource_type == ResourceType::Subscription;
+        |resource: &Resource| resource.representation.resource_type == ResourceType::Subscription;
     if !entries_remain
         && queue.root_collection().is_none()
         && Dependent::of_queue(queue).is_none()
-        && !writer.tree().resource(queue)?.is_some_and(is_subscription)
+        && writer.tree().inspect(queue, is_subscription)? != Some(true)
         && writer.tree().pointer(&counter)?.is_some()
     {
         writer.staged.delete(counter);

@@ -250,8 +250,19 @@ fn admission<V: TreeView>(
         let registration = matches!(resource_type, ResourceType::Applications | ResourceType::Scls);
         let otherwise = if registration { GoverningRight::Everybody } else { nobody() };
         GoverningRight::RootCollection { collection: path, otherwise: Box::new(otherwise) }
+    } else if request.readings.is_some() && request.requesting_entity.0 == tree.scl.base {
+        // The SCL, which stores the values of managed devices, needs no permission. Their scls need not be read.
+        nobody()
     } else {
-        let governing = governing_with(tree, &path, Inheritance::UnlessOwner(&request.requesting_entity))?;
+        // contentInstances has no resource record, and is governed by its container.
+        let governed = path.parent().filter(|_| {
+            matches!(target, Target::Resource { resource_type: ResourceType::ContentInstances, .. })
+        });
+        let governing = governing_with(
+            tree,
+            governed.as_ref().unwrap_or(&path),
+            Inheritance::UnlessOwner(&request.requesting_entity),
+        )?;
         match (request.method, &request.body) {
             (Method::Create, Body::Representation(child)) if child.resource_type.is_announcement() => {
                 governing.announced_by(announcer(tree, &path)?)
@@ -448,7 +459,7 @@ fn owners<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<Entity>, V
         owners.push(Entity(tree.scl.address(&root)));
     }
     if collection == "scls" {
-        owners.extend(link(tree, tree.resource(&root)?.as_ref()));
+        owners.extend(tree.inspect(&root, |scl| link(tree, Some(scl)))?.flatten());
         if let [_, _, applications, announced, ..] = path.segments()
             && applications == "applications"
         {
@@ -576,6 +587,20 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
     if is_discovery(path) {
         return Ok(Some(whole(path.clone(), ResourceType::Discovery)));
     }
+    // Looking up a resource that cannot exist would cost a disk read and a place in the cache for each container.
+    match (path.name(), path.parent()) {
+        (Some(READINGS), Some(container)) if tree.instances(&container)?.is_some() => {
+            return Ok(Some(TargetMethods {
+                target: Target::Readings { container },
+                methods: Methods::OfReadings,
+            }));
+        }
+        (Some("latest"), Some(collection)) if let Some(state) = instances_at(tree, &collection)? => {
+            let rest = &path.segments()[collection.segments().len()..];
+            return in_instances(tree, collection, &state, rest);
+        }
+        _ => {}
+    }
     for stored in std::iter::successors(Some(path.clone()), Path::parent) {
         let rest = &path.segments()[stored.segments().len()..];
         if let Some(state) = instances_at(tree, &stored)? {
@@ -616,10 +641,6 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
                         target: Target::Poll { channel: stored },
                         methods: Methods::RetrieveOnly,
                     })
-                }
-                Some((name, [])) if name == READINGS && tree.instances(&stored)?.is_some() => {
-                    let target = Target::Readings { container: stored };
-                    Some(TargetMethods { target, methods: Methods::OfReadings })
                 }
                 Some((name, below)) => match attribute(stored.clone(), resource_type, name, below) {
                     None if apoc::is_open(&resource.representation) => Some(TargetMethods {

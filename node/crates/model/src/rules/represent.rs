@@ -8,6 +8,7 @@ use crate::{
     tables::{AttributeDef, Category, Mode, Shape, TypeDef},
     value::{NamedReference, Struct},
 };
+use std::fmt::Write;
 
 /// Represents a resource, or a collection with these members in its lists. Members are read only for a RETRIEVE and to
 /// deliver a notification, so the cost of changing a collection does not depend on its size.
@@ -191,7 +192,9 @@ pub fn instances_etag(state: &InstancesState) -> String {
 
 /// Returns the eTag of a contentInstance, which never changes.
 pub fn instance_etag(instance: &Instance) -> String {
-    format!("{:x}-{:x}", instance.creation_time.0, instance.sequence)
+    let mut etag = String::with_capacity(24);
+    write!(etag, "{:x}-{:x}", instance.creation_time.0, instance.sequence).expect("a string can grow");
+    etag
 }
 
 /// Returns the type whose members an attribute of a collection lists (`containerCollection`: container).

@@ -417,6 +417,15 @@ pub fn is_instance(bytes: &[u8]) -> bool {
     bytes.first() == Some(&INSTANCE)
 }
 
+/// For the key of a subscription, returns the start of [`Range::children`] of its collection. The key may have a prefix of
+/// `skip` bytes, which the result includes.
+#[doc(hidden)]
+pub fn subscriptions_prefix(bytes: &[u8], skip: usize) -> Option<&[u8]> {
+    let own = bytes.get(skip..).filter(|own| own.first() == Some(&RESOURCE))?;
+    let parent = &own[..own.iter().position(|byte| *byte == CHILD)?];
+    parent.ends_with(b"subscriptions\0").then(|| &bytes[..=skip + parent.len()])
+}
+
 /// The owner of a `Space::Shard` record after the shard was split.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordOwner {
@@ -653,10 +662,10 @@ fn of_subtree(path: &Path, bytes: Vec<u8>) -> Key {
     Key { space: space(path), bytes }
 }
 
-/// Returns a buffer with the key's kind byte, and with capacity for these segments and a trailing number.
+/// Returns a buffer with the key's kind byte, and with capacity for these segments and two numbers.
 fn key_bytes(kind: u8, segments: &[String]) -> Vec<u8> {
     let length: usize = segments.iter().map(|segment| segment.len() + 1).sum();
-    let mut bytes = Vec::with_capacity(length + 2 + size_of::<u64>());
+    let mut bytes = Vec::with_capacity(length + 2 + 2 * size_of::<u64>());
     bytes.push(kind);
     bytes
 }
@@ -704,7 +713,7 @@ fn index_bytes(term: Term<'_>) -> Vec<u8> {
 /// The queue's slot comes first, so that a split can copy the entries together with the slot. The path ends with a byte
 /// that a longer path cannot have in that position.
 fn queue_bytes(kind: u8, queue: &Path) -> Vec<u8> {
-    let mut bytes = vec![kind];
+    let mut bytes = key_bytes(kind, queue.segments());
     bytes.extend_from_slice(&queue.slot().0.to_be_bytes());
     push_segments(&mut bytes, queue.segments());
     bytes.push(CHILD);

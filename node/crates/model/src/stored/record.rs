@@ -204,7 +204,11 @@ impl Instance {
 /// Returns the id of an instance whose creator did not choose one: `ci-` and its sequence as 16 lower-case hex digits.
 /// The sequence is unique in its container, so no index entry is needed to find the instance.
 pub fn instance_id(sequence: u64) -> String {
-    format!("ci-{sequence:016x}")
+    // `format!` would allocate three times, and pad with one call for each zero.
+    let mut id = String::with_capacity(19);
+    id.push_str("ci-");
+    id.extend((0..16).rev().filter_map(|digit| char::from_digit((sequence >> (4 * digit) & 15) as u32, 16)));
+    id
 }
 
 /// Returns the sequence in a generated id; `None` for any other id.

@@ -34,7 +34,7 @@ impl Scl {
             None => Some(uri),
         };
         Entity(match path.and_then(|path| self.below_base(path)) {
-            Some(below) => format!("{}{below}", self.base),
+            Some(below) => [&self.base, below].concat(),
             None => normal(uri).into_owned(),
         })
     }

@@ -16,9 +16,16 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Path {
     /// The segments. They are shared because every stored resource and many messages hold a copy of a path. A path also
     /// shares them with its ancestors.
-    shared: Arc<Vec<String>>,
+    shared: Arc<Segments>,
     /// Number of the shared segments that belong to this path.
     length: usize,
+}
+
+#[derive(Clone, Default)]
+struct Segments {
+    names: Vec<String>,
+    /// The slot of the subtree that the first two segments name, if they name one. Every key needs it.
+    slot: Option<Slot>,
 }
 
 impl PartialEq for Path {
@@ -114,13 +121,18 @@ impl Path {
         if text.is_empty() {
             return Some(Path::default());
         }
-        let segments: Vec<String> = text.split('/').map(decode_segment).collect::<Option<_>>()?;
-        (segments.len() <= SEGMENTS_MAX).then(|| Path::from_segments(segments))
+        let count = 1 + text.bytes().filter(|byte| *byte == b'/').count();
+        let mut segments = (count <= SEGMENTS_MAX).then(|| Vec::with_capacity(count))?;
+        for segment in text.split('/') {
+            segments.push(decode_segment(segment)?);
+        }
+        Some(Path::from_segments(segments))
     }
 
     /// Creates a path from decoded segments without validating them. The segments must come from a parsed path.
     pub fn from_segments(segments: Vec<String>) -> Path {
-        Path { length: segments.len(), shared: Arc::new(segments) }
+        let slot = root(&segments).map(|root| slot_of(Some(root)));
+        Path { length: segments.len(), shared: Arc::new(Segments { names: segments, slot }) }
     }
 
     /// Returns true if `parse` could have returned this path: its segments and their number are within the limits.
@@ -130,12 +142,12 @@ impl Path {
 
     /// Returns the decoded segments.
     pub fn segments(&self) -> &[String] {
-        &self.shared[..self.length]
+        &self.shared.names[..self.length]
     }
 
     /// Returns the decoded segments, copying them only if they are shared.
     pub fn into_segments(self) -> Vec<String> {
-        let mut segments = Arc::unwrap_or_clone(self.shared);
+        let mut segments = Arc::unwrap_or_clone(self.shared).names;
         segments.truncate(self.length);
         segments
     }
@@ -165,7 +177,7 @@ impl Path {
 
     /// Returns the subtree that owns this path.
     pub fn subtree(&self) -> SubtreeRoot {
-        match self.root() {
+        match root(self.segments()) {
             Some((collection, name)) => SubtreeRoot::Named { collection, name: name.to_owned() },
             None => SubtreeRoot::SclBase,
         }
@@ -173,20 +185,17 @@ impl Path {
 
     /// Returns the path of [`Path::subtree`] without copying a segment.
     pub(crate) fn subtree_root(&self) -> Path {
-        Path { length: if self.root().is_some() { 2 } else { 0 }, shared: Arc::clone(&self.shared) }
+        Path { length: if self.named_slot().is_some() { 2 } else { 0 }, shared: Arc::clone(&self.shared) }
     }
 
     /// Returns the slot of the subtree that owns this path.
     pub fn slot(&self) -> Slot {
-        slot_of(self.root())
+        self.named_slot().unwrap_or_else(|| slot_of(None))
     }
 
-    /// Returns collection and name of the subtree's root; `None` for sclBase's own subtree.
-    fn root(&self) -> Option<(&'static str, &str)> {
-        let [collection, name, ..] = self.segments() else { return None };
-        let at = ROOT_COLLECTIONS.iter().position(|known| known == collection)?;
-        let is_name = !is_reserved_by_collection(ROOT_COLLECTION_TYPES[at], name);
-        is_name.then_some((ROOT_COLLECTIONS[at], name.as_str()))
+    /// Returns `None` for sclBase's own subtree.
+    fn named_slot(&self) -> Option<Slot> {
+        self.shared.slot.filter(|_| self.length >= 2)
     }
 
     /// Returns true for sclBase and its root collections, which have subtrees of other slots below them.
@@ -234,8 +243,19 @@ impl SubtreeRoot {
     }
 }
 
+/// Returns collection and name of the subtree's root; `None` for sclBase's own subtree.
+fn root(segments: &[String]) -> Option<(&'static str, &str)> {
+    let [collection, name, ..] = segments else { return None };
+    let at = ROOT_COLLECTIONS.iter().position(|known| known == collection)?;
+    let is_name = !is_reserved_by_collection(ROOT_COLLECTION_TYPES[at], name);
+    is_name.then_some((ROOT_COLLECTIONS[at], name.as_str()))
+}
+
 /// Percent-decodes a segment; `None` if an escape is invalid or the segment is not allowed.
 pub(crate) fn decode_segment(text: &str) -> Option<String> {
+    if !text.contains('%') {
+        return is_sound(text).then(|| text.to_owned());
+    }
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
@@ -260,7 +280,7 @@ fn is_sound(segment: &str) -> bool {
         && !segment.chars().any(char::is_control)
 }
 
-/// Computes a slot. The name is assembled on the stack, because every key of a subtree needs the slot.
+/// Computes a slot. The name is assembled on the stack, because every new path needs the slot.
 fn slot_of(root: Option<(&str, &str)>) -> Slot {
     const BUFFER: usize = 32 + SEGMENT_BYTES_MAX;
     let Some((collection, name)) = root else { return Slot(xxh3_64(b"")) };

@@ -9,7 +9,7 @@
 //! views, during which nothing is committed. For replies, the cache only reports absence. If it misses a reply, the
 //! request merely costs a second proposal, which `apply` deduplicates.
 
-use super::oldest::OldestInstances;
+use super::{instance_cache::InstanceCache, subscription_lists::SubscriptionLists};
 use banyan_model::record::Record;
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -44,7 +44,8 @@ type CachedRecord = Option<Option<Arc<Record>>>;
 #[derive(Default)]
 pub(crate) struct ReadCache {
     state: Mutex<State>,
-    pub(crate) oldest: OldestInstances,
+    pub(crate) instances: InstanceCache,
+    pub(super) subscriptions: SubscriptionLists,
 }
 
 struct State {
@@ -100,6 +101,7 @@ impl ReadCache {
 
     /// Makes the excluded data available again after the change.
     pub(crate) fn open(&self) {
+        self.instances.open();
         let mut state = self.state.lock();
         for (key, record) in mem::take(&mut state.shut) {
             if let Some(record) = record {
@@ -121,7 +123,8 @@ impl ReadCache {
     /// Clears the cache, because the whole state was replaced.
     pub(crate) fn clear(&self) {
         *self.state.lock() = State::default();
-        self.oldest.clear();
+        self.instances.clear();
+        self.subscriptions.clear();
     }
 }
 

@@ -5,8 +5,9 @@
 
 use super::{
     clock::Clock,
-    oldest::Lookup,
+    instance_cache::Lookup,
     read_cache::{self, ChangedData, ReadCache},
+    subscription_lists::{KEYS_MAX, KeyList},
     territory::{OwnedSlots, Territory},
 };
 use banyan_model::{
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, HashSet, btree_map::Entry},
-    ops::ControlFlow,
+    ops::{Bound, ControlFlow},
     sync::Arc,
 };
 
@@ -256,8 +257,12 @@ impl<'a> View<'a> {
         {
             return Ok(None);
         }
-        let is_hot = key.is_node();
-        let key = physical;
+        self.read_record(physical)
+    }
+
+    /// Reads a record of this shard by its physical key.
+    fn read_record(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
+        let is_hot = key::is_node(model_bytes(key));
         if is_hot && let Some(record) = self.read_cache.get(key) {
             return Ok(record.map(|record| Record::clone(&record)));
         }
@@ -295,7 +300,7 @@ impl<'a> View<'a> {
         if !self.is_of_shard(key.space) || self.base.is_in_memory(physical) {
             return self.get_at(key, physical);
         }
-        let count = match self.read_cache.oldest.get(physical) {
+        let count = match self.read_cache.instances.get(physical) {
             Lookup::Instance(bytes) => return read(physical, bytes).map(Some),
             Lookup::Unread(count) => count,
         };
@@ -307,8 +312,38 @@ impl<'a> View<'a> {
             if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         let bytes = instances.first().filter(|(key, _)| *key == physical).map(|(_, bytes)| bytes.clone());
-        self.read_cache.oldest.keep(instances, count);
+        self.read_cache.instances.keep(instances, count);
         bytes.map(|bytes| read(physical, bytes)).transpose()
+    }
+
+    /// Returns an instance that a client reads.
+    fn instance_at(&self, key: &Key, physical: &[u8]) -> Result<Option<Record>, ViewError> {
+        if !self.is_of_shard(key.space) || self.base.is_in_memory(physical) {
+            return self.get_at(key, physical);
+        }
+        let cache = &self.read_cache.instances;
+        let bytes = match cache.get(physical) {
+            Lookup::Instance(bytes) => Some(bytes),
+            Lookup::Unread(_) => self.base.get(physical)?.inspect(|bytes| cache.learn(physical, bytes)),
+        };
+        bytes.map(|bytes| read(physical, bytes)).transpose()
+    }
+
+    /// Returns the keys in a range that a write reads, if the range is a short collection of subscriptions.
+    fn subscription_keys(&self, from: &[u8], to: &[u8]) -> Result<KeyList, ViewError> {
+        let is_whole_collection = key::subscriptions_prefix(from, PREFIX_BYTES) == Some(from)
+            && from.split_last().is_some_and(|(last, parent)| to.strip_prefix(parent) == Some(&[last + 1]));
+        if !is_whole_collection {
+            return Ok(None);
+        }
+        self.read_cache.subscriptions.get_or_read(from, || {
+            let mut keys = Vec::new();
+            self.base.scan(from, to, false, &mut |key, _| {
+                keys.push(key.to_vec());
+                if keys.len() > KEYS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })?;
+            Ok((keys.len() <= KEYS_MAX).then(|| keys.into()))
+        })
     }
 
     fn bounds(&self, range: &Range) -> KeyRange {
@@ -332,7 +367,9 @@ impl TreeView for View<'_> {
     type Error = ViewError;
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
-        with_physical(self.shard, key, |physical| self.get_at(key, physical))
+        with_physical(self.shard, key, |physical| {
+            if key.is_instance() { self.instance_at(key, physical) } else { self.get_at(key, physical) }
+        })
     }
 
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
@@ -342,7 +379,7 @@ impl TreeView for View<'_> {
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
         Ok(self.is_of_shard(key.space)
             && !self.is_left_over(key.space, &key.bytes)
-            && self.base.get(&physical(self.shard, key.space, &key.bytes))?.is_some())
+            && with_physical(self.shard, key, |physical| self.base.get(physical))?.is_some())
     }
 
     fn scan(
@@ -368,8 +405,8 @@ pub(crate) struct StagedView<'a> {
 }
 
 struct Change {
-    /// `None` if the record was deleted.
-    record: Option<Record>,
+    /// `None` if the record was deleted. Records are large, and the map would move them with every insertion.
+    record: Option<Arc<Record>>,
     /// True if the key does not exist in the view below.
     new: bool,
 }
@@ -385,14 +422,19 @@ impl<'a> StagedView<'a> {
     }
 
     pub(crate) fn put(&mut self, key: &Key, record: Record, new: bool) {
-        let record = Some(record);
         let physical = self.physical(key, true);
         match self.changes.entry(physical) {
             Entry::Vacant(vacant) => {
-                vacant.insert(Change { record, new });
+                vacant.insert(Change { record: Some(Arc::new(record)), new });
             }
             // Keep `new`: the underlying view has not changed since the key was first staged.
-            Entry::Occupied(mut known) => known.get_mut().record = record,
+            Entry::Occupied(known) => {
+                let staged = &mut known.into_mut().record;
+                match staged.as_mut().and_then(Arc::get_mut) {
+                    Some(earlier) => *earlier = record,
+                    None => *staged = Some(Arc::new(record)),
+                }
+            }
         }
     }
 
@@ -421,13 +463,16 @@ impl<'a> StagedView<'a> {
     pub(crate) fn write(mut self, clock: Clock, batch: &mut Batch) {
         clock.write(self.below.shard, batch);
         for (key, Change { record, new }) in self.changes {
-            let bytes = record.as_ref().map(convert::record_to_bytes);
+            let bytes = record.as_deref().map(convert::record_to_bytes);
             if !new && key::is_instance(model_bytes(&key)) {
-                self.below.read_cache.oldest.forget(&key);
+                self.below.read_cache.instances.forget(&key);
+            }
+            if let Some(prefix) = key::subscriptions_prefix(&key, PREFIX_BYTES) {
+                self.below.read_cache.subscriptions.forget(prefix);
             }
             if key::is_node(model_bytes(&key)) {
                 let is_small = bytes.as_ref().is_none_or(|bytes| bytes.len() <= read_cache::RECORD_BYTES_MAX);
-                self.touched.records.push((key.clone(), is_small.then(|| record.map(Arc::new))));
+                self.touched.records.push((key.clone(), is_small.then_some(record)));
             }
             if let Some((copy_key, bytes)) = self.below.territory.also(&key, bytes.as_ref()) {
                 match bytes {
@@ -449,7 +494,7 @@ impl TreeView for StagedView<'_> {
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
         with_physical(self.below.shard, key, |physical| match self.changes.get(physical) {
-            Some(change) => Ok(change.record.clone()),
+            Some(change) => Ok(change.record.as_deref().cloned()),
             None if key.is_instance() => self.below.oldest_at(key, physical),
             None => self.below.get_at(key, physical),
         })
@@ -457,13 +502,13 @@ impl TreeView for StagedView<'_> {
 
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
         with_physical(self.below.shard, key, |physical| match self.changes.get(physical) {
-            Some(change) => Ok(read(change.record.as_ref())),
+            Some(change) => Ok(read(change.record.as_deref())),
             None => self.below.inspect_at(key, physical, read),
         })
     }
 
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
-        match self.changes.get(&physical(self.below.shard, key.space, &key.bytes)) {
+        match with_physical(self.below.shard, key, |physical| self.changes.get(physical)) {
             Some(change) => Ok(change.record.is_some()),
             None => self.below.has(key),
         }
@@ -479,7 +524,19 @@ impl TreeView for StagedView<'_> {
         if from >= to {
             return Ok(());
         }
-        let staged = self.changes.range(from.clone()..to.clone());
+        let staged = self.changes.range::<[u8], _>((Bound::Included(&*from), Bound::Excluded(&*to)));
+        if !reverse
+            && staged.clone().next().is_none()
+            && let Some(keys) = self.below.subscription_keys(&from, &to)?
+        {
+            for key in keys.iter() {
+                let record = self.below.read_record(key)?.ok_or_else(|| self.corrupt(key))?;
+                if visit(model_bytes(key), record).is_break() {
+                    break;
+                }
+            }
+            return Ok(());
+        }
         let staged: Box<dyn Iterator<Item = _>> =
             if reverse { Box::new(staged.rev()) } else { Box::new(staged) };
         let mut staged = staged.peekable();
@@ -498,7 +555,7 @@ impl TreeView for StagedView<'_> {
                     break;
                 }
                 if let Some(record) = &change.record
-                    && visit(&staged_key[PREFIX_BYTES..], record.clone()).is_break()
+                    && visit(&staged_key[PREFIX_BYTES..], Record::clone(record)).is_break()
                 {
                     is_stopped = true;
                     return ControlFlow::Break(());
@@ -528,7 +585,7 @@ impl TreeView for StagedView<'_> {
         }
         for (key, change) in staged {
             if let Some(record) = &change.record
-                && visit(&key[PREFIX_BYTES..], record.clone()).is_break()
+                && visit(&key[PREFIX_BYTES..], Record::clone(record)).is_break()
             {
                 break;
             }

@@ -163,7 +163,7 @@ fn records_of_another_shard_appear_absent() {
 }
 
 #[test]
-fn the_cached_oldest_instances_match_the_state_after_any_change() {
+fn the_cached_instances_match_the_state_after_any_change() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
@@ -176,6 +176,7 @@ fn the_cached_oldest_instances_match_the_state_after_any_change() {
     let mut next = 0;
     let mut kept = 0;
     for round in 0..600 {
+        let before: Vec<u64> = expected.keys().take(3).copied().collect();
         let mut batch = Batch::default();
         {
             let view = View::new(&state, SHARD, &owned_slots, &read_cache);
@@ -189,7 +190,7 @@ fn the_cached_oldest_instances_match_the_state_after_any_change() {
             for number in &oldest {
                 let Key { space, bytes } = key(*number);
                 let is_kept =
-                    matches!(read_cache.oldest.get(&physical(SHARD, space, &bytes)), Lookup::Instance(_));
+                    matches!(read_cache.instances.get(&physical(SHARD, space, &bytes)), Lookup::Instance(_));
                 kept += usize::from(is_kept);
                 let found = staged.get(&key(*number)).expect("readable");
                 assert_eq!(found, expected.get(number).copied().map(Record::Pointer), "round {round}");
@@ -216,11 +217,66 @@ fn the_cached_oldest_instances_match_the_state_after_any_change() {
             }
             staged.write(Clock { newest: Timestamp(1), order: None }, &mut batch);
         }
+        // Clients read the changed instances just before and just after the commit.
+        let read = |number: &u64| {
+            View::new(&state, SHARD, &owned_slots, &read_cache).get(&key(*number)).expect("readable")
+        };
+        before.iter().for_each(|number| drop(read(number)));
         state.commit(batch);
         read_cache.open();
         if round % 7 == 0 {
             state.make_durable().expect("the disk works");
         }
+        for number in &before {
+            assert_eq!(read(number), expected.get(number).copied().map(Record::Pointer), "round {round}");
+        }
     }
     assert!(kept > 500, "{kept} were read before they were needed");
+}
+
+#[test]
+fn the_cached_subscriptions_match_the_state_after_any_change() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
+    let state = store.state(GroupId(SHARD.0));
+    let owned_slots = owned_slots(&whole());
+    let read_cache = ReadCache::default();
+    let collection = Path::parse("/applications/a/subscriptions").expect("a path");
+    let mut random = StdRng::seed_from_u64(1);
+    let mut expected = BTreeMap::new();
+    let mut cached = 0;
+    for round in 0..600 {
+        let mut batch = Batch::default();
+        let view = View::new(&state, SHARD, &owned_slots, &read_cache);
+        let mut staged = StagedView::new(&view);
+        for _ in 0..2 {
+            let key = Key::resource(&collection.child(random.random_range(0..2 * KEYS_MAX).to_string()));
+            match random.random_range(0..6) {
+                0 => {
+                    staged.put(&key, Record::Pointer(round), false);
+                    expected.insert(key.bytes, Record::Pointer(round));
+                }
+                1 => {
+                    staged.delete(&key);
+                    expected.remove(&key.bytes);
+                }
+                _ => {}
+            }
+            let mut found = Vec::new();
+            let mut collect = |key: &[u8], record| {
+                found.push((key.to_vec(), record));
+                ControlFlow::Continue(())
+            };
+            staged.scan(&Range::children(&collection), false, &mut collect).expect("readable");
+            assert_eq!(found, Vec::from_iter(expected.clone()), "round {round}");
+        }
+        let (prefix, _) = view.bounds(&Range::children(&collection));
+        cached +=
+            usize::from(matches!(read_cache.subscriptions.get_or_read(&prefix, || Err(())), Ok(Some(_))));
+        staged.write(Clock { newest: Timestamp(1), order: None }, &mut batch);
+        drop(view);
+        state.commit(batch);
+        read_cache.open();
+    }
+    assert!(cached > 100, "the list was cached in {cached} rounds");
 }

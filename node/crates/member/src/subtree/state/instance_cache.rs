@@ -1,10 +1,11 @@
-//! A read-ahead cache of the oldest instances of full containers.
+//! A cache of instances that are on disk: the oldest ones of full containers, and those that clients have just read, such as
+//! `latest`.
 //!
 //! A create in a full container removes the oldest instance and needs the next one, which the following create removes.
 //! One scan of the state finds both. When the cached instances are used up, the next scan reads twice as many.
 //!
-//! Only writes use this cache. The instances that they change are invalidated before the commit, so that the cache
-//! always matches the state.
+//! The cache always matches the state. A batch invalidates the instances that it changes before its commit, and reads add
+//! nothing from then until after the commit.
 
 use super::read_cache::RECORD_BYTES_MAX;
 use bytes::Bytes;
@@ -19,18 +20,20 @@ const MOST: usize = 16;
 const BYTES_MAX: usize = 512 << 10;
 
 #[derive(Default)]
-pub(crate) struct OldestInstances {
+pub(crate) struct InstanceCache {
     cache: Mutex<Cache>,
 }
 
 struct Cache {
     by_key: LruCache<Vec<u8>, Lookup>,
     bytes: usize,
+    /// True from the first invalidation of a batch until the batch is visible.
+    is_changing: bool,
 }
 
 impl Default for Cache {
     fn default() -> Cache {
-        Cache { by_key: LruCache::unbounded(), bytes: 0 }
+        Cache { by_key: LruCache::unbounded(), bytes: 0, is_changing: false }
     }
 }
 
@@ -43,7 +46,7 @@ pub(crate) enum Lookup {
     Unread(usize),
 }
 
-impl OldestInstances {
+impl InstanceCache {
     pub(crate) fn get(&self, key: &[u8]) -> Lookup {
         self.cache.lock().by_key.get(key).cloned().unwrap_or(Lookup::Unread(FIRST))
     }
@@ -61,9 +64,24 @@ impl OldestInstances {
         }
     }
 
+    /// Caches an instance that a live view has read.
+    pub(crate) fn learn(&self, key: &[u8], instance: &[u8]) {
+        let mut cache = self.cache.lock();
+        if !cache.is_changing && instance.len() <= RECORD_BYTES_MAX {
+            cache.put(key.to_vec(), Lookup::Instance(Bytes::copy_from_slice(instance)));
+        }
+    }
+
     /// Invalidates an instance that is about to change.
     pub(crate) fn forget(&self, key: &[u8]) {
-        self.cache.lock().take(key);
+        let mut cache = self.cache.lock();
+        cache.is_changing = true;
+        cache.take(key);
+    }
+
+    /// Lets reads add instances again, because the changes are visible.
+    pub(crate) fn open(&self) {
+        self.cache.lock().is_changing = false;
     }
 
     pub(crate) fn clear(&self) {
@@ -116,7 +134,7 @@ mod tests {
 
     #[test]
     fn the_read_ahead_grows_while_all_instances_are_used() {
-        let oldest = OldestInstances::default();
+        let oldest = InstanceCache::default();
         let mut next = 0;
         let mut searches = Vec::new();
         for number in 0..40 {
@@ -140,7 +158,7 @@ mod tests {
 
     #[test]
     fn the_cache_size_is_bounded() {
-        let oldest = OldestInstances::default();
+        let oldest = InstanceCache::default();
         oldest.keep(instances(0, 2, RECORD_BYTES_MAX + 1), 2);
         assert_eq!(oldest.get(&key(0)), Lookup::Unread(FIRST), "too large");
         for number in 0..100 {
