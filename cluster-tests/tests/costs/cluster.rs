@@ -20,10 +20,12 @@ use tokio::time::sleep;
 
 /// Number of requests per round.
 const COUNT: u64 = 200;
+/// Followers apply the last entries after the response, which must not count as idle work.
+const FOLLOWERS_APPLY_WITHIN: Duration = Duration::from_millis(100);
 
-/// 2.5% above the measured count, because a busy machine batches fewer messages together.
-const CREATE_MAX: u64 = 600;
-const ONEM2M_CREATE_MAX: u64 = 715;
+/// 5% above the measured count, because a busy machine batches fewer messages and entries together.
+const CREATE_MAX: u64 = 430;
+const ONEM2M_CREATE_MAX: u64 = 550;
 
 #[derive(Parser)]
 struct Program {
@@ -78,6 +80,7 @@ impl Cluster {
                     for _ in 0..COUNT {
                         request(device, &mut application).await;
                     }
+                    sleep(FOLLOWERS_APPLY_WITHIN).await;
                 });
             });
             let took = start.elapsed();

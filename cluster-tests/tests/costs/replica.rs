@@ -22,7 +22,7 @@ use cluster_tests::body;
 const COUNT: u64 = 256;
 
 /// Allocation limit for each stage of a request.
-const CREATE_MAX: [(&str, u64); 4] = [("read", 16), ("propose", 2), ("apply", 84), ("answer", 12)];
+const CREATE_MAX: [(&str, u64); 4] = [("read", 15), ("propose", 1), ("apply", 77), ("answer", 12)];
 
 /// A replica with a container that has reached its limit.
 struct FullContainer {

@@ -16,18 +16,19 @@ pub(crate) use state::ClientState;
 
 use crate::{
     Actor, Config, ConfigError, RequestError, TransportError, actor, connect,
-    link::OutboundRequest,
+    link::{OutboundRequest, Payload},
     map::{self, Map},
     one_request, request, route,
     session::RequestTicket,
     target::RequestTarget,
 };
 use banyan_metrics::Counter;
-use banyan_model::{Method, RequestId, RequestPrimitive, ResponsePrimitive, placement::NodeId};
+use banyan_model::{Body, Method, RequestId, RequestPrimitive, ResponsePrimitive, placement::NodeId};
 use banyan_proto::{
     convert::{self, ConversionError},
     v1::{self, answer, submission},
 };
+use futures_util::{FutureExt, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::AbortHandle, time::Instant};
 use tonic::transport::Channel;
@@ -119,11 +120,24 @@ impl Client {
         mut request: RequestPrimitive,
         deadline: Instant,
     ) -> Result<ResponsePrimitive, RequestError> {
-        let target = RequestTarget::Slot(route::subtree(&mut request).slot());
+        self.submit_in_place(id, &mut request, deadline).await
+    }
+
+    /// Like [`Client::submit_as`], without moving the request into the future. This call encodes the request under the
+    /// current task's actor, and removes its body.
+    #[doc(hidden)]
+    pub fn submit_in_place<'a>(
+        &'a self,
+        id: RequestId,
+        request: &mut RequestPrimitive,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<ResponsePrimitive, RequestError>> + use<'a> {
+        let target = RequestTarget::Slot(route::subtree(request).slot());
         let is_mutating = request.method != Method::Retrieve;
-        let id = if is_mutating && id.session == 0 { one_request::id_of(&request).unwrap_or(id) } else { id };
-        let actor = actor::of(&request, || self.state().map().map(|map| map.scl.clone()));
-        let bytes = convert::request_into_bytes(request);
+        let id = if is_mutating && id.session == 0 { one_request::id_of(request).unwrap_or(id) } else { id };
+        let actor = actor::of(request, || self.state().map().map(|map| map.scl.clone()));
+        let bytes = convert::request_to_bytes(request);
+        request.body = Body::None;
         let size = bytes.len();
         let what = submission::What::Request(bytes);
         let id_source = match (is_mutating, id.session) {
@@ -132,7 +146,7 @@ impl Client {
             (true, _) => RequestIdSource::Given(id),
         };
         let timeout = request::ATTEMPT_TIMEOUT;
-        response(self.ask_as(target, (what, actor), size, id_source, deadline, timeout).await?)
+        self.ask_as(target, (what, actor), size, id_source, deadline, timeout).map(|what| response(what?))
     }
 
     /// Returns true if the client has a shard map and a stream to at least one node.
@@ -215,7 +229,7 @@ impl Client {
             ticket: None,
             trace: banyan_trace::current(),
             actor: None,
-            what,
+            what: what.into(),
             bytes,
         };
         // The node counts as unresponsive only after the hold time has passed.
@@ -233,10 +247,24 @@ impl Client {
         self.ask_as(target, (what, None), bytes, id_source, deadline, request::ATTEMPT_TIMEOUT)
     }
 
-    async fn ask_as(
+    /// The future is boxed, because it would otherwise be compiled into every caller and enlarge their futures.
+    #[inline(never)]
+    fn ask_as(
         &self,
         target: RequestTarget,
         (what, actor): (submission::What, Option<Box<v1::Actor>>),
+        bytes: usize,
+        id_source: RequestIdSource,
+        deadline: Instant,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<answer::What, RequestError>> {
+        self.admit_and_send(target, (what.into(), actor), bytes, id_source, deadline, timeout).boxed()
+    }
+
+    async fn admit_and_send(
+        &self,
+        target: RequestTarget,
+        (what, actor): (Payload, Option<Box<v1::Actor>>),
         bytes: usize,
         id_source: RequestIdSource,
         deadline: Instant,

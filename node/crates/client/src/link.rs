@@ -5,8 +5,9 @@
 
 use crate::{Tls, TransportError, connect, session::RequestTicket};
 use banyan_model::Trace;
-use banyan_program::backoff::Backoff;
+use banyan_program::{backoff::Backoff, batching};
 use banyan_proto::v1::{self, answer, submission, submit_client::SubmitClient};
+use bytes::Bytes;
 use futures_util::{Stream, stream};
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -58,8 +59,24 @@ pub(crate) struct OutboundRequest {
     pub(crate) trace: Option<Trace>,
     /// The actor of an administrative change.
     pub(crate) actor: Option<Box<v1::Actor>>,
-    pub(crate) what: submission::What,
+    pub(crate) what: Payload,
     pub(crate) bytes: usize,
+}
+
+/// A [`submission::What`] that is small, because it is moved many times.
+#[derive(Clone)]
+pub(crate) enum Payload {
+    Request(Bytes),
+    Internal(Box<v1::Internal>),
+}
+
+impl From<submission::What> for Payload {
+    fn from(what: submission::What) -> Payload {
+        match what {
+            submission::What::Request(bytes) => Payload::Request(bytes),
+            submission::What::Internal(query) => Payload::Internal(Box::new(query)),
+        }
+    }
 }
 
 impl NodeLink {
@@ -263,9 +280,8 @@ fn frames(
     stream::unfold((questions, pending), |(mut questions, pending)| async move {
         loop {
             let mut next = Some(questions.recv().await?);
-            // Yielding lets other tasks queue their requests first, which reduces the number of frames to a third.
-            tokio::task::yield_now().await;
-            let mut submissions = Vec::new();
+            batching::while_growing(|| questions.len()).await;
+            let mut submissions = Vec::with_capacity(1 + questions.len());
             let mut bytes = 0;
             while let Some((correlation, question)) = next {
                 // Skip requests that were abandoned while they waited in the queue.
@@ -292,6 +308,9 @@ fn submission(correlation: u64, question: OutboundRequest) -> v1::Submission {
         traceparent: question.trace.map(|trace| trace.to_string()).unwrap_or_default(),
         last_slot: question.last_slot,
         actor: question.actor,
-        what: Some(question.what),
+        what: Some(match question.what {
+            Payload::Request(bytes) => submission::What::Request(bytes),
+            Payload::Internal(query) => submission::What::Internal(*query),
+        }),
     }
 }

@@ -11,8 +11,13 @@ use crate::{
 };
 use banyan_model::placement::{NodeId, ShardId};
 use banyan_proto::v1::{self, answer};
-use futures_util::{StreamExt, stream::FuturesUnordered};
-use std::{ops::ControlFlow, time::Duration};
+use futures_util::FutureExt;
+use std::{
+    future::poll_fn,
+    ops::ControlFlow,
+    task::{Context, Poll},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// Time after which an unresponsive node may be frozen or partitioned, so that another replica is queried for the
@@ -35,9 +40,8 @@ pub(crate) async fn ask(
     question: OutboundRequest,
     patience: Duration,
 ) -> Result<answer::What, RequestError> {
-    let now = Instant::now();
+    let mut now = Instant::now();
     let give_up = give_up(question.deadline);
-    let mut attempts = FuturesUnordered::new();
     let mut state = RequestAttempts {
         shared,
         target,
@@ -55,7 +59,6 @@ pub(crate) async fn ask(
         busy: None,
     };
     loop {
-        let now = Instant::now();
         if now >= give_up {
             return Err(state.final_error("timed out waiting for a response"));
         }
@@ -67,25 +70,21 @@ pub(crate) async fn ask(
         {
             return Err(state.final_error("no leader"));
         }
-        if now >= state.next
-            && let Some((node, answer)) = state.send()
-        {
-            attempts.push(attempt(node, answer));
+        if now >= state.next {
+            state.send(now);
         }
+        let next = state.next.min(give_up);
         tokio::select! {
             biased;
-            Some((node, what)) = attempts.next(), if !attempts.is_empty() => {
+            (node, what) = poll_fn(|cx| state.poll_response(cx)) => {
                 if let ControlFlow::Break(result) = state.learn(node, what) {
                     return result;
                 }
             }
-            () = tokio::time::sleep_until(state.next.min(give_up)) => {}
+            () = tokio::time::sleep_until(next) => {}
         }
+        now = Instant::now();
     }
-}
-
-async fn attempt(node: NodeId, response: ResponseFuture) -> (NodeId, Option<answer::What>) {
-    (node, response.await)
 }
 
 struct RequestAttempts<'a> {
@@ -97,7 +96,7 @@ struct RequestAttempts<'a> {
     /// Time of the next attempt, unless a response arrives first.
     next: Instant,
     /// Nodes that have received the request and have not responded.
-    unanswered: Vec<NodeId>,
+    unanswered: Vec<(NodeId, ResponseFuture)>,
     /// The node that failed the last attempt.
     avoided: Option<NodeId>,
     /// Position among the replicas for the next attempt.
@@ -120,16 +119,15 @@ impl RequestAttempts<'_> {
     }
 
     /// Sends the request to the next node, if there is one.
-    fn send(&mut self) -> Option<(NodeId, ResponseFuture)> {
-        let now = Instant::now();
+    fn send(&mut self, now: Instant) {
         let attempt = self.choose().and_then(|(node, shard)| {
             self.question.shard = shard.0;
             let unanswered = self.shared.link(node)?.send(self.question.clone())?;
             Some((node, unanswered))
         });
-        match &attempt {
-            Some((node, _)) => {
-                self.unanswered.push(*node);
+        match attempt {
+            Some(attempt) => {
+                self.unanswered.push(attempt);
                 self.next = now + self.patience;
             }
             None => {
@@ -140,14 +138,27 @@ impl RequestAttempts<'_> {
                 }
             }
         }
-        attempt
+    }
+
+    /// Takes the response of any node; `None` means that the node's stream has closed.
+    fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<(NodeId, Option<answer::What>)> {
+        for index in 0..self.unanswered.len() {
+            if let Poll::Ready(what) = self.unanswered[index].1.poll_unpin(cx) {
+                return Poll::Ready((self.unanswered.swap_remove(index).0, what));
+            }
+        }
+        Poll::Pending
+    }
+
+    fn awaits(&self, node: NodeId) -> bool {
+        self.unanswered.iter().any(|(pending, _)| *pending == node)
     }
 
     /// Returns the known leader, or else the replicas round-robin. Skips nodes whose response is still pending.
     fn choose(&mut self) -> Option<(NodeId, ShardId)> {
         let map = self.shared.map()?;
         let shard = self.target.shard(&map)?;
-        let may_ask = |node: &NodeId| !self.unanswered.contains(node) && self.shared.is_up(*node);
+        let may_ask = |node: &NodeId| !self.awaits(*node) && self.shared.is_up(*node);
         let leader =
             self.shared.leader(shard.id).filter(|leader| Some(*leader) != self.avoided && may_ask(leader));
         if let Some(leader) = leader {
@@ -171,7 +182,6 @@ impl RequestAttempts<'_> {
         what: Option<answer::What>,
     ) -> ControlFlow<Result<answer::What, RequestError>> {
         let now = Instant::now();
-        self.unanswered.retain(|asked| *asked != node);
         self.is_leader_silent = false;
         let shard = ShardId(self.question.shard);
         match what {
@@ -228,7 +238,7 @@ impl RequestAttempts<'_> {
         match leader {
             // As far as this replica knows, the node that we are waiting for is still the leader. That leader may be
             // slow, or frozen and about to lose its leadership.
-            Some(leader) if self.unanswered.contains(&leader) => {
+            Some(leader) if self.awaits(leader) => {
                 self.is_leader_silent = true;
                 self.next = now + jitter(2 * LEADER_CHECK);
             }

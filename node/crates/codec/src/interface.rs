@@ -59,8 +59,8 @@ impl Format {
 /// (docs/standard/sources.md D-23). Raw content has one representation only and no suffix.
 pub fn entity_tag(etag: &str, format: Option<Format>) -> String {
     match format {
-        Some(format) => format!("\"{etag}.{}\"", format.mark()),
-        None => format!("\"{etag}\""),
+        Some(format) => ["\"", etag, ".", format.mark(), "\""].concat(),
+        None => ["\"", etag, "\""].concat(),
     }
 }
 

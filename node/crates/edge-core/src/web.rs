@@ -18,6 +18,7 @@ use banyan_http::{
 };
 use banyan_model::{ResponsePrimitive, Scl, StatusCode};
 use banyan_net::Peer;
+use banyan_program::rarely::rarely;
 use cors::Cors;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, header, uri::Authority};
@@ -102,18 +103,22 @@ impl WebService {
         }
         let page = self.cors.allowed(request.headers());
         // An edge that has just started connects to the cluster shortly.
-        let mut response = match timeout(CLUSTER_TIMEOUT, self.binding.wait()).await {
+        let binding = match self.binding.get() {
+            Some(binding) => Ok(binding),
+            None => timeout(CLUSTER_TIMEOUT, self.binding.wait()).await,
+        };
+        let mut response = match binding {
             Ok(binding) => match self.early_response(binding, &request, peer) {
                 Some(answer) => answer,
                 None if self.apis.get().is_some()
                     && self.api_for(&request).is_none()
                     && binding.is_influx_request(&request) =>
                 {
-                    Box::pin(binding.respond_as_influx(request, peer)).await
+                    rarely(|| binding.respond_as_influx(request, peer)).await
                 }
                 None if may_be_audited(&request) => {
                     let actor = actor(binding, &request, peer);
-                    Box::pin(actor.run(self.dispatch(binding, request, peer))).await
+                    rarely(|| actor.run(self.dispatch(binding, request, peer))).await
                 }
                 None => match self.api_for(&request) {
                     // Not through `dispatch`, because each layer of futures holds another copy of the request.

@@ -13,8 +13,8 @@ pub(super) struct Accept {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Range {
-    main: String,
-    sub: String,
+    /// `type/subtype`, `type/*` or `*/*`.
+    name: String,
     /// In thousandths.
     quality: u16,
 }
@@ -30,12 +30,12 @@ struct Match {
 
 impl Accept {
     pub(super) fn read(headers: &HeaderMap) -> Accept {
-        let texts: Vec<&str> =
-            headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
-        if texts.iter().all(|text| text.trim().is_empty()) {
+        let values = headers.get_all(header::ACCEPT);
+        let texts = || values.iter().filter_map(|value| value.to_str().ok());
+        if texts().all(|text| text.trim().is_empty()) {
             return Accept { ranges: None };
         }
-        let parts = texts.iter().flat_map(|text| text.split(','));
+        let parts = texts().flat_map(|text| text.split(','));
         Accept { ranges: Some(parts.filter_map(Range::read).collect()) }
     }
 
@@ -81,13 +81,11 @@ impl Accept {
     /// Returns the preference given by the most specific range that matches.
     fn best(&self, media_type: &str) -> Match {
         let Some(ranges) = &self.ranges else { return Match { quality: 1000, is_named: false } };
-        let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        let (main, sub) = essence.split_once('/').unwrap_or((&essence, ""));
-        let specificity = |range: &Range| match (range.main.as_str(), range.sub.as_str()) {
-            ("*", "*") => Some(0),
-            (m, "*") if m == main => Some(1),
-            (m, s) if m == main && s == sub => Some(2),
-            _ => None,
+        let essence = media_type.split(';').next().unwrap_or_default().trim();
+        let specificity = |range: &Range| match range.name.strip_suffix("/*") {
+            Some("*") => Some(0),
+            Some(main) => essence.split('/').next()?.eq_ignore_ascii_case(main).then_some(1),
+            None => essence.eq_ignore_ascii_case(&range.name).then_some(2),
         };
         let matching = ranges.iter().filter_map(|range| Some((specificity(range)?, range.quality)));
         let (specificity, quality) = matching.max().unwrap_or((0, 0));
@@ -106,7 +104,7 @@ impl Range {
         let qualities = parts.filter_map(|parameter| parameter.split_once('='));
         let mut qualities = qualities.filter(|(name, _)| name.trim().eq_ignore_ascii_case("q"));
         let quality = qualities.next().map_or(1000, |(_, value)| thousandths(value.trim()));
-        Some(Range { main: main.trim().to_ascii_lowercase(), sub: sub.trim().to_ascii_lowercase(), quality })
+        Some(Range { name: [main.trim(), "/", sub.trim()].concat(), quality })
     }
 }
 

@@ -30,6 +30,7 @@ use banyan_model::{
     primitive::{Listing, ReferencePoint},
 };
 use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates};
+use banyan_program::rarely::rarely;
 use head::method_of;
 use http::{Request, request::Parts};
 use hyper::body::Incoming;
@@ -180,55 +181,55 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         context: &mut ResponseContext,
     ) -> HandlerOutcome {
         let claims = Claims::from(&head.headers);
-        // The rare cases are boxed, because this future is copied several times for each request.
-        match self.read(head, &claims, body, peer, context).await {
-            Err(refused) => HandlerOutcome::Ours((*refused).into()),
-            Ok(ParsedRequest::Elsewhere { uri, entity, via, body }) => {
-                Box::pin(async {
+        let parsed = match self.read(head, &claims, body, peer, context).await {
+            Ok(parsed) => parsed,
+            Err(refused) => return HandlerOutcome::Ours((*refused).into()),
+        };
+        let (reply, body) = match parsed {
+            ParsedRequest::Elsewhere { uri, entity, via, body } => {
+                let forwarding = rarely(|| async {
                     match self.handler.route_with_alternatives(uri).await {
                         Ok(hop) => self.forward(&hop, head, body.as_ref(), &entity, &via).await,
                         Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
                     }
-                })
-                .await
+                });
+                return forwarding.await;
             }
-            Ok(ParsedRequest::Held { request, delay, body: _share }) => {
+            ParsedRequest::Held { request, delay, body: _share } => {
                 let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
-                let held = self.held_connections.answer(&self.handler, request, delay, peer);
-                HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, held)).await)
+                let hold = || self.held_connections.answer(&self.handler, request, delay, peer);
+                return HandlerOutcome::Ours(rarely(|| self.while_valid(watch, context, hold())).await);
             }
-            Ok(ParsedRequest::Ours { request, body, readings }) => {
-                let reply = match readings {
-                    Some(readings) => {
-                        Box::pin(self.handle_readings(request, readings, head, peer, context)).await
-                    }
-                    None if channel::polled_at(&request.target).is_some() => {
-                        let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
-                        let poll = self.handler.exchange(request, peer);
-                        HandlerOutcome::Ours(Box::pin(self.while_valid(watch, context, poll)).await)
-                    }
-                    None if matches!(request.listing, Listing::From(_)) => {
-                        Box::pin(self.discovery_page(request, head, peer, context)).await
-                    }
-                    None => HandlerOutcome::Ours(self.handler.exchange(request, peer).await),
-                };
-                match reply {
-                    HandlerOutcome::Ours(Exchange {
-                        response: ResponsePrimitive { retarget: Some(uri), .. },
-                        ..
-                    }) => Box::pin(self.retarget(uri, head, body.as_ref(), peer)).await,
-                    HandlerOutcome::Ours(Exchange { response, handed, rest: Some(pages) }) => {
-                        HandlerOutcome::Ours(match Box::pin(self.watch_request(head, peer)).await {
-                            Ok(watch) => {
-                                let rest = Some(Pages::new(expiry::until_ended(pages, watch)));
-                                Exchange { response, handed, rest }
-                            }
-                            Err(refusal) => ResponsePrimitive::from(refusal).into(),
-                        })
-                    }
-                    reply => reply,
-                }
+            ParsedRequest::Ours { request, body, readings: Some(readings) } => {
+                (rarely(|| self.handle_readings(request, readings, head, peer, context)).await, body)
             }
+            ParsedRequest::Ours { request, body, .. } if channel::polled_at(&request.target).is_some() => {
+                let watch = self.watch_credential(peer, &claims, &request.requesting_entity);
+                let poll = rarely(|| self.while_valid(watch, context, self.handler.exchange(request, peer)));
+                (HandlerOutcome::Ours(poll.await), body)
+            }
+            ParsedRequest::Ours { request, body, .. } if matches!(request.listing, Listing::From(_)) => {
+                (rarely(|| self.discovery_page(request, head, peer, context)).await, body)
+            }
+            ParsedRequest::Ours { request, body, .. } => {
+                (HandlerOutcome::Ours(self.handler.exchange(request, peer).await), body)
+            }
+        };
+        match reply {
+            HandlerOutcome::Ours(Exchange {
+                response: ResponsePrimitive { retarget: Some(uri), .. },
+                ..
+            }) => rarely(|| self.retarget(uri, head, body.as_ref(), peer)).await,
+            HandlerOutcome::Ours(Exchange { response, handed, rest: Some(pages) }) => {
+                HandlerOutcome::Ours(match rarely(|| self.watch_request(head, peer)).await {
+                    Ok(watch) => {
+                        let rest = Some(Pages::new(expiry::until_ended(pages, watch)));
+                        Exchange { response, handed, rest }
+                    }
+                    Err(refusal) => ResponsePrimitive::from(refusal).into(),
+                })
+            }
+            reply => reply,
         }
     }
 

@@ -285,7 +285,7 @@ pub(super) fn absolute(uri: &str, context: &ResponseContext) -> String {
     match &context.authority {
         Some(authority) if uri.starts_with('/') => {
             let scheme = if context.is_secure { "https" } else { "http" };
-            format!("{scheme}://{authority}{uri}")
+            [scheme, "://", authority, uri].concat()
         }
         _ => uri.to_owned(),
     }

@@ -173,10 +173,10 @@ impl Server {
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
             .http1()
-            .timer(TokioTimer::new())
             // Small clients look for `Content-Length` in this spelling only.
             .title_case_headers(true)
-            .header_read_timeout(config.idle_timeout)
+            // The guard and the connection's idle timer cover this without a new timer for each request.
+            .header_read_timeout(None)
             // hyper rejects values below its own minimum.
             .max_buf_size(config.header_bytes_max.max(8_192));
         builder

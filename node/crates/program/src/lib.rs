@@ -36,8 +36,12 @@ pub mod settings_sample;
 pub mod tls_files;
 
 pub mod backoff;
+#[doc(hidden)]
+pub mod batching;
 pub mod clock;
 pub mod machine;
+#[doc(hidden)]
+pub mod rarely;
 
 mod renamed;
 mod version;

@@ -122,7 +122,7 @@ impl Client {
             ticket: None,
             trace,
             actor: None,
-            what,
+            what: what.into(),
             bytes: 0,
         };
         let answer = async { shared.link(node)?.send(question)?.await };

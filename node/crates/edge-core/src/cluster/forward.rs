@@ -13,11 +13,13 @@ use banyan_http::{
     handler::{Exchange, FleetSelection, FleetStream, LiveSelection, LiveStream, SelectedLines, Selection},
 };
 use banyan_model::{
-    Body, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Uri, channel,
+    Body, Method, Path, Refusal, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
+    Uri, channel,
     primitive::{Listing, ReferencePoint},
     value::Struct,
 };
 use banyan_net::Peer;
+use banyan_program::rarely::rarely;
 use std::{sync::Arc, time::Duration};
 use tokio::time;
 use tracing::{debug, error};
@@ -53,31 +55,8 @@ pub struct Forwarder {
 }
 
 impl Handler for Forwarder {
-    async fn handle(&self, request: RequestPrimitive) -> ResponsePrimitive {
-        let method = request.method;
-        let name = match &request.body {
-            Body::Representation(representation) if method == Method::Create => {
-                representation.resource_type.id_attribute()
-            }
-            _ => None,
-        };
-        let container = container_posted_to(&request);
-        let response = self.client.submit(request, time::Instant::now() + self.timeout).await;
-        let response = response.map(|response| match (name, container) {
-            (_, Some(container)) => with_instances_hint(&container, response),
-            (Some(attribute), None) => with_name_of(attribute.field.name, response),
-            (None, None) => response,
-        });
-        response.unwrap_or_else(|failure| {
-            self.metrics.count_unanswered(&failure);
-            match &failure {
-                RequestError::Refused(_) | RequestError::Answer(_) => {
-                    error!(?method, %failure, "a node could not decode a request, or the edge could not decode its response");
-                }
-                _ => debug!(?method, %failure, "no response from the cluster"),
-            }
-            failure.response()
-        })
+    async fn handle(&self, mut request: RequestPrimitive) -> ResponsePrimitive {
+        self.submit(&mut request).await
     }
 
     async fn route(&self, uri: String) -> Result<Hop, Refusal> {
@@ -133,27 +112,58 @@ impl Handler for Forwarder {
         live::watch(self, request, selection).await
     }
 
-    async fn exchange(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
-        self.unreached.report_request(&request.requesting_entity.0);
-        let mut exchange = self.check_and_respond(request, peer).await;
-        if self.text_content {
-            text_content::show(&mut exchange.response.body);
+    #[allow(clippy::manual_async_fn, reason = "an async fn would hold and move a second copy of the request")]
+    fn exchange(&self, mut request: RequestPrimitive, peer: &Peer) -> impl Future<Output = Exchange> + Send {
+        async move {
+            self.unreached.report_request(&request.requesting_entity.0);
+            let mut exchange = self.check_and_respond(&mut request, peer).await;
+            if self.text_content {
+                text_content::show(&mut exchange.response.body);
+            }
+            exchange
         }
-        exchange
     }
 }
 
 impl Forwarder {
-    async fn check_and_respond(&self, request: RequestPrimitive, peer: &Peer) -> Exchange {
-        if let Err(refusal) = self.check_contacts(&request) {
+    /// Sends a request to the cluster, which removes its body.
+    async fn submit(&self, request: &mut RequestPrimitive) -> ResponsePrimitive {
+        let method = request.method;
+        let name = match &request.body {
+            Body::Representation(representation) if method == Method::Create => {
+                representation.resource_type.id_attribute()
+            }
+            _ => None,
+        };
+        let container = container_posted_to(request);
+        let deadline = time::Instant::now() + self.timeout;
+        let response = self.client.submit_in_place(RequestId::default(), request, deadline).await;
+        let response = response.map(|response| match (name, container) {
+            (_, Some(container)) => with_instances_hint(&container, response),
+            (Some(attribute), None) => with_name_of(attribute.field.name, response),
+            (None, None) => response,
+        });
+        response.unwrap_or_else(|failure| {
+            self.metrics.count_unanswered(&failure);
+            match &failure {
+                RequestError::Refused(_) | RequestError::Answer(_) => {
+                    error!(?method, %failure, "a node could not decode a request, or the edge could not decode its response");
+                }
+                _ => debug!(?method, %failure, "no response from the cluster"),
+            }
+            failure.response()
+        })
+    }
+
+    async fn check_and_respond(&self, request: &mut RequestPrimitive, peer: &Peer) -> Exchange {
+        if let Err(refusal) = self.check_contacts(request) {
             return ResponsePrimitive::from(refusal).into();
         }
         let is_mid = request.reference_point == ReferencePoint::Mid;
         if let Some(registrations) = self.registrations.as_ref().filter(|_| is_mid) {
-            // Boxed, like the polls below, so that this large future does not inflate the future of other requests.
-            return Box::pin(self.respond_over_mid(registrations, request, peer)).await;
+            return rarely(|| self.respond_over_mid(registrations, request, peer)).await;
         }
-        match self.check_own_link(&request, peer) {
+        match self.check_own_link(request, peer) {
             Ok(()) => self.answer(request).await,
             Err(refusal) => ResponsePrimitive::from(refusal).into(),
         }
@@ -163,7 +173,7 @@ impl Forwarder {
     async fn respond_over_mid(
         &self,
         registrations: &Registrations,
-        request: RequestPrimitive,
+        request: &mut RequestPrimitive,
         peer: &Peer,
     ) -> Exchange {
         let Registrations { policy, links, audit } = registrations;
@@ -177,15 +187,15 @@ impl Forwarder {
             links.forget(&scl);
             return response;
         }
-        if !is_registration(&request) {
+        if !is_registration(request) {
             return self.answer(request).await;
         }
         let scl_id = match &request.body {
             Body::Representation(scl) => scl.text("sclId").unwrap_or_default().to_owned(),
             _ => String::new(),
         };
-        let permission = check_registration(&self.contacts.scl, *policy, &request)
-            .and_then(|()| self.check_own_link(&request, peer));
+        let permission = check_registration(&self.contacts.scl, *policy, request)
+            .and_then(|()| self.check_own_link(request, peer));
         let response = match permission {
             Ok(()) => self.answer(request).await,
             Err(refusal) => ResponsePrimitive::from(refusal).into(),
@@ -223,28 +233,28 @@ impl Forwarder {
         if self.own_links && is_registration(request) { check_link(request, peer) } else { Ok(()) }
     }
 
-    async fn answer(&self, request: RequestPrimitive) -> Exchange {
+    async fn answer(&self, request: &mut RequestPrimitive) -> Exchange {
         let is_read = request.method == Method::Retrieve;
         match channel::polled_at(&request.target).filter(|_| is_read) {
-            Some(channel) => Box::pin(self.polls.poll(&self.client, channel, request)).await,
+            Some(channel) => rarely(|| self.polls.poll(&self.client, channel, request.clone())).await,
             // An asynchronous request is not paged, because its stored response must contain the whole listing.
             None if is_read && request.correlation.is_none() => self.retrieve(request).await,
-            None => self.handle(request).await.into(),
+            None => self.submit(request).await.into(),
         }
     }
 
     /// Handles a RETRIEVE, which may return more than one page of members.
-    async fn retrieve(&self, mut request: RequestPrimitive) -> Exchange {
+    async fn retrieve(&self, request: &mut RequestPrimitive) -> Exchange {
         // The client fetches the further pages of a discovery itself.
         if let Listing::From(_) = request.listing {
-            return self.handle(request).await.into();
+            return self.submit(request).await.into();
         }
         request.listing = Listing::First;
-        let response = self.handle(request.clone()).await;
+        let response = self.submit(request).await;
         let Some(next) = response.next.clone() else { return response.into() };
         match self.guard.take_listing(&request.requesting_entity) {
             Ok(permit) => {
-                let rest = Some(self.listings.rest(&self.client, request, next, permit));
+                let rest = Some(self.listings.rest(&self.client, request.clone(), next, permit));
                 Exchange { response, handed: None, rest }
             }
             Err(full) => (*full).into(),

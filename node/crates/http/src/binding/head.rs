@@ -122,7 +122,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         });
         own_uri.map(str::to_owned).or_else(|| {
             let scheme = if peer.secure { "https" } else { "http" };
-            used.map(|authority| format!("{scheme}://{authority}"))
+            used.map(|authority| [scheme, "://", authority].concat())
         })
     }
 

@@ -12,6 +12,7 @@ use crate::{
     request::target::{Destination, Target},
 };
 use banyan_model::{Path, Uri};
+use banyan_program::rarely::rarely;
 use http::{HeaderMap, HeaderName, header};
 use parking_lot::Mutex;
 use std::{
@@ -45,7 +46,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             };
         }
         let Some((authority, path)) = self.own_address(host, &target.destination) else { return target };
-        if self.is_unclaimed(host, &target.destination).await {
+        if rarely(|| self.is_unclaimed(host, &target.destination)).await {
             Target { authority: Some(authority), ours: true, destination: Destination::Local(path) }
         } else {
             target

@@ -5,6 +5,7 @@ use super::{
     stopped,
 };
 use crate::request::RequestRouter;
+use banyan_program::batching;
 use banyan_proto::v1::{self, answer, internal, keys_question, submission, submit_server::Submit};
 use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
 use prost::Message;
@@ -74,7 +75,7 @@ async fn read(
         };
         for submission in frame.submissions {
             let poll = is_poll(&submission).then(|| polls.clone().try_acquire_owned().ok()).flatten();
-            let permit = match poll {
+            let permit = match poll.or_else(|| permits.clone().try_acquire_owned().ok()) {
                 Some(permit) => Ok(permit),
                 None => tokio::select! {
                     () = responses.closed() => return,
@@ -111,9 +112,8 @@ fn frames(
 ) -> impl Stream<Item = v1::AnswerFrame> + Send + 'static {
     stream::unfold(answered, |mut answered| async move {
         let mut next = Some(answered.recv().await?);
-        // Yield once so that other tasks can add their responses; this cuts the number of frames to a third.
-        tokio::task::yield_now().await;
-        let mut answers = Vec::new();
+        batching::while_growing(|| answered.len()).await;
+        let mut answers = Vec::with_capacity(1 + answered.len());
         let mut bytes = 0;
         while let Some((answer, permit)) = next {
             drop(permit);
