@@ -14,6 +14,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 use tracing::debug;
 
+/// Maximum number of idle connections to one host. One backend often receives the notifications of many subscriptions, and
+/// each further concurrent notification needs a new connection.
+const IDLE_PER_HOST_MAX: usize = 64;
+
 /// Maximum size of a response: it must fit into one message to the node, which accepts 4 MiB.
 const RESPONSE_BYTES_MAX: usize = 3 << 20;
 
@@ -59,6 +63,7 @@ impl Sender {
                 reach: config.egress.reach.into(),
                 never: admin.into_iter().collect(),
                 answer_bytes_max,
+                idle_per_host_max: IDLE_PER_HOST_MAX,
                 ..ClientConfig::default()
             });
             match &transport {
