@@ -17,7 +17,8 @@ pub struct Binaries {
 static BUILT: OnceLock<Binaries> = OnceLock::new();
 
 impl Binaries {
-    fn in_directory(directory: &Path) -> Binaries {
+    /// Returns the paths of the binaries in a directory.
+    pub fn in_directory(directory: &Path) -> Binaries {
         Binaries { node: directory.join("banyan"), edge: directory.join("banyan-edge") }
     }
 }

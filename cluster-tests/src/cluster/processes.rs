@@ -73,6 +73,11 @@ impl Cluster {
         (status, self.node_log(index)[before..].to_owned())
     }
 
+    /// Sets the binary that a node runs from its next start.
+    pub fn set_binary(&mut self, index: usize, binaries: &Binaries) {
+        self.nodes[index].program.clone_from(&binaries.node);
+    }
+
     /// Sets the release that a node runs from its next start.
     pub fn set_release(&mut self, index: usize, release: Release) {
         self.nodes[index].release = release;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use banyan_proto::release::next::{TOMORROW, VERSION};
 use banyan_testkit::wait::eventually;
+use cluster_tests::binaries::{self, Binaries};
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config, Release};
 use cluster_tests::oracle::longest_gap;
@@ -79,6 +80,32 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
         cluster.start_node(1);
         cluster.wait_node(1).await;
 
+        let histories = load.check(&cluster).await;
+        let writes: usize = histories.iter().map(Vec::len).sum();
+        eprintln!("{writes} writes, none failed, longest gap {:?}", longest_gap(&histories));
+    });
+}
+
+#[test]
+#[ignore = "needs the binaries of the previous release in the directory BANYAN_PREVIOUS_PROGRAMS"]
+fn the_previous_release_is_upgraded_under_load_and_rolled_back() {
+    let seed = Seed::of("upgrade::the_previous_release_is_upgraded_under_load_and_rolled_back");
+    let directory = std::env::var_os("BANYAN_PREVIOUS_PROGRAMS").expect("BANYAN_PREVIOUS_PROGRAMS is set");
+    let previous = Binaries::in_directory(directory.as_ref());
+    alone(Duration::from_secs(240), || async {
+        let config = Config { features_after_ms: Some(0), ..Config::default() };
+        let mut cluster = Cluster::start(&previous, config).await;
+        let load = Load::start(&cluster, &seed, 8).await;
+        for (binaries, upgraded) in [(binaries::build(), [1, 2, 3]), (&previous, [2, 1, 0])] {
+            for (node, upgraded) in upgraded.into_iter().enumerate() {
+                cluster.set_binary(node, binaries);
+                replace(&mut cluster, node, Release::This).await;
+                wait_for_metadata(&cluster, "the node to report its release", |state| {
+                    state.members.iter().filter(|member| member.version == THIS).count() == upgraded
+                })
+                .await;
+            }
+        }
         let histories = load.check(&cluster).await;
         let writes: usize = histories.iter().map(Vec::len).sum();
         eprintln!("{writes} writes, none failed, longest gap {:?}", longest_gap(&histories));

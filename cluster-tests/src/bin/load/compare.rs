@@ -14,6 +14,7 @@
 //! - `discovery`: discoveries, creates and listings among few and many resources (`discovery`);
 //! - `readings`: the cost of a value that is sent over MQTT, batched, resent or watched, and of reading the newest
 //!   values (`readings`);
+//! - `builds`: creates, reads and notifications, relative to another build (`builds`);
 //! - `mqtt`: CPU time and memory under MQTT loads, compared with Mosquitto and NATS (`mqtt`);
 //! - `time-series`: the CPU time and disk space for storing and summarizing readings, compared with InfluxDB (`time_series`);
 //! - `fleet`: imports, logins, searches and blocks as the device registry grows (`fleet`);
@@ -29,6 +30,7 @@
 //!
 //! All child processes exit with the load generator.
 
+mod builds;
 mod catch_up;
 mod flat;
 mod fleet;
@@ -89,6 +91,8 @@ pub(crate) enum Table {
     Overload,
     /// The write outage after each of `--kills` leader kills, compared with etcd; opt-in.
     Failover,
+    /// Creates, reads and notifications, relative to the binaries in `--baseline`; opt-in.
+    Builds,
     /// oneM2M creates compared with ETSI M2M creates; opt-in.
     Onem2m,
     /// Creates with 0%, 1% and 100% of the requests traced; opt-in.
@@ -259,6 +263,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Fleet) {
         fleet::run(&dir, &options.devices, options.shards).await?;
+    }
+    if options.wants(Table::Builds) {
+        builds::run(&options, &dir).await?;
     }
     if options.wants(Table::Mqtt) {
         mqtt::run(&options, &dir).await?;

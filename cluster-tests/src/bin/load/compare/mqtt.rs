@@ -53,9 +53,9 @@ pub(super) struct MqttOptions {
     /// Servers to measure (default: banyan, mosquitto, nats, and baseline if --baseline is set).
     #[arg(long, value_enum, value_delimiter = ',')]
     servers: Vec<Contestant>,
-    /// Directory with other binaries `banyan` and `banyan-edge`, which are measured as the server `baseline`.
+    /// Directory with other binaries `banyan` and `banyan-edge`, which `mqtt` and `builds` measure as `baseline`.
     #[arg(long)]
-    baseline: Option<PathBuf>,
+    pub(super) baseline: Option<PathBuf>,
     /// Number of turns per server and row; the tables show the median.
     #[arg(long, default_value_t = 3, value_parser = positive)]
     turns: usize,

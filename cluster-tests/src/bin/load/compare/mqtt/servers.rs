@@ -77,7 +77,7 @@ impl Server {
             Contestant::Banyan => banyan(binaries::build(), &dir, setup).await?,
             Contestant::Baseline => {
                 let baseline = setup.options.baseline.as_ref().expect("the options have been validated");
-                let binaries = Binaries { node: baseline.join("banyan"), edge: baseline.join("banyan-edge") };
+                let binaries = Binaries::in_directory(baseline);
                 banyan(&binaries, &dir, setup).await?
             }
             Contestant::Mosquitto => mosquitto(&dir)?,
