@@ -109,6 +109,15 @@ async fn answer(request: Request<Incoming>, state: Arc<State>) -> Response<Full<
     if !is_signed(&head.method, head.uri.path(), query, &head.headers, &body) {
         return error(StatusCode::FORBIDDEN, "SignatureDoesNotMatch");
     }
+    if let Some((_, prefix)) = query.split_once("list-type=2&prefix=") {
+        let prefix = prefix.replace("%2F", "/");
+        let objects = state.objects.lock();
+        let listed = objects.iter().filter(|(name, _)| name.starts_with(&prefix)).map(|(name, object)| {
+            let modified = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+            format!("<Contents><Key>{name}</Key><Size>{}</Size>{modified}</Contents>", object.len())
+        });
+        return ok_response(&format!("<ListBucketResult>{}</ListBucketResult>", listed.collect::<String>()));
+    }
     let Some(name) = head.uri.path().strip_prefix(&format!("/{BUCKET}/")).map(str::to_owned) else {
         return error(StatusCode::NOT_FOUND, "NoSuchBucket");
     };

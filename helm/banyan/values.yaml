@@ -563,11 +563,17 @@ backup:
   schedule: "17 2 * * *"
   # -- Reads each backup back, and fails if it is incomplete or damaged.
   verify: true
+  # @schema {pattern: "^(s3://[^/]+/.+)?$"}
+  # -- Location of the [continuous backup](../../docs/disaster-recovery.md), `s3://bucket/prefix`, independent of `enabled`.
+  # `node.config.backup` has its other settings.
+  log: ""
 
 restore:
   # @schema {pattern: "^(s3://[^/]+/.+)?$"}
   # -- Backup from which to initialize a new cluster, `s3://bucket/prefix/name`. Remove this value once all nodes are ready.
   place: ""
+  # -- Time to which a continuous backup is restored, such as `"2026-12-01T09:41:00Z"`; empty: the latest time.
+  until: ""
 
 # == Export
 

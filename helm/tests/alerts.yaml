@@ -83,6 +83,24 @@ BanyanDiskFills:
   after: 6m
   bad: {banyan_disk_free_bytes: 3e9x9, banyan_disk_bytes: 12e9x9}
   good: {banyan_disk_free_bytes: 5e9x9, banyan_disk_bytes: 12e9x9}
+BanyanBackupLags:
+  after: 10m
+  bad: {banyan_backup_lag_seconds: 10+60x12}
+  # The snapshots after a split take three minutes.
+  good: {banyan_backup_lag_seconds: 10x6 70 130 190 10x3}
+BanyanBackupGap:
+  after: 5m
+  bad: {banyan_backup_gaps_total: 0 0 1x7}
+  good: {banyan_backup_gaps_total: 1x9}
+BanyanFullBackupOld:
+  after: 27h
+  interval: 4m
+  bad: {banyan_backup_full_timestamp_seconds: 1x410}
+  # One node was down during the last backup, and one has joined since.
+  good:
+    'banyan_backup_full_timestamp_seconds{instance="node-0"}': 1x410
+    'banyan_backup_full_timestamp_seconds{instance="node-1"}': 1x360 86400x50
+    'banyan_backup_full_timestamp_seconds{instance="node-2"}': 0x410
 BanyanNoEdges:
   after: 6m
   bad: {banyan_edges: 0x9}

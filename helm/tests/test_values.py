@@ -83,6 +83,8 @@ CONTRADICTIONS = [
     ("node.upgradeZone", {"node": {"zones": ["a", "b"], "upgradeZone": "c"}}),
     ("edge.config.egress.reach", {"edge": {"config": {"egress": {"reach": "private"}}, "image": {"tag": "0.2.0"}}}),
     ("backup.place", {"backup": {"enabled": True}}),
+    ("restore.place", {"restore": {"until": "2026-12-01T09:41:00Z"}}),
+    ("backup.log", {"backup": {"log": "s3://backups/log"}, "node": {"enabled": False}}),
     ("backup.enabled", {"backup": {"enabled": True}, "node": {"enabled": False}}),
 ]
 
@@ -164,6 +166,7 @@ EXAMPLES = {
     "scl.base": "/changed",
     "scl.publicUri": "https://changed",
     "backup.place": "s3://changed",
+    "backup.log": "s3://changed/a",
     "export.place": "s3://changed",
     "restore.place": "s3://changed/a",
     "extraObjects": [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "changed"}}],

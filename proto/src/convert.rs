@@ -203,6 +203,29 @@ pub fn registry_entry_from_bytes(bytes: &Bytes) -> Result<Option<Box<v1::Registr
     }
 }
 
+/// The first bytes of a step of a restore.
+const RESTORE: &[u8] = &[0xe2, 0x44];
+
+/// Encodes a step of a restore for the log.
+pub fn restore_entry_to_bytes(entry: v1::RestoreEntry) -> Bytes {
+    let operation = Some(v1::command::Operation::Restore(Box::new(entry)));
+    v1::Command { operation, ..v1::Command::default() }.encode_to_vec().into()
+}
+
+/// Decodes a log entry if it is a step of a restore.
+///
+/// # Errors
+/// [`ConversionError`] if this release does not know the entry. The replica must then stop at it.
+pub fn restore_entry_from_bytes(bytes: &Bytes) -> Result<Option<Box<v1::RestoreEntry>>, ConversionError> {
+    if !bytes.starts_with(RESTORE) {
+        return Ok(None);
+    }
+    match whole::<v1::Command>("command", bytes.clone())?.operation {
+        Some(v1::command::Operation::Restore(entry)) => Ok(Some(entry)),
+        _ => Err(ConversionError::Missing("restore")),
+    }
+}
+
 /// Encodes a request to a shard leader.
 pub fn request_to_bytes(request: &RequestPrimitive) -> Bytes {
     encode::request(request).unwrap_or_else(|| v1::RequestPrimitive::from(request).encode_to_vec().into())

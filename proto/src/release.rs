@@ -130,6 +130,9 @@ pub enum LaterFeature {
     /// The device registry, presets and the audit log: `registry` in a shard's log, `device_notices` and `audit` in the key
     /// group's log, and their records.
     DeviceRegistry,
+    /// Restoring resources into a running cluster, and new instance names after any restore: `restore` in the log, and the
+    /// name epoch in a shard's clock.
+    Restore,
 }
 
 impl LaterFeature {
@@ -141,6 +144,7 @@ impl LaterFeature {
         LaterFeature::CompactStorage,
         LaterFeature::NameIndex,
         LaterFeature::DeviceRegistry,
+        LaterFeature::Restore,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -152,6 +156,7 @@ impl LaterFeature {
             LaterFeature::CompactStorage => "compact-storage",
             LaterFeature::NameIndex => "name-index",
             LaterFeature::DeviceRegistry => "device-registry",
+            LaterFeature::Restore => "restore",
         }
     }
 
@@ -163,7 +168,8 @@ impl LaterFeature {
             | LaterFeature::DeletedReadings
             | LaterFeature::CompactStorage
             | LaterFeature::NameIndex
-            | LaterFeature::DeviceRegistry => "0.4.0",
+            | LaterFeature::DeviceRegistry
+            | LaterFeature::Restore => "0.4.0",
         }
     }
 

@@ -100,6 +100,29 @@ groups:
         annotations:
           summary: "Only {{ $value | humanize1024 }}B of disk space is free on a node."
           runbook: docs/runbooks.md#banyandiskfills
+      - alert: BanyanBackupLags
+        expr: max by (namespace) (banyan_backup_lag_seconds) > 120
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup is {{ $value | humanizeDuration }} behind. Newer writes would be lost with the cluster.
+          runbook: docs/runbooks.md#banyanbackuplags
+      - alert: BanyanBackupGap
+        expr: sum by (namespace) (increase(banyan_backup_gaps_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup has a gap, to which the cluster cannot be restored.
+          runbook: docs/runbooks.md#banyanbackupgap
+      - alert: BanyanFullBackupOld
+        # A continuous backup takes its own snapshots.
+        expr: |
+          time() - max by (namespace) (banyan_backup_full_timestamp_seconds > 0) > 26 * 3600
+            unless on (namespace) increase(banyan_backup_uploads_total[1h]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last full backup is {{ $value | humanizeDuration }} old.
+          runbook: docs/runbooks.md#banyanfullbackupold
       - alert: BanyanNoEdges
         expr: banyan_edges == 0
         for: 5m

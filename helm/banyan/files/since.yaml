@@ -2,6 +2,11 @@
 options:
   ctl status --expect-all: 0.2.0
 node:
+  backup.backlog_bytes_max: 0.4.0
+  backup.interval_ms: 0.4.0
+  backup.log: 0.4.0
+  backup.retention_ms: 0.4.0
+  backup.snapshot_after_ms: 0.4.0
   delivery.positions_ms: 0.2.0
   delivery.refused_give_up_after_ms: 0.3.0
   majority_wait_ms: 0.2.0
@@ -10,6 +15,7 @@ node:
   request.gather_per_node_max: 0.3.0
   request.majority_reads: 0.2.0
   request.observers_max: 0.3.0
+  restore_until: 0.4.0
 edge:
   coap.awake_ms: 0.3.0
   coap.block_bytes: 0.3.0

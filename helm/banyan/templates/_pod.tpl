@@ -105,6 +105,11 @@ topologySpreadConstraints:
   value: "30"
 {{- end -}}
 
+{{/* Whether the nodes access the object store. */}}
+{{- define "banyan.nodesUseStore" -}}
+{{- if or .Values.restore.place .Values.backup.log (default dict .Values.node.config.backup).log }}yes{{ end -}}
+{{- end -}}
+
 {{/* Environment variables that configure the object store for backups. */}}
 {{- define "banyan.storeEnv" -}}
 {{- with .Values.objectStore.region }}

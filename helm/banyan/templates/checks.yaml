@@ -83,6 +83,12 @@
 {{- end -}}
 {{- end -}}
 
+{{- if and .Values.restore.until (not .Values.restore.place) -}}
+{{- $wrong = append $wrong "restore.place: required by restore.until" -}}
+{{- end -}}
+{{- if and .Values.backup.log (not $node.enabled) -}}
+{{- $wrong = append $wrong "backup.log: requires node.enabled; set it in the release that contains the nodes" -}}
+{{- end -}}
 {{- if .Values.backup.enabled -}}
 {{- if not .Values.backup.place -}}
 {{- $wrong = append $wrong "backup.place: required by backup.enabled" -}}

@@ -26,8 +26,8 @@ spec:
       to: {{ toJson (list $mine) }}
     # DNS.
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
-    {{- if $.Values.restore.place }}
-    # The object store that the backup is read from.
+    {{- if include "banyan.nodesUseStore" $ }}
+    # The object store for backups.
     - {}
     {{- end }}
     {{- with .nodeEgress }}

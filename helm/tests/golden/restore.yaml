@@ -46,7 +46,11 @@ data:
     listen = "0.0.0.0:7000"
     majority_wait_ms = 30000
     replication_factor = 3
-    restore = "s3://backups/scl/banyan-backup-29383210"
+    restore = "s3://backups/scl-log"
+    restore_until = "2026-12-01T09:41:00Z"
+
+    [backup]
+    log = "s3://backups/scl-log"
 
     [keys]
     kek = "/etc/banyan/kek/kek"
@@ -703,7 +707,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: b91c33fc26ec061b1f822b53837dab6780324bcd993ef74bde465d872dbe21c9
+        checksum/config: 5ca39d102a7dff8c7f59594fd3fff43295d05dba8befc9f2f4b0348807460545
       labels:
         app.kubernetes.io/component: node
         app.kubernetes.io/instance: banyan

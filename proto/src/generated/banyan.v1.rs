@@ -246,6 +246,9 @@ pub struct Restored {
     pub manifest: ::prost::alloc::string::String,
     #[prost(fixed64, tag = "71")]
     pub cluster: u64,
+    /// The time to which an archive was restored; 0 for a full backup.
+    #[prost(sint64, tag = "1100")]
+    pub until_ms: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardInfo {
@@ -3767,7 +3770,7 @@ pub struct Command {
     pub trace: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000, 1100"
     )]
     pub operation: ::core::option::Option<command::Operation>,
 }
@@ -3841,6 +3844,9 @@ pub mod command {
         /// Requires the feature `device-registry`. No other field of the command is set.
         #[prost(message, tag = "1000")]
         Registry(::prost::alloc::boxed::Box<super::RegistryEntry>),
+        /// Requires the feature `restore`. No other field of the command is set.
+        #[prost(message, tag = "1100")]
+        Restore(::prost::alloc::boxed::Box<super::RestoreEntry>),
     }
 }
 /// One step of a split, which moves the slots from `at` upward to a new group. The shard's state determines which step
@@ -4241,6 +4247,42 @@ pub struct BrokerEntry {
     pub at_ms: i64,
     #[prost(message, optional, tag = "3")]
     pub batch: ::core::option::Option<BrokerBatch>,
+}
+/// A step of restoring resources from a backup. All `bytes` fields are encoded records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreEntry {
+    #[prost(sint64, tag = "1")]
+    pub at_ms: i64,
+    /// Set in the first step: the shard generates instance names from a range that it has never used.
+    #[prost(bool, tag = "2")]
+    pub renews_names: bool,
+    #[prost(message, optional, tag = "3")]
+    pub audit: ::core::option::Option<AuditRecord>,
+    #[prost(message, repeated, tag = "4")]
+    pub resources: ::prost::alloc::vec::Vec<RestoredResource>,
+    /// Applied after `resources`.
+    #[prost(message, repeated, tag = "5")]
+    pub instances: ::prost::alloc::vec::Vec<RestoredInstances>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredResource {
+    /// The resource and then its collections. A container also has its counters, its newest instance and its name index.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The record for a container's retained message, if it has one.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub retained: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredInstances {
+    #[prost(message, optional, tag = "1")]
+    pub container: ::core::option::Option<Path>,
+    /// The newest first.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub instances: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// True if there are no older instances.
+    #[prost(bool, tag = "3")]
+    pub is_last: bool,
 }
 /// A batch of the requests from one tick.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6642,6 +6684,640 @@ pub mod admin_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "banyan.v1.Admin";
     impl<T> tonic::server::NamedService for AdminServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SegmentId {
+    #[prost(sint64, tag = "1")]
+    pub written_ms: i64,
+    #[prost(fixed64, tag = "2")]
+    pub node: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SegmentHeader {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<SegmentId>,
+    #[prost(fixed64, tag = "2")]
+    pub cluster: u64,
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<Settings>,
+    /// The node's last segment that is known to be stored. Absent after a restart.
+    #[prost(message, optional, tag = "4")]
+    pub previous: ::core::option::Option<SegmentId>,
+    /// The time of the node's last segment that has all of its cursors. Later ones have only those that have changed.
+    #[prost(sint64, tag = "5")]
+    pub checkpoint_ms: i64,
+    #[prost(message, repeated, tag = "6")]
+    pub cursors: ::prost::alloc::vec::Vec<ShippingCursor>,
+    /// The groups whose cursors include every write that was acknowledged up to `complete_ms`.
+    #[prost(uint64, repeated, tag = "7")]
+    pub complete: ::prost::alloc::vec::Vec<u64>,
+    #[prost(sint64, tag = "8")]
+    pub complete_ms: i64,
+    /// The runs that follow the header, in this order.
+    #[prost(message, repeated, tag = "9")]
+    pub runs: ::prost::alloc::vec::Vec<SegmentRun>,
+}
+/// Consecutive entries of one group's log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SegmentRun {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The index before the first entry, and the segment whose run ends with that index.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+    #[prost(message, optional, tag = "3")]
+    pub previous: ::core::option::Option<SegmentId>,
+    /// The size and the checksum of the encoded `RunEntries`.
+    #[prost(uint32, tag = "4")]
+    pub bytes: u32,
+    #[prost(fixed32, tag = "5")]
+    pub crc32: u32,
+}
+/// Each item is an encoded `Entry`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunEntries {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// What the archive has of one group: a snapshot, and the log from there up to `index`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShippingCursor {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// Increases whenever the shipped log cannot be continued, so that a new snapshot is required.
+    #[prost(sint64, tag = "2")]
+    pub generation: i64,
+    /// Absent for the key group.
+    #[prost(message, optional, tag = "3")]
+    pub extent: ::core::option::Option<ShardExtent>,
+    /// The last shipped entry, and the segment that has it.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    #[prost(uint64, tag = "5")]
+    pub index: u64,
+    #[prost(message, optional, tag = "6")]
+    pub tail: ::core::option::Option<SegmentId>,
+    /// Absent until the first snapshot of the generation is stored.
+    #[prost(message, optional, tag = "7")]
+    pub snapshot: ::core::option::Option<ArchivedSnapshot>,
+    /// The entries after the snapshot: no segment before this time has any, and their size. 0 if there are none.
+    #[prost(sint64, tag = "8")]
+    pub log_since_ms: i64,
+    #[prost(uint64, tag = "9")]
+    pub log_bytes: u64,
+    /// The latest time to which the group can be restored. Not set in a segment.
+    #[prost(sint64, tag = "10")]
+    pub complete_ms: i64,
+}
+/// The slots of a shard. Every split and merge results in a value that the shard has not had before.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardExtent {
+    #[prost(fixed64, tag = "1")]
+    pub first_slot: u64,
+    #[prost(fixed64, tag = "2")]
+    pub last_slot: u64,
+    #[prost(uint64, tag = "3")]
+    pub merged_epoch: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchivedSnapshot {
+    /// The snapshot has no write from after this time.
+    #[prost(sint64, tag = "1")]
+    pub taken_ms: i64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    #[prost(string, tag = "5")]
+    pub sha256: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CursorsRequest {
+    #[prost(uint64, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<u64>,
+    /// Groups that the caller leads, but whose next entries it lacks. The receiver ships them if it has them.
+    #[prost(uint64, repeated, tag = "2")]
+    pub lacking: ::prost::alloc::vec::Vec<u64>,
+}
+/// Also stored in each node's data directory.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShippingCursors {
+    /// The location of the cluster's archive; empty if the node does not ship.
+    #[prost(string, tag = "1")]
+    pub archive: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub cursors: ::prost::alloc::vec::Vec<ShippingCursor>,
+    /// The node's clock at the time of the response.
+    #[prost(sint64, tag = "3")]
+    pub clock_ms: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupRecord {
+    #[prost(sint64, tag = "1")]
+    pub begun_ms: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreRequest {
+    #[prost(message, optional, tag = "1")]
+    pub path: ::core::option::Option<Path>,
+    /// An archive or a full backup; empty for the cluster's own archive.
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(sint64, optional, tag = "3")]
+    pub until_ms: ::core::option::Option<i64>,
+    /// Deletes the resource first, if it exists.
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreProgress {
+    /// The current step, and its progress in any unit.
+    #[prost(string, tag = "1")]
+    pub step: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub done: u64,
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+    /// Set in the last message.
+    #[prost(message, optional, tag = "4")]
+    pub report: ::core::option::Option<RestoreReport>,
+    /// True once the resource to be replaced is deleted.
+    #[prost(bool, tag = "5")]
+    pub is_writing: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreReport {
+    /// What is restored.
+    #[prost(uint64, tag = "1")]
+    pub resources: u64,
+    #[prost(uint64, tag = "2")]
+    pub instances: u64,
+    #[prost(uint64, tag = "3")]
+    pub content_bytes: u64,
+    /// Resources that still exist and stay as they are.
+    #[prost(uint64, tag = "4")]
+    pub kept: u64,
+    /// Resources that have expired since, and get a new expirationTime.
+    #[prost(uint64, tag = "5")]
+    pub extended: u64,
+    /// Resources that are not restored: other expired ones, MQTT sessions and unfinished commands.
+    #[prost(uint64, tag = "6")]
+    pub skipped: u64,
+    /// True if the existing resource is deleted first.
+    #[prost(bool, tag = "7")]
+    pub replaced: bool,
+}
+/// Generated client implementations.
+pub mod backup_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct BackupClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BackupClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BackupClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BackupClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BackupClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns how far the logs of some groups have been shipped, as far as this node knows.
+        pub async fn cursors(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CursorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShippingCursors>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/banyan.v1.Backup/Cursors");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("banyan.v1.Backup", "Cursors"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Records a completed `banyan ctl backup` for the metrics.
+        pub async fn record_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BackupRecord>,
+        ) -> std::result::Result<tonic::Response<super::BackupRecord>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Backup/RecordBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.Backup", "RecordBackup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Restores a resource with everything below it. Only the leader of its shard accepts the request.
+        pub async fn restore_resource(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RestoreProgress>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.Backup/RestoreResource",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.Backup", "RestoreResource"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backup_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
+    #[async_trait]
+    pub trait Backup: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns how far the logs of some groups have been shipped, as far as this node knows.
+        async fn cursors(
+            &self,
+            request: tonic::Request<super::CursorsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShippingCursors>, tonic::Status>;
+        /// Records a completed `banyan ctl backup` for the metrics.
+        async fn record_backup(
+            &self,
+            request: tonic::Request<super::BackupRecord>,
+        ) -> std::result::Result<tonic::Response<super::BackupRecord>, tonic::Status>;
+        /// Server streaming response type for the RestoreResource method.
+        type RestoreResourceStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::RestoreProgress, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Restores a resource with everything below it. Only the leader of its shard accepts the request.
+        async fn restore_resource(
+            &self,
+            request: tonic::Request<super::RestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::RestoreResourceStream>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct BackupServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BackupServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BackupServer<T>
+    where
+        T: Backup,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/banyan.v1.Backup/Cursors" => {
+                    #[allow(non_camel_case_types)]
+                    struct CursorsSvc<T: Backup>(pub Arc<T>);
+                    impl<T: Backup> tonic::server::UnaryService<super::CursorsRequest>
+                    for CursorsSvc<T> {
+                        type Response = super::ShippingCursors;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CursorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::cursors(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CursorsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Backup/RecordBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecordBackupSvc<T: Backup>(pub Arc<T>);
+                    impl<T: Backup> tonic::server::UnaryService<super::BackupRecord>
+                    for RecordBackupSvc<T> {
+                        type Response = super::BackupRecord;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BackupRecord>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::record_backup(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecordBackupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/banyan.v1.Backup/RestoreResource" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreResourceSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::ServerStreamingService<super::RestoreRequest>
+                    for RestoreResourceSvc<T> {
+                        type Response = super::RestoreProgress;
+                        type ResponseStream = T::RestoreResourceStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::restore_resource(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreResourceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BackupServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "banyan.v1.Backup";
+    impl<T> tonic::server::NamedService for BackupServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

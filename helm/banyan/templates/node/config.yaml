@@ -18,6 +18,9 @@
 {{- if .Values.restore.place -}}
 {{- /* The other cluster settings come from the backup. */ -}}
 {{- $_ := set $settings "restore" .Values.restore.place -}}
+{{- with .Values.restore.until -}}
+{{- $_ := set $settings "restore_until" . -}}
+{{- end -}}
 {{- else -}}
 {{- $_ := set $settings "shards" .Values.node.shards -}}
 {{- $_ := set $settings "scl_id" .Values.scl.id -}}
@@ -25,6 +28,9 @@
 {{- with .Values.scl.authorities -}}
 {{- $_ := set $settings "authorities" . -}}
 {{- end -}}
+{{- end -}}
+{{- with .Values.backup.log -}}
+{{- $_ := set $settings "backup" (dict "log" .) -}}
 {{- end -}}
 {{- with include "banyan.publicUri" . -}}
 {{- $_ := set $settings "public_uri" . -}}

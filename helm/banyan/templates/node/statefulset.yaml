@@ -44,7 +44,7 @@
             - name: RUST_LOG
               value: {{ .Values.log.filter | quote }}
             {{- include "banyan.ctlEnv" (dict "root" . "node" "127.0.0.1:7000") | nindent 12 }}
-            {{- if .Values.restore.place }}
+            {{- if include "banyan.nodesUseStore" . }}
             {{- include "banyan.storeEnv" . | nindent 12 }}
             {{- end }}
             {{- with $node.extraEnv }}

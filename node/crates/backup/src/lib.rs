@@ -8,9 +8,12 @@
 //!
 //! The manifest is written last, when every file is on disk, and appears atomically: a location without a manifest
 //! holds no backup. This crate does not interpret the files; other crates create and load the snapshots.
+//!
+//! An [`Archive`] holds a continuous backup instead.
 
 pub use renamed::*;
 
+mod archive;
 mod digest;
 mod manifest;
 mod place;
@@ -18,6 +21,7 @@ mod renamed;
 mod verify;
 mod write;
 
+pub use archive::{Archive, ArchiveError, Inspection, LogRun, NewRun, RestorePoint, SegmentWriter};
 pub use manifest::{About, MANIFEST, Manifest, Part, Settings, Slots};
 pub use place::{Bucket, Place, PlaceError};
 pub use verify::{Backup, Fault, Local, OpenError};

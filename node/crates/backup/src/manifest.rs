@@ -105,6 +105,14 @@ pub(crate) enum ManifestError {
     Damaged(String),
 }
 
+impl From<banyan_proto::v1::Settings> for Settings {
+    fn from(settings: banyan_proto::v1::Settings) -> Settings {
+        let banyan_proto::v1::Settings { scl_id, scl_base, authorities, replication_factor, founded_at_ms } =
+            settings;
+        Settings { scl_id, scl_base, authorities, replication_factor, founded_at_ms }
+    }
+}
+
 impl About {
     /// Describes a backup in progress; `ended` is set when the backup completes.
     pub fn new(cluster: u64, release: &str, begun: Timestamp, settings: Settings) -> About {
@@ -187,7 +195,7 @@ impl Manifest {
 }
 
 /// Returns true if `name` is a plain file name that cannot escape the backup directory.
-fn is_plain(name: &str) -> bool {
+pub(crate) fn is_plain(name: &str) -> bool {
     !name.is_empty()
         && name != MANIFEST
         && !name.starts_with('.')

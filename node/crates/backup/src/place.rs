@@ -6,6 +6,8 @@
 //!
 //! Invariants: memory use does not grow with the file size; files in a directory are readable only by their owner.
 
+mod tree;
+
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::{
@@ -170,7 +172,11 @@ impl Place {
     /// Opens a file for writing `bytes` bytes, replacing any existing file.
     pub(crate) async fn write(&self, file: &str, bytes: u64) -> Result<Sink, Cause> {
         Ok(match self {
-            Place::Folder(dir) => Sink::File(create_private(&dir.join(file))?),
+            Place::Folder(dir) => {
+                let file = create_private(&dir.join(file))?;
+                File::open(dir)?.sync_all()?;
+                Sink::File(file)
+            }
             Place::Bucket(bucket) => {
                 let upload = bucket.store.put_multipart(&bucket.prefix.clone().join(file)).await?;
                 let part = PART_BYTES_MIN.max(bytes.div_ceil(PARTS_MAX));

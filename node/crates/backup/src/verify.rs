@@ -21,9 +21,9 @@ const FETCHED: &str = "fetched.part";
 /// A backup whose manifest was read. [`Backup::faults`] checks its files.
 #[derive(Clone, Debug)]
 pub struct Backup {
-    place: Place,
-    manifest: Manifest,
-    digest: String,
+    pub(crate) place: Place,
+    pub(crate) manifest: Manifest,
+    pub(crate) digest: String,
 }
 
 /// Failure to open a backup.
@@ -157,10 +157,30 @@ impl Backup {
         // directory.
         let local = Local { path: dir.join(FETCHED), is_fetched: true };
         let mut file = place::create_private(&local.path)?;
-        match self.check(part, |bytes| file.write_all(bytes)).await {
+        match check(&self.place, part, |bytes| file.write_all(bytes)).await {
             None => Ok(local),
             Some(why) => Err(why.into()),
         }
+    }
+
+    /// Like [`Backup::fetch`], but also verifies a local file.
+    ///
+    /// # Errors
+    /// The file is damaged or cannot be downloaded.
+    pub async fn fetch_checked(
+        &self,
+        part: &Part,
+        dir: &Path,
+    ) -> Result<Local, Box<dyn std::error::Error + Send + Sync>> {
+        if !crate::manifest::is_plain(&part.file) {
+            return Err(format!("{} is not a plain file name", part.file).into());
+        }
+        if matches!(self.place, Place::Folder(_))
+            && let Some(why) = check(&self.place, part, |_| Ok(())).await
+        {
+            return Err(why.into());
+        }
+        self.fetch(part, dir).await
     }
 
     /// Reads all files and returns their faults; a backup without faults is valid.
@@ -177,7 +197,7 @@ impl Backup {
         }
         let mut faults = Vec::new();
         for part in &self.manifest.parts {
-            let why = self.check(part, |bytes| {
+            let why = check(&self.place, part, |bytes| {
                 read(bytes.len() as u64);
                 Ok(())
             });
@@ -185,35 +205,39 @@ impl Backup {
         }
         faults
     }
+}
 
-    /// Verifies a file and returns its fault, if any. `take` receives each chunk before the result is known.
-    async fn check(&self, part: &Part, mut take: impl FnMut(&Bytes) -> io::Result<()>) -> Option<String> {
-        let unreadable = |error: Cause| format!("cannot be read: {error}");
-        match self.place.size(&part.file).await {
-            Ok(None) => return Some("is missing".to_owned()),
-            Ok(Some(size)) if size != part.bytes => {
-                return Some(format!("has {size} bytes, but the manifest lists {}", part.bytes));
-            }
-            Ok(Some(_)) => {}
-            Err(error) => return Some(unreadable(error)),
+/// Verifies a file and returns its fault, if any. `take` receives each chunk before the result is known.
+pub(crate) async fn check(
+    place: &Place,
+    part: &Part,
+    mut take: impl FnMut(&Bytes) -> io::Result<()>,
+) -> Option<String> {
+    let unreadable = |error: Cause| format!("cannot be read: {error}");
+    match place.size(&part.file).await {
+        Ok(None) => return Some("is missing".to_owned()),
+        Ok(Some(size)) if size != part.bytes => {
+            return Some(format!("has {size} bytes, but the manifest lists {}", part.bytes));
         }
-        let mut pieces = match self.place.read(&part.file).await {
-            Ok(pieces) => pieces,
+        Ok(Some(_)) => {}
+        Err(error) => return Some(unreadable(error)),
+    }
+    let mut pieces = match place.read(&part.file).await {
+        Ok(pieces) => pieces,
+        Err(error) => return Some(unreadable(error)),
+    };
+    let mut sha256 = Sha256::new();
+    while let Some(piece) = pieces.next().await {
+        let piece = match piece {
+            Ok(piece) => piece,
             Err(error) => return Some(unreadable(error)),
         };
-        let mut sha256 = Sha256::new();
-        while let Some(piece) = pieces.next().await {
-            let piece = match piece {
-                Ok(piece) => piece,
-                Err(error) => return Some(unreadable(error)),
-            };
-            sha256.update(&piece);
-            if let Err(error) = take(&piece) {
-                return Some(format!("cannot be saved locally: {error}"));
-            }
+        sha256.update(&piece);
+        if let Err(error) = take(&piece) {
+            return Some(format!("cannot be saved locally: {error}"));
         }
-        (sha256.finish() != part.sha256).then(|| "is corrupt: SHA-256 does not match the manifest".to_owned())
     }
+    (sha256.finish() != part.sha256).then(|| "is corrupt: SHA-256 does not match the manifest".to_owned())
 }
 
 #[cfg(test)]

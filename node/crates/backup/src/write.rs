@@ -85,10 +85,7 @@ impl Draft {
     /// # Errors
     /// [`WriteError::Io`].
     pub async fn file(&self, name: &str, bytes: u64) -> Result<PartFile, WriteError> {
-        let sink = self.place.write(name, bytes).await;
-        let name = self.place.name(name);
-        let sink = sink.map_err(write_error(name.clone()))?;
-        Ok(PartFile { name, sink, sha256: Hasher(Sha256::new()), content: ContentSummary::default() })
+        PartFile::create(&self.place, name, bytes).await
     }
 
     /// Completes a file and adds it to the manifest; `part` describes it, except for size and digest.
@@ -119,6 +116,14 @@ impl Draft {
 }
 
 impl PartFile {
+    pub(crate) async fn create(place: &Place, name: &str, bytes: u64) -> Result<PartFile, WriteError> {
+        place.prepare().map_err(write_error(place.to_string()))?;
+        let sink = place.write(name, bytes).await;
+        let name = place.name(name);
+        let sink = sink.map_err(write_error(name.clone()))?;
+        Ok(PartFile { name, sink, sha256: Hasher(Sha256::new()), content: ContentSummary::default() })
+    }
+
     /// Appends bytes to the file.
     ///
     /// # Errors
@@ -135,9 +140,16 @@ impl PartFile {
     /// # Errors
     /// [`WriteError::Io`].
     pub async fn complete(self, part: Part) -> Result<Part, WriteError> {
-        let PartFile { name, sink, sha256, content } = self;
-        sink.finish().await.map_err(write_error(name))?;
-        Ok(Part { bytes: content.bytes, sha256: sha256.0.finish(), ..part })
+        Ok(Part { bytes: self.content.bytes, sha256: self.finish().await?, ..part })
+    }
+
+    /// Completes the file, and returns its SHA-256.
+    ///
+    /// # Errors
+    /// [`WriteError::Io`].
+    pub async fn finish(self) -> Result<String, WriteError> {
+        self.sink.finish().await.map_err(write_error(self.name))?;
+        Ok(self.sha256.0.finish())
     }
 
     /// Returns the size and checksum of the content written so far.

@@ -33,7 +33,7 @@ pub(crate) const MEMBER: &[u8] = b"m";
 pub(crate) const WRITER: &[u8] = b"w";
 
 /// The name of the container that holds the sessions of an entity.
-const SESSIONS: &str = "$mqtt";
+pub const SESSIONS: &str = "$mqtt";
 
 const TIMERS: u8 = b't';
 const CONNECTIONS: u8 = b'e';

@@ -35,7 +35,7 @@ pub(crate) struct Audit {
     node: NodeArguments,
 }
 
-fn time(text: &str) -> Result<i64, String> {
+pub(crate) fn time(text: &str) -> Result<i64, String> {
     times::point_ms(text, Timestamp(clock::now_ms()))
 }
 

@@ -1,17 +1,20 @@
-//! `banyan ctl backup` and `banyan ctl verify`: copy the state of every shard and the key group into a directory or an
-//! object store while the cluster is online, and verify the copy.
+//! `banyan ctl backup`: copies the state of every shard and the key group into a directory or an object store while the
+//! cluster is online.
 //!
 //! Each group's leader copies the group at its own log index. Each shard's copy is consistent, and the copies differ in
 //! age by up to the duration of the backup. Nodes copy in parallel, each one group at a time. The backup contains every
 //! write that was acknowledged before it started. The metadata group is not copied: the manifest has the metadata that
 //! a new cluster needs.
 
-use crate::{CtlError, NodeArguments, members::Members, output::Output, progress::Progress, table};
-use banyan_backup::{About, Backup, Draft, Part, Place, Settings, Slots};
+use crate::{CtlError, NodeArguments, TIMEOUT, members::Members, output::Output, progress::Progress, table};
+use banyan_backup::{About, Draft, Part, Place, Settings, Slots};
 use banyan_model::Timestamp;
 use banyan_program::{clock, output::note};
-use banyan_proto::v1::{CopyRequest, CopyStart, DirectoryState, admin_client::AdminClient, copy_piece::Kind};
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use banyan_proto::v1::{
+    BackupRecord, CopyRequest, CopyStart, DirectoryState, admin_client::AdminClient,
+    backup_client::BackupClient, copy_piece::Kind,
+};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -39,14 +42,7 @@ pub(crate) async fn run(place: Place, node: &NodeArguments, output: Output) -> R
     let start = now();
     let mut members = Members::find(node).await?;
     let directory = members.directory().ok_or_else(|| CtlError::NotFounded(node.node.clone()))?;
-    let settings = directory.settings.clone().unwrap_or_default();
-    let settings = Settings {
-        scl_id: settings.scl_id,
-        scl_base: settings.scl_base,
-        authorities: settings.authorities,
-        replication_factor: settings.replication_factor,
-        founded_at_ms: settings.founded_at_ms,
-    };
+    let settings = Settings::from(directory.settings.clone().unwrap_or_default());
     let shards = directory.shards.iter().map(|shard| {
         let slots = Slots { first_slot: shard.first_slot, last_slot: shard.last_slot };
         Job::new(shard.shard, Some(slots), format!("shard-{}.snapshot", shard.shard))
@@ -63,25 +59,22 @@ pub(crate) async fn run(place: Place, node: &NodeArguments, output: Output) -> R
     }
     let about = About::new(directory.cluster, env!("CARGO_PKG_VERSION"), start, settings);
     let manifest = draft.finish(about, now()).await?;
+    record(&members, start).await;
     output.print(&manifest, || table::backup(&manifest))
 }
 
-/// Verifies a backup and reports every corrupt or missing file.
-pub(crate) async fn verify(place: Place, output: Output) -> Result<(), CtlError> {
-    let backup = Backup::open(place).await?;
-    let bytes = backup.manifest().parts.iter().map(|part| part.bytes).sum();
-    let mut progress = Progress::of_bytes("verifying the backup".to_owned(), bytes);
-    let faults = backup.faults_told(|read| progress.advance(read)).await;
-    drop(progress);
-    if faults.is_empty() {
-        let table = || table::backup(backup.manifest()) + "\nThe backup is complete and intact.\n";
-        return output.print(backup.manifest(), table);
+/// Reports a completed backup to the members, whose metrics have its time. One member is enough for the alert.
+async fn record(members: &Members<'_>, start: Timestamp) {
+    let requests = members.answers.iter().filter_map(|status| status.node.as_ref()).map(|member| async {
+        let record = BackupRecord { begun_ms: start.0 };
+        let request = async |channel| BackupClient::new(channel).record_backup(record).await;
+        members.at(&member.address).call_with_timeout(TIMEOUT, request).await
+    });
+    if let Some([error, ..]) =
+        join_all(requests).await.into_iter().map(Result::err).collect::<Option<Vec<_>>>().as_deref()
+    {
+        note(format_args!("the backup is complete, but no member's metrics show it: {error}"));
     }
-    let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
-    output.print(serde_json::json!({ "faults": faults }), || {
-        faults.iter().map(|fault| format!("{fault}\n")).collect()
-    })?;
-    Err(CtlError::Faults(faults.len()))
 }
 
 fn now() -> Timestamp {

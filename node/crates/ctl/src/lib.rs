@@ -26,6 +26,7 @@ mod progress;
 mod recover;
 mod registry;
 mod renamed;
+mod restore;
 mod saf;
 mod sealed;
 pub mod secrets;
@@ -34,6 +35,7 @@ mod table;
 mod token;
 mod top;
 mod tree;
+mod verify;
 
 #[cfg(test)]
 mod tests;
@@ -206,7 +208,16 @@ enum Command {
         #[command(flatten)]
         node: NodeArguments,
     },
+    /// Restore a deleted application, gateway or container from an earlier time, while the cluster runs
+    ///
+    /// Adds the resources that are missing, and leaves the others as they are. To continue after an interruption, run
+    /// the command again with the same time and without --replace.
+    ///
+    /// Example: banyan ctl restore /m2m/applications/heating --at 2026-12-01T09:41:00Z --dry-run
+    Restore(restore::Restore),
     /// Verify that a backup is complete and intact; exits with 1 if it is not
+    ///
+    /// For the archive of a continuous backup, also prints the times that can be restored.
     Verify {
         /// Directory or s3://bucket/prefix
         place: PathBuf,
@@ -505,7 +516,8 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Check(check) => check::run(check, output).await?,
         Command::Explain(explain) => explain::run(explain, output).await?,
         Command::Backup { place, node } => backup::run(Place::at(&place)?, &node, output).await?,
-        Command::Verify { place } => backup::verify(Place::at(&place)?, output).await?,
+        Command::Restore(restore) => restore::run(restore, output).await?,
+        Command::Verify { place } => verify::run(Place::at(&place)?, output).await?,
         Command::StepDown { node, deadline_ms } => {
             let wait = TIMEOUT + Duration::from_millis(deadline_ms.into());
             let status = node.ask(wait, Some(StepDownRequest { deadline_ms })).await?;

@@ -32,7 +32,11 @@ pub(crate) fn status(status: &NodeStatus) -> String {
                 directory.cluster, directory.epoch, settings.scl_id, settings.scl_base
             ));
             if let Some(restored) = &directory.restored {
-                text.push_str(&format!("restored  from a backup of cluster {:016x}\n", restored.cluster));
+                let time = moment(restored.until_ms).map(|time| format!(" as of {time}")).unwrap_or_default();
+                text.push_str(&format!(
+                    "restored  from a backup of cluster {:016x}{time}\n",
+                    restored.cluster
+                ));
             }
         }
     }

@@ -16,12 +16,14 @@
 //! ```
 
 mod arguments;
+mod backup;
 mod keys;
 mod sections;
 mod valid;
 
 pub use crate::renamed::config::*;
 pub use arguments::Arguments;
+pub use backup::BackupSettings;
 pub use banyan_client::Tls;
 pub use keys::KeySettings;
 pub use sections::{
@@ -67,6 +69,9 @@ pub struct Config {
     /// Directory or `s3://bucket/prefix` of a backup to initialize the cluster from; use the same backup on all initial
     /// members. Ignored by nodes that join. Default: initialize an empty cluster.
     pub restore: Option<PathBuf>,
+    /// Time to which `restore` restores a continuous backup, such as `"2026-12-01T09:41:00Z"`. Default: the latest time that
+    /// all shards have.
+    pub restore_until: Option<String>,
     /// Number of shards in a new cluster. Default 16.
     pub shards: u64,
     /// Replicas per shard in a new cluster. Default 3.
@@ -111,6 +116,8 @@ pub struct Config {
     pub delivery: Delivery,
     /// Settings for M2M node keys.
     pub keys: KeySettings,
+    /// Continuous backup settings.
+    pub backup: BackupSettings,
 }
 
 impl Default for Config {
@@ -125,6 +132,7 @@ impl Default for Config {
             founders: Vec::new(),
             join: Vec::new(),
             restore: None,
+            restore_until: None,
             shards: founding.shards,
             replication_factor: founding.replication_factor,
             scl_id: founding.scl_id,
@@ -145,6 +153,7 @@ impl Default for Config {
             request: Request::default(),
             delivery: Delivery::default(),
             keys: KeySettings::default(),
+            backup: BackupSettings::default(),
         }
     }
 }
@@ -221,6 +230,7 @@ impl Config {
             SampleTable::of::<Request>("request"),
             SampleTable::of::<Delivery>("delivery"),
             SampleTable::of::<KeySettings>("keys"),
+            SampleTable::of::<BackupSettings>("backup"),
         ];
         let file = settings_sample::write(self, &Config::default(), &tables);
         file.map_err(|error| setting_error("failed to serialize the settings", &error.to_string()))

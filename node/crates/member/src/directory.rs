@@ -43,6 +43,7 @@ pub use map::View;
 pub use recovery::RecoveryError;
 pub use restore::RestoreError;
 
+use banyan_backup::{Part, RestorePoint};
 use banyan_model::placement::{MergeProgress, MergeStep, NodeId, Shard, ShardId, SplitProgress, SplitStep};
 use banyan_proto::{
     release::{Feature, OutdatedRelease},
@@ -238,6 +239,18 @@ pub trait Shards: Send + Sync + 'static {
         file: PathBuf,
     ) -> impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send;
 
+    /// Completes a replica after [`Shards::load`] of the snapshot `part`, and makes it durable. Called again after a crash. The
+    /// default implementation supports only full backups.
+    fn replay(
+        &self,
+        _shard: &Shard,
+        _view: &View,
+        point: &Arc<RestorePoint>,
+        _part: &Part,
+    ) -> impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send {
+        std::future::ready(point.until().map_or(Ok(()), |_| Err("replaying logs is not supported".into())))
+    }
+
     /// Starts this node's replica of the key group, as `start` does for a shard.
     fn start_keys(
         &self,
@@ -402,10 +415,21 @@ impl Directory {
         store: Store,
         groups: Arc<Groups>,
     ) -> Result<Directory, DirectoryError> {
+        Directory::open_until(config, None, node, store, groups).await
+    }
+
+    /// Like [`Directory::open`], with the time to which `config.restore` is restored.
+    pub(crate) async fn open_until(
+        config: Config,
+        until: Option<banyan_model::Timestamp>,
+        node: NodeId,
+        store: Store,
+        groups: Arc<Groups>,
+    ) -> Result<Directory, DirectoryError> {
         config.validate()?;
         let replica = Arc::new(MetaGroup::open(store.state(GroupId(GROUP)), groups.release().clone())?);
         let (cluster, book) = founding::stored(&store)?;
-        let restore = Restore::plan(&config, &store).await?;
+        let restore = Restore::plan(&config, until, &store).await?;
         let given_up = watch::Sender::new(recovery::given_up(&store)?);
         let inner = Inner {
             config,

@@ -11,6 +11,7 @@ mod metrics;
 
 use crate::{
     admin,
+    backup::{Backups, NodeParts},
     config::{Arguments, ConfigError, ValidConfig},
     delivery::Delivery,
     devices::Devices,
@@ -21,6 +22,7 @@ use crate::{
     security::Keys,
     subtree::Shards,
 };
+use banyan_backup::{Part, RestorePoint};
 use banyan_client::{Client, Tls};
 use banyan_model::placement::{
     MergeProgress, MergeStep, NodeId, Shard, ShardId, SlotHistogram, SplitProgress, SplitStep,
@@ -43,7 +45,7 @@ use std::{
 };
 use tokio::{
     net::TcpListener,
-    sync::watch,
+    sync::{oneshot, watch},
     task::{JoinHandle, JoinSet},
     time::{sleep, timeout},
 };
@@ -56,6 +58,8 @@ const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const STOP_PERMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shutdown timeout for deliveries in flight.
 const DELIVERY_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Shutdown timeout for shipping the last log entries.
+const SHIPPING_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shutdown timeout for requests in flight.
 const STREAM_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shutdown timeout for replicas, which never stop if the disk hangs.
@@ -166,6 +170,8 @@ pub struct Node {
     /// Tasks that must not exit before the node stops.
     parts: JoinSet<Result<(), RunError>>,
     delivery: JoinHandle<()>,
+    /// Closes when the continuous backup has ended.
+    shipped: oneshot::Receiver<()>,
     links: JoinHandle<()>,
     handover: Option<JoinHandle<()>>,
     admin: Option<JoinHandle<()>>,
@@ -291,7 +297,9 @@ impl Node {
         let id = identity(&store).await?;
         let links = Links::new(config.raft.link_queue_bytes_max);
         let groups = Groups::new(id, store.clone(), links.clone(), config.raft);
-        let directory = Directory::open(config.directory, id, store.clone(), groups.clone()).await?;
+        let directory =
+            Directory::open_until(config.directory, config.restore_until, id, store.clone(), groups.clone())
+                .await?;
         let client = Client::new(config.client)?;
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
@@ -300,6 +308,20 @@ impl Node {
         rights.reach_out(&router);
         let keys = Keys::new(config.keys, &store, groups.clone()).map_err(StartError::Audit)?;
         router.keep_keys(keys.clone());
+        let backups = Backups::new(
+            config.backup,
+            NodeParts {
+                store: store.clone(),
+                groups: groups.clone(),
+                directory: directory.clone(),
+                shards: shards.clone(),
+                keys: keys.clone(),
+                router: router.clone(),
+                client: client.clone(),
+                tls: tls.clone(),
+                scratch: config.data.join("restore.scratch"),
+            },
+        );
         let operated = client.clone();
         let indexed = client.clone();
         let positions = config.delivery.positions;
@@ -313,6 +335,7 @@ impl Node {
             directory: directory.clone(),
             shards: shards.clone(),
             keys: keys.clone(),
+            backups: backups.clone(),
             deliveries: delivery.counters(),
             troubles: delivery.failures(),
             edges: delivery.edges().count(),
@@ -338,13 +361,15 @@ impl Node {
         };
         let mut parts = JoinSet::new();
         crate::task::spawn_in(&mut parts, {
-            let served = rpc::serve(listener, tls.clone(), services, stopping.subscribe());
+            let served =
+                rpc::serve_all(listener, tls.clone(), services, Some(backups.clone()), stopping.subscribe());
             async move { Ok(served.await?) }
         });
         crate::task::spawn_in(&mut parts, {
             let directory = directory.clone();
             let neighbours = rpc::Remote { tls: tls.clone() };
-            let starter = ReplicaStarter { shards: shards.clone(), keys: keys.clone() };
+            let starter =
+                ReplicaStarter { shards: shards.clone(), keys: keys.clone(), backups: backups.clone() };
             async move {
                 match directory.run(neighbours, starter).await {
                     Err(error) => Err(error.into()),
@@ -361,6 +386,15 @@ impl Node {
                 links::backfill_index(shards.clone(), indexed, directory.clone(), draining.subscribe());
             async move {
                 entering.await;
+                std::future::pending().await
+            }
+        });
+        let (shipping, shipped) = oneshot::channel();
+        crate::task::spawn_in(&mut parts, {
+            let backup = backups.run(draining.subscribe());
+            async move {
+                backup.await;
+                drop(shipping);
                 std::future::pending().await
             }
         });
@@ -394,6 +428,7 @@ impl Node {
             ending,
             parts,
             delivery,
+            shipped,
             links,
             handover,
             admin,
@@ -457,6 +492,9 @@ impl Node {
         if timeout(DELIVERY_DRAIN_TIMEOUT, &mut self.delivery).await.is_err() {
             tracing::debug!("aborting deliveries in flight; the next leader retries them");
             self.delivery.abort();
+        }
+        if timeout(SHIPPING_DRAIN_TIMEOUT, &mut self.shipped).await.is_err() {
+            tracing::warn!("timed out shipping the logs during shutdown; the next leaders ship them");
         }
         // Without peers, no node could take over leadership.
         let groups_led = if self.condition.has_peers() {
@@ -572,6 +610,7 @@ async fn wait_for_storage_failure(store: Store) -> Result<(), RunError> {
 struct ReplicaStarter {
     shards: Shards,
     keys: Keys,
+    backups: Arc<Backups>,
 }
 
 impl directory::Shards for ReplicaStarter {
@@ -584,6 +623,16 @@ impl directory::Shards for ReplicaStarter {
             directory::KEYS_GROUP => Ok(self.keys.load(shard, file).await?),
             _ => Ok(self.shards.load(shard, file).await?),
         }
+    }
+
+    async fn replay(
+        &self,
+        shard: &Shard,
+        view: &View,
+        point: &Arc<RestorePoint>,
+        part: &Part,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        self.backups.clone().complete_replica(shard.clone(), view, point.clone(), part.clone()).await
     }
 
     async fn start_keys(&self, _keys: &Shard) -> Result<Group, Box<dyn Error + Send + Sync>> {

@@ -9,6 +9,7 @@
 //! | Egress | nodes, edges | the edges that dispatchers send through |
 //! | ConnectedEdges | nodes, edges | the same edges, with their reports |
 //! | Admin | nodes; Status, Stored, Subscriptions and Explain: also edges | operator queries and commands |
+//! | Backup | nodes | continuous backup, and restores into the running cluster |
 //! | Recovery | nodes | the metadata group, when members are permanently lost |
 //!
 //! The certificate determines the client's role (`role`). Without TLS, which requires an explicit flag, every client
@@ -18,6 +19,7 @@
 //! streams stop accepting requests, respond to those already accepted, and close.
 
 mod admin;
+mod backup;
 mod broker;
 mod changes;
 mod directory;
@@ -38,12 +40,13 @@ pub use admin::Operator;
 pub use neighbours::Remote;
 pub use peers::keep_linked;
 
-use crate::{broker::Broker, delivery::Edges, directory::Directory, request::RequestRouter};
+use crate::{backup::Backups, broker::Broker, delivery::Edges, directory::Directory, request::RequestRouter};
 use banyan_client::{Client, Tls};
 use banyan_proto::v1::{
-    admin_server::AdminServer, broker_server::BrokerServer, connected_edges_server::ConnectedEdgesServer,
-    directory_server::DirectoryServer, egress_server::EgressServer, observe_server::ObserveServer,
-    raft_peer_server::RaftPeerServer, recovery_server::RecoveryServer, submit_server::SubmitServer,
+    admin_server::AdminServer, backup_server::BackupServer, broker_server::BrokerServer,
+    connected_edges_server::ConnectedEdgesServer, directory_server::DirectoryServer,
+    egress_server::EgressServer, observe_server::ObserveServer, raft_peer_server::RaftPeerServer,
+    recovery_server::RecoveryServer, submit_server::SubmitServer,
 };
 use banyan_raft::Links;
 use std::{io, sync::Arc, time::Duration};
@@ -106,6 +109,17 @@ pub async fn serve(
     services: Services,
     stopping: watch::Receiver<bool>,
 ) -> Result<(), ServeError> {
+    serve_all(listener, tls, services, None, stopping).await
+}
+
+/// Like [`serve`], with the services that the released [`Services`] cannot hold.
+pub(crate) async fn serve_all(
+    listener: TcpListener,
+    tls: Option<Tls>,
+    services: Services,
+    backups: Option<Arc<Backups>>,
+    stopping: watch::Receiver<bool>,
+) -> Result<(), ServeError> {
     let Services { desk: router, directory, links, edges, operator, client } = services;
     let secure = tls.is_some();
     let guard = role::Guard { secure };
@@ -129,6 +143,7 @@ pub async fn serve(
     let recovery = recovery::Service { directory: directory.clone(), neighbours, guard };
     let watched = directory::Service { directory, guard, stopping: stopping.clone() };
     let egress = egress::Service { edges, guard, stopping: stopping.clone() };
+    let backup = backups.map(|backups| backup::Service { backups, guard, stopping: stopping.clone() });
     let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -142,6 +157,7 @@ pub async fn serve(
         .add_service(EgressServer::new(egress.clone()))
         .add_service(ConnectedEdgesServer::new(egress))
         .add_service(AdminServer::new(admin))
+        .add_optional_service(backup.map(BackupServer::new))
         .add_service(RecoveryServer::new(recovery));
     match tls {
         None => {

@@ -32,13 +32,16 @@ pub use ledger::names_an_scl;
 
 use crate::{clock, directory::KEYS_GROUP};
 use audit::{Audit, AuditError, Event};
-use banyan_model::placement::{NodeId, Shard};
+use banyan_model::{
+    Timestamp,
+    placement::{NodeId, Shard},
+};
 use banyan_proto::{
     convert::ConversionError,
     release::LaterFeature,
     v1::{self, keys_command::Kind, keys_outcome},
 };
-use banyan_raft::{Group, Groups, ProposeError, StartError};
+use banyan_raft::{Group, Groups, ProposeError, Replay, StartError};
 use banyan_storage::{GroupId, GroupState, KeyRange, Store};
 use closures::RevocationHistory;
 use kek::Secret;
@@ -172,6 +175,18 @@ impl Keys {
     pub async fn load(&self, keys: &Shard, file: PathBuf) -> Result<(), StartError> {
         let voters = keys.replicas.iter().copied().collect();
         self.inner.groups.load(GroupId(KEYS_GROUP), vec![storage_keys::everything()], file, voters).await
+    }
+
+    /// Starts or resumes the replay of an archived log onto the loaded snapshot. The secrets in it stay sealed.
+    pub(crate) fn replay(&self, snapshot_index: u64) -> io::Result<Replay> {
+        let state = &self.inner.state;
+        let replica = Box::new(KeysReplica::new(state.clone(), Arc::default()));
+        Replay::new(GroupId(KEYS_GROUP), state.clone(), replica, snapshot_index)
+    }
+
+    /// Returns the time of a command; `None` if `apply` will reject it.
+    pub(crate) fn time_of(command: &bytes::Bytes) -> Option<Timestamp> {
+        v1::KeysCommand::decode(command.clone()).ok().map(|command| Timestamp(command.at_ms))
     }
 
     /// Starts this node's replica.

@@ -58,3 +58,4 @@ pub(crate) use requests::{
 };
 pub use rights::{Lease, LeaseFuture, Rights, RightsError, Source};
 pub use shards::{Shards, WeakShards};
+pub(crate) use state::rebuild::RebuiltShard;

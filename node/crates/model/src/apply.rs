@@ -26,6 +26,7 @@ mod patch;
 mod queue;
 mod reply;
 mod resource_change;
+mod restore;
 mod retained;
 mod staged;
 mod store_notify;

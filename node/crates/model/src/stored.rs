@@ -8,6 +8,7 @@ pub mod late_group;
 pub mod memory;
 pub mod name_index;
 pub mod record;
+pub mod restored;
 pub mod tombstone;
 pub mod tree;
 pub mod view;

@@ -43,6 +43,8 @@ pub struct Groups {
     votes_from: Mutex<BTreeMap<GroupId, u64>>,
     /// The preferred first leader of each group.
     first_leaders: Mutex<BTreeMap<GroupId, NodeId>>,
+    /// See [`Groups::hold_logs`].
+    pub(crate) held_logs: Mutex<BTreeMap<GroupId, u64>>,
     /// Limits how many groups elect their first leader concurrently.
     start_permits: Arc<Semaphore>,
     closed: AtomicBool,
@@ -82,6 +84,7 @@ impl Groups {
             groups: RwLock::default(),
             votes_from: Mutex::default(),
             first_leaders: Mutex::default(),
+            held_logs: Mutex::default(),
             start_permits: Arc::new(Semaphore::new(STARTING_MAX)),
             closed: AtomicBool::new(false),
             emptied: OnceLock::new(),
@@ -366,7 +369,8 @@ impl Groups {
             for group in this.running() {
                 group.drop_copy();
                 if !group.is_asleep() || group.has_founding_entry() {
-                    group.reclaim().await;
+                    let held_after = this.held_logs.lock().get(&group.id()).copied();
+                    group.reclaim(held_after).await;
                 }
             }
         }

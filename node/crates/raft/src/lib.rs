@@ -29,6 +29,8 @@ mod load;
 mod log;
 mod machine;
 mod reclaim;
+mod replay;
+mod shipping;
 mod snapshot;
 
 mod commit_pace;
@@ -55,6 +57,8 @@ pub use groups::Groups;
 pub use link::{FrameSink, FrameStream, Link, Links};
 pub use load::first_state;
 pub use reads::ReadProof;
+pub use replay::Replay;
 pub use replica::{Replica, Stop};
+pub use shipping::LogPosition;
 pub use snapshot::Copy;
 pub use survivor::{SurvivorError, SurvivorState};

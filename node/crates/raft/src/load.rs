@@ -22,7 +22,7 @@ use openraft::storage::RaftLogStorage;
 use tokio::sync::mpsc;
 
 use crate::log::Log;
-use crate::machine::{AppliedState, meta_range};
+use crate::machine::{AppliedState, meta_range, replayed_key};
 use crate::renamed::node_ids;
 use crate::types::{LogId, Membership, StoredMembership};
 use crate::{Groups, StartError, task};
@@ -158,7 +158,7 @@ fn initial_applied_state(voters: BTreeSet<NodeId>, features: Vec<v1::Feature>) -
 
 /// Installs the file, and replaces the log position and membership that it has from the source cluster. The enabled
 /// features are kept.
-fn install(
+pub(crate) fn install(
     group: GroupId,
     state: &GroupState,
     mut ranges: Vec<KeyRange>,
@@ -174,6 +174,8 @@ fn install(
     let applied = AppliedState { features: of_file.map_err(malformed)?.features, ..applied };
     let mut batch = Batch::default();
     applied.write(group, &mut batch);
+    // The source cluster may itself have been restored.
+    batch.delete(replayed_key(group));
     state.commit(batch);
     Ok(state.make_durable()?)
 }

@@ -46,10 +46,7 @@ impl Log {
             Some(bytes) => Some(wire::vote_from(Some(decode::<v1::Vote>(&bytes)?))?),
             None => None,
         };
-        let purged = match log.get_meta(PURGED) {
-            Some(bytes) => Some(wire::log_id_from(decode::<v1::LogId>(&bytes)?)),
-            None => None,
-        };
+        let purged = purged_id(&log)?;
         // After a crash, purged entries may reappear, or the log may end before the snapshot that replaced it.
         if let Some(purged) = purged
             && log.bounds().purged < Some(purged.index)
@@ -109,6 +106,11 @@ impl Log {
         let end = bounds.last.map_or(0, |last| last + 1);
         (from.max(first), to.min(end))
     }
+}
+
+/// Returns the id of the last purged entry.
+pub(crate) fn purged_id(log: &GroupLog) -> io::Result<Option<LogId>> {
+    log.get_meta(PURGED).map(|bytes| decode(&bytes).map(wire::log_id_from)).transpose()
 }
 
 fn decode<M: Message + Default>(bytes: &[u8]) -> io::Result<M> {

@@ -28,7 +28,7 @@ pub(crate) type Meta = SnapshotMeta<CommittedTerm, NodeId, ()>;
 pub(crate) type Snapshot = openraft::Snapshot<CommittedTerm, NodeId, (), Content>;
 
 /// Limits for one batch, so that a long replay neither holds everything in memory nor blocks readers for long.
-const BATCH_ENTRIES: usize = 1_024;
+pub(crate) const BATCH_ENTRIES: usize = 1_024;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Returns the key range for the data that openraft needs after a restart: `0x02 | group, big-endian`.
@@ -50,6 +50,11 @@ fn membership_key(group: GroupId) -> Vec<u8> {
 
 fn features_key(group: GroupId) -> Vec<u8> {
     meta_key(group, b'f')
+}
+
+/// The index, in the old cluster's log, of the last entry that a restore has replayed.
+pub(crate) fn replayed_key(group: GroupId) -> Vec<u8> {
+    meta_key(group, b'r')
 }
 
 /// The position and membership stored in the state.
@@ -192,6 +197,7 @@ impl StateMachine {
         }
         self.source.state.commit(batch);
         self.shared.log_parts.lock().add(last.index, pending.bytes, self.shared.log_bytes_max);
+        self.shared.applied_log.lock().add(last.index, pending.bytes);
         self.applied.last = Some(last);
         if more_features {
             self.shared.features.lock().clone_from(&self.applied.features);
@@ -356,6 +362,7 @@ impl RaftStateMachine<Types> for StateMachine {
             )));
         }
         self.applied = applied;
+        self.shared.applied_log.lock().installed = self.applied_index().unwrap_or_default();
         self.shared.set_applied(self.applied.last);
         self.shared.features.lock().clone_from(&self.applied.features);
         self.source.replica.restored();

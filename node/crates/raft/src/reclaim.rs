@@ -155,8 +155,8 @@ impl Group {
         metrics.purged.is_none() && metrics.last_applied.is_some()
     }
 
-    /// Purges log entries that no member needs, or that exceed the limit.
-    pub(crate) async fn reclaim(&self) {
+    /// Purges log entries that no member needs, or that exceed the limit, but none after `held_after`.
+    pub(crate) async fn reclaim(&self, held_after: Option<u64>) {
         let Inner { raft, shared, config, .. } = &*self.inner;
         let has_founding_entry = self.has_founding_entry();
         let (durable, purged, last, lacking) = {
@@ -191,6 +191,9 @@ impl Group {
             return;
         }
         let up_to = last.and_then(|last| up_to(last, config.log_keep_entries, lacking, beyond)).min(durable);
+        shared.applied_log.lock().forget(purged);
+        // Entries that no longer follow the held index are of no use to the backup.
+        let up_to = up_to.min(held_after.filter(|held| Some(*held) >= purged).or(up_to));
         // Each purge costs an fsync, so purges are batched unless the log is too long.
         let begins = purged.map_or(0, |purged| purged + 1);
         let worth = if beyond >= Some(begins) { 0 } else { config.purge_batch() };

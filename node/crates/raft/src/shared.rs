@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::Config;
 use crate::proposal::InFlight;
 use crate::reclaim::{CopyTransfers, LogParts};
+use crate::shipping::AppliedLog;
 use crate::snapshot::Outbound;
 use crate::types::LogId;
 
@@ -64,7 +65,7 @@ pub(crate) struct ReplicaContext {
     /// The features that entries and records of this group may use.
     pub(crate) features: Mutex<Vec<v1::Feature>>,
     applied_term: AtomicU64,
-    applied_index: AtomicU64,
+    pub(crate) applied_log: Mutex<AppliedLog>,
     pub(crate) log_bytes_max: usize,
     /// The points at which the log can be purged if it becomes too long.
     pub(crate) log_parts: Mutex<LogParts>,
@@ -108,7 +109,7 @@ impl ReplicaContext {
             release: config.release.clone(),
             features: Mutex::default(),
             applied_term: AtomicU64::new(0),
-            applied_index: AtomicU64::new(0),
+            applied_log: Mutex::default(),
             log_bytes_max: config.log_bytes_max,
             log_parts: Mutex::default(),
             surplus: AtomicU64::new(0),
@@ -121,7 +122,7 @@ impl ReplicaContext {
     /// Called when the state up to `last` is visible.
     pub(crate) fn set_applied(&self, last: Option<LogId>) {
         if let Some(last) = last {
-            self.applied_index.store(last.index, Ordering::Release);
+            self.applied_log.lock().last = Some(last);
             self.applied_term.store(*last.leader_id, Ordering::Release);
         }
     }

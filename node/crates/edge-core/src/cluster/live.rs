@@ -22,6 +22,7 @@ use banyan_model::{
     filter::FilterCriteria,
     primitive::Listing,
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
+    restored::NameEpoch,
 };
 use banyan_net::FairPermit;
 use futures_util::{Stream, StreamExt, stream};
@@ -232,9 +233,9 @@ impl Watch {
             self.last = Some(last);
             return None;
         }
-        // The gap is unknown if the container was recreated, because its sequence numbers restart at 1.
-        let is_known = last.sequence > 0 && id.sequence > last.sequence;
-        let missed = if is_known { id.sequence - last.sequence - 1 } else { 0 };
+        // The gap is unknown if the container was recreated or restored, because its counter then goes back.
+        let missed =
+            NameEpoch::between(last.sequence, id.sequence).filter(|_| last.sequence > 0).unwrap_or(0);
         Some(LiveEvent { id, missed, content: self.content(instance) })
     }
 

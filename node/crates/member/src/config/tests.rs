@@ -87,6 +87,13 @@ fn an_error_names_the_invalid_setting() {
         (&format!("{sound}[raft]\ncolour = 1"), "unknown field `colour`"),
         (&format!("{sound}[tls]\nca = \"a\""), "missing field `certificate`"),
         (&format!("{sound}shards = 0"), "shards: must be between 1 and 4096"),
+        (&format!("{sound}[backup]\nlog = \"gs://bucket\""), "backup.log: must be s3://bucket/prefix or"),
+        (&format!("{sound}[backup]\ninterval_ms = 0"), "backup.interval_ms: must be between 100 and"),
+        (&format!("{sound}restore_until = \"2026-12-01T09:41:00Z\""), "restore_until: needs `restore`"),
+        (
+            &format!("{sound}restore = \"b\"\nrestore_until = \"2026-12-01T09:41:00\""),
+            "restore_until: must be a time with a zone",
+        ),
         (&format!("{sound}shards = -1"), "invalid value"),
         (&format!("{sound}scl_base = \"m2m\""), "scl_base: must start with a slash"),
         (&format!("{sound}[placement]\nmoves_per_node_max = 0"), "moves_per_node_max: must not be 0"),

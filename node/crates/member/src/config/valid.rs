@@ -1,8 +1,8 @@
 //! Validation of node settings.
 
 use super::{Config, ConfigError, Raft, SectionKey, Storage, Tls, setting_error};
-use crate::{delivery, directory, handover, request, security, subtree};
-use banyan_model::uri::is_http_origin;
+use crate::{backup, delivery, directory, handover, request, security, subtree};
+use banyan_model::{Timestamp, uri::is_http_origin};
 use banyan_net::tls::{ClientFiles, KeyFiles};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -26,6 +26,8 @@ pub struct ValidConfig {
     pub keys: security::Config,
     pub handover: Option<handover::Config>,
     pub client: banyan_client::Config,
+    pub backup: Option<backup::Config>,
+    pub restore_until: Option<Timestamp>,
 }
 
 impl Config {
@@ -105,7 +107,22 @@ impl Config {
             keys,
             handover,
             client,
+            backup: self.backup.checked()?,
+            restore_until: self.restore_time()?,
         })
+    }
+
+    fn restore_time(&self) -> Result<Option<Timestamp>, ConfigError> {
+        let Some(text) = &self.restore_until else { return Ok(None) };
+        if self.restore.is_none() {
+            return Err(setting_error("restore_until", "needs `restore`; set both or neither"));
+        }
+        let has_zone = text.split_once('T').is_some_and(|(_, time)| time.contains(['Z', '+', '-']));
+        let why = format!("must be a time with a zone, such as 2026-12-01T09:41:00Z, but is {text:?}");
+        Timestamp::parse(text)
+            .filter(|_| has_zone)
+            .map(Some)
+            .ok_or_else(|| setting_error("restore_until", &why))
     }
 
     fn directory(&self, listen: SocketAddr) -> directory::Config {

@@ -3,22 +3,27 @@
 //!
 //! Every initial member is given the same backup and reads all of it before anything is written; initial members with
 //! different backups reject each other. Each one stores the whole initial state together with the cluster number.
-//! Before it takes part in any group, it loads each of its replicas from the corresponding file, and then records that
-//! it has done so. After a crash before that record, it loads the missing replicas (`Groups::load`) and needs the
+//! Before it takes part in any group, it loads each of its replicas from the corresponding file, replays the archived
+//! log if there is one, and then records that it has done so. After a crash before that record, it continues and needs the
 //! backup again; after that record, the backup is no longer used.
 //!
 //! Invariants: no group of a restored cluster runs on an initial member that has not loaded all its replicas; nothing
 //! is loaded into a node that already has a cluster.
 
-use super::{Config, Directory, DirectoryError, FoundingSettings, Shards, features, founding};
-use banyan_backup::{Backup, Fault, OpenError, Place, PlaceError};
+use super::{Config, Directory, DirectoryError, FoundingSettings, Shards, View, features, founding};
+use banyan_backup::{ArchiveError, Backup, Fault, OpenError, Place, PlaceError, RestorePoint};
 use banyan_model::{
+    Timestamp,
     path::Slot,
     placement::{NodeId, Shard, ShardId},
 };
-use banyan_proto::{release::Feature, v1};
+use banyan_proto::{
+    release::{Feature, LaterFeature},
+    v1,
+};
 use banyan_storage::Store;
 use bytes::Bytes;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Storage key under which an initial member records that it has loaded its replicas.
 const LOADED: &str = "directory/loaded";
@@ -90,48 +95,66 @@ pub(super) struct Restore {
     /// The backup from which the cluster is or was initialized.
     pub(super) from: Option<v1::Restored>,
     /// The opened backup, while it has to be loaded.
-    backup: Option<Backup>,
+    point: Option<Arc<RestorePoint>>,
 }
 
 impl Restore {
     /// Decides what to restore, from the settings and the stored state.
-    pub(super) async fn plan(config: &Config, store: &Store) -> Result<Restore, DirectoryError> {
+    pub(super) async fn plan(
+        config: &Config,
+        until: Option<Timestamp>,
+        store: &Store,
+    ) -> Result<Restore, DirectoryError> {
         let stored = founding::stored_state(store)?;
         // A node that joins or has joined gets all data from the other members.
         if founding::has_joined(store) || stored.is_none() && !config.founds() {
             return Ok(Restore::default());
         }
         let place = config.restore.as_deref().map(Place::at).transpose().map_err(RestoreError::from)?;
-        let is_loaded =
-            stored.as_ref().is_some_and(|state| state.restored.is_some()) && store.meta(LOADED).is_some();
-        let backup = match place {
-            // An unreachable object store must not prevent the start of a node that no longer needs the backup.
-            Some(Place::Bucket(_)) if is_loaded => None,
-            Some(place) => Some(Backup::open(place).await),
-            None => None,
-        };
         let Some(v1::DirectoryState { cluster, restored, .. }) = stored else {
-            let Some(backup) = backup else { return Ok(Restore::default()) };
-            let backup = backup.map_err(RestoreError::from)?;
-            agree(&config.founding, &backup)?;
-            let about = &backup.manifest().about;
-            let from = v1::Restored { manifest: backup.digest().to_owned(), cluster: about.cluster };
-            return Ok(Restore { from: Some(from), backup: Some(backup) });
-        };
-        let is_same =
-            |backup: &Backup| restored.as_ref().is_some_and(|from| from.manifest == backup.digest());
-        if restored.is_some() && store.meta(LOADED).is_none() {
-            return match backup.transpose().map_err(RestoreError::from)?.filter(is_same) {
-                None => Err(RestoreError::Interrupted { cluster }.into()),
-                backup => Ok(Restore { from: restored, backup }),
+            let Some(place) = place else { return Ok(Restore::default()) };
+            let point = RestorePoint::open(place, None, until, None).await.map_err(unusable)?;
+            let backup = point.snapshots();
+            agree(&config.founding, backup)?;
+            let from = v1::Restored {
+                manifest: backup.digest().to_owned(),
+                cluster: backup.manifest().about.cluster,
+                until_ms: point.until().map_or(0, |until| until.0),
             };
+            return Ok(Restore { from: Some(from), point: Some(Arc::new(point)) });
+        };
+        let Some(from) = restored else {
+            return place.map_or(Ok(Restore::default()), |_| Err(RestoreError::NotEmpty { cluster }.into()));
+        };
+        if until.is_some_and(|until| until.0 != from.until_ms) {
+            return Err(RestoreError::Another { cluster }.into());
         }
-        match backup {
-            Some(_) if restored.is_none() => Err(RestoreError::NotEmpty { cluster }.into()),
-            Some(Ok(backup)) if !is_same(&backup) => Err(RestoreError::Another { cluster }.into()),
-            // The setting may stay after a restore; the backup may be deleted.
-            _ => Ok(Restore { from: restored, backup: None }),
+        if store.meta(LOADED).is_none() {
+            let place = place.ok_or(RestoreError::Interrupted { cluster })?;
+            let until = (from.until_ms != 0).then_some(Timestamp(from.until_ms));
+            let point = RestorePoint::open(place, Some(from.cluster), until, None).await.map_err(unusable)?;
+            if point.snapshots().digest() != from.manifest {
+                return Err(RestoreError::Interrupted { cluster }.into());
+            }
+            return Ok(Restore { from: Some(from), point: Some(Arc::new(point)) });
         }
+        // The setting may stay after a restore, and the backup may be deleted. An object store is not accessed, because it
+        // must not prevent the start if it is unreachable.
+        if let Some(place @ Place::Folder(_)) = place
+            && Backup::open(place).await.is_ok_and(|backup| backup.digest() != from.manifest)
+        {
+            return Err(RestoreError::Another { cluster }.into());
+        }
+        Ok(Restore { from: Some(from), point: None })
+    }
+}
+
+/// Converts the error; [`RestoreError`] is released and cannot gain variants.
+fn unusable(error: ArchiveError) -> RestoreError {
+    match error {
+        ArchiveError::Open(error) => error.into(),
+        ArchiveError::Damaged(faults) => RestoreError::Faults(faults),
+        error => RestoreError::Load { file: "the backup".to_owned(), source: error.into() },
     }
 }
 
@@ -153,18 +176,16 @@ fn agree(founding: &FoundingSettings, backup: &Backup) -> Result<(), RestoreErro
 impl Directory {
     /// Reads and checks the whole backup, if one is to be restored.
     pub(super) async fn check_backup(&self) -> Result<(), DirectoryError> {
-        let Some(backup) = self.inner.restore.backup.clone() else { return Ok(()) };
+        let Some(point) = self.inner.restore.point.clone() else { return Ok(()) };
         tracing::info!(
-            cluster = banyan_client::cluster::number(backup.manifest().about.cluster),
+            cluster = banyan_client::cluster::number(point.snapshots().manifest().about.cluster),
+            until = point.until().map(display),
             "reading the backup"
         );
         // In a separate task, because it may block on a disk. It cannot panic; if the runtime is shutting down, so is
         // this node.
-        let faults = crate::task::spawn(async move { backup.faults().await });
-        match faults.await.map_err(|_| DirectoryError::Stopped)? {
-            faults if faults.is_empty() => Ok(()),
-            faults => Err(RestoreError::Faults(faults).into()),
-        }
+        let checked = crate::task::spawn(async move { point.check().await });
+        Ok(checked.await.map_err(|_| DirectoryError::Stopped)?.map_err(unusable)?)
     }
 
     /// Returns the initial state of a restored cluster: the backup's content, placed on these initial members. The
@@ -176,7 +197,7 @@ impl Directory {
     ) -> Option<v1::DirectoryState> {
         let restore = &self.inner.restore;
         let founding = &self.inner.config.founding;
-        let manifest = restore.backup.as_ref()?.manifest();
+        let manifest = restore.point.as_ref()?.snapshots().manifest();
         let nodes: Vec<NodeId> = members.iter().map(|member| NodeId(member.node)).collect();
         let factor = usize::try_from(founding.replication_factor).unwrap_or(usize::MAX).min(nodes.len());
         // Assign replicas round-robin, as in a cluster that is initialized empty.
@@ -220,23 +241,33 @@ impl Directory {
     /// Loads this node's replicas, if they have to be restored. None of them runs yet.
     pub(super) async fn load<S: Shards>(&self, shards: &S) -> Result<(), DirectoryError> {
         let inner = &self.inner;
-        let (Some(backup), Some(state)) = (&inner.restore.backup, founding::stored_state(&inner.store)?)
-        else {
+        let (Some(point), Some(state)) = (&inner.restore.point, founding::stored_state(&inner.store)?) else {
             return Ok(());
         };
-        for part in &backup.manifest().parts {
-            let entry = state.shards.iter().chain(&state.keys).find(|shard| shard.shard == part.group);
-            let Some(shard) = entry.map(Shard::from) else { continue };
-            if !shard.replicas.contains(&inner.node) {
-                continue;
-            }
+        let view = View::try_from(state)
+            .map_err(|error| DirectoryError::Stored { what: "initial state", why: error.to_string() })?;
+        if LaterFeature::CompactStorage.is_in(&view.state.features) {
+            inner.store.enable_compression();
+        }
+        let backup = point.snapshots();
+        let own: BTreeMap<u64, &Shard> =
+            view.placed_on(inner.node).map(|shard| (shard.id.0, shard)).collect();
+        let parts = backup.manifest().parts.iter().filter(|part| own.contains_key(&part.group));
+        for (position, part) in parts.collect::<Vec<_>>().into_iter().enumerate() {
+            let shard = own[&part.group];
             let failed = |source| RestoreError::Load { file: backup.name(part), source };
-            let file = backup.fetch(part, &inner.store.snapshot_dir()).await.map_err(failed)?;
-            shards.load(&shard, file.path().to_owned()).await.map_err(failed)?;
+            // A loaded replica has purged its initial entry.
+            if inner.store.log(part.group).bounds().purged.is_none() {
+                let file = backup.fetch(part, &inner.store.snapshot_dir()).await.map_err(failed)?;
+                shards.load(shard, file.path().to_owned()).await.map_err(failed)?;
+            }
+            shards.replay(shard, &view, point, part).await.map_err(failed)?;
             tracing::info!(
                 group = part.group,
                 term = part.term,
                 index = part.index,
+                done = position + 1,
+                total = own.len(),
                 "replica loaded from the backup"
             );
         }

@@ -2,6 +2,7 @@
 
 use crate::{
     admin::Probe,
+    backup::Backups,
     delivery::{Counters, DeliveryFailures},
     directory::{Directory, is_wrong},
     request::{RequestRouter, RightsCache},
@@ -42,6 +43,7 @@ pub(super) struct NodeMonitor {
     pub(super) directory: Directory,
     pub(super) shards: Shards,
     pub(super) keys: Keys,
+    pub(super) backups: Arc<Backups>,
     pub(super) deliveries: Arc<Counters>,
     pub(super) troubles: Arc<DeliveryFailures>,
     pub(super) edges: watch::Receiver<usize>,

@@ -42,6 +42,7 @@ impl NodeMonitor {
         self.of_registry(page)?;
         self.of_storage(page)?;
         self.of_deliveries(page)?;
+        self.backups.write_metrics(page)?;
         self.certificates.tell(page)
     }
 

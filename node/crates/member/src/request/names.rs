@@ -142,7 +142,7 @@ impl RequestRouter {
 
     /// Reserves a name. If the name is reserved for a resource that does not exist, waits for up to half of the
     /// remaining time.
-    async fn claim(
+    pub(crate) async fn claim(
         &self,
         name: &str,
         holder: &Path,

@@ -98,6 +98,19 @@ impl ShardHandle {
         last <= now.last && now.closed_since.is_none() && !self.inner.owned_slots.is_closed(last)
     }
 
+    /// Returns the slots of the shard; `None` while another shard may serve some of them, or hands over its own.
+    pub(crate) fn extent(&self) -> Option<v1::ShardExtent> {
+        let now = self.inner.owned_slots.now();
+        let extent =
+            v1::ShardExtent { first_slot: now.first.0, last_slot: now.last.0, merged_epoch: now.taken_since };
+        (self.reaches(now.last) && now.taking.is_none()).then_some(extent)
+    }
+
+    /// Returns false while a split or merge prevents snapshots.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.inner.owned_slots.now().is_whole()
+    }
+
     /// Returns the shard that accepted the asynchronous request with this number at `place`.
     pub fn accepted_by(&self, place: &Path, number: u64) -> ShardId {
         self.inner.owned_slots.now().acceptor(self.id(), place.slot(), number)

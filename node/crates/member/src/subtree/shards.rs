@@ -1,7 +1,7 @@
 //! All shards of this node.
 
 use super::{
-    Config, Rights, ShardError, ShardHandle, StartError,
+    Config, RebuiltShard, Rights, ShardError, ShardHandle, StartError,
     handle::Inner,
     metrics::Metrics,
     queues::signals::Signals,
@@ -206,6 +206,11 @@ impl Shards {
         let voters = shard.replicas.iter().copied().collect();
         let ranges = view::ranges(shard.id, &Territory::founded(shard));
         self.node.groups.load(GroupId(shard.id.0), ranges, file, voters).await
+    }
+
+    /// Returns a shard's state in any store, to replay an archived log onto it.
+    pub(crate) fn rebuild(&self, store: &Store, shard: &Shard, scl: Arc<Scl>) -> RebuiltShard {
+        RebuiltShard::new(store, shard, scl, self.node.rights.clone())
     }
 
     /// Returns the actors of the administrative changes that are in progress.

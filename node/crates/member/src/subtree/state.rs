@@ -4,7 +4,9 @@
 mod clock;
 pub(super) mod merge_state;
 pub(super) mod read_cache;
+pub(super) mod rebuild;
 pub(super) mod replica;
+mod restore_entry;
 pub(super) mod split_state;
 pub(super) mod territory;
 pub(super) mod view;

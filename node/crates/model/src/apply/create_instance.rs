@@ -93,7 +93,10 @@ pub(super) fn add<V: TreeView>(
     };
     let state = &mut target.state;
     let (sequence, id) = match instance_name {
-        InstanceName::ByContainer => (state.next, instance_id(state.next)),
+        InstanceName::ByContainer => {
+            let sequence = writer.journal.names.sequence(state.next);
+            (sequence, instance_id(sequence))
+        }
         InstanceName::At(sequence) => (sequence, instance_id(sequence)),
         InstanceName::Chosen(id) => {
             writer.staged.put(Key::instance_id(container, id), Record::Pointer(state.next));

@@ -1,6 +1,6 @@
 //! The order of a shard's instances, which MQTT subscribers follow (docs/decisions/0090).
 
-use crate::{Path, Timestamp, envelope, record::Instance};
+use crate::{Path, Timestamp, envelope, record::Instance, restored::NameEpoch};
 
 /// A shard's counter of orders, and the instances that were stored since the caller last took them.
 #[derive(Debug, Default)]
@@ -11,12 +11,18 @@ pub struct Journal {
     pub order: Option<u64>,
     /// The new instances with their containers, in order. With `None`, they are not recorded.
     pub instances: Option<Vec<(Path, Instance)>>,
+    /// The range from which the shard generates instance names.
+    pub names: NameEpoch,
 }
 
 impl Journal {
     /// Returns an empty journal that continues this one.
     pub(super) fn next_part(&self) -> Journal {
-        Journal { order: self.order, instances: self.instances.as_ref().map(|_| Vec::new()) }
+        Journal {
+            order: self.order,
+            instances: self.instances.as_ref().map(|_| Vec::new()),
+            names: self.names,
+        }
     }
 
     /// Appends a journal from [`Journal::next_part`].

@@ -57,15 +57,25 @@ pub(super) fn begin<V: TreeView>(
     subscription: &Resource,
 ) -> Result<(), V::Error> {
     let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
+    register(writer, subscription)?;
+    match writer.subscription_target(&path)? {
+        Some(watched) => notify_one(writer, &watched, subscription, ResourceChange::First),
+        None => Ok(()),
+    }
+}
+
+/// Counts and indexes a subscription, without a first notification.
+pub(super) fn register<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: &Resource,
+) -> Result<(), V::Error> {
+    let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
     writer.count_subscription(&path, true)?;
     for key in right_entries(&writer.tree(), &subscription.path)? {
         writer.staged.put(key, Record::Pointer(0));
         writer.effect(Effect::SubscriptionGoverned(subscription.path.clone()));
     }
-    match writer.subscription_target(&path)? {
-        Some(watched) => notify_one(writer, &watched, subscription, ResourceChange::First),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Removes a subscription. With a status, a final notification is queued; without one, the queue is removed and the

@@ -1,6 +1,8 @@
-//! A log entry whose steps another crate defines. The MQTT broker and the device registry use it.
+//! A log entry whose steps another crate defines. The MQTT broker, the device registry and restores use it.
 
-use super::{Journal, Outcome, create_instance::Target, delete, measured, reply, writer::CommandContext};
+use super::{
+    Journal, Outcome, create_instance::Target, delete, measured, reply, restore, writer::CommandContext,
+};
 use crate::{
     Content, Path, Refusal, RequestId, ResponsePrimitive, Scl, Timestamp, TreeView,
     envelope::{Annotations, order_at},
@@ -8,6 +10,7 @@ use crate::{
     name_index::NameSet,
     readings::MeasuredSpan,
     record::{Instance, Record, instance_id},
+    restored::ResourceCopy,
 };
 
 /// The changes of one log entry so far. From the first transaction on, a shard records the order of its instances.
@@ -103,9 +106,10 @@ impl<'a, V: TreeView> Transaction<'a, V> {
         };
         let state = &mut target.state;
         let created = super::creation_time::arrival_time(self.writer.at, state, self.writer.at);
+        let sequence = self.writer.journal.names.sequence(state.next);
         let instance = Instance {
-            id: instance_id(state.next),
-            sequence: state.next,
+            id: instance_id(sequence),
+            sequence,
             creation_time: created,
             last_modified_time: created,
             delay_tolerance: None,
@@ -118,7 +122,6 @@ impl<'a, V: TreeView> Transaction<'a, V> {
             is_retained,
             extras: Vec::new(),
         };
-        let sequence = instance.sequence;
         target.insert(&mut self.writer, instance, annotations, names)?;
         Ok(Ok(sequence))
     }
@@ -132,6 +135,27 @@ impl<'a, V: TreeView> Transaction<'a, V> {
             Some(resource) => delete::remove(&mut self.writer, &resource),
             None => Ok(()),
         }
+    }
+
+    /// Stores a resource from a backup, unless it is already there. A rejection changes nothing.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn restore_resource(&mut self, copy: ResourceCopy) -> Result<Result<(), Refusal>, V::Error> {
+        restore::resource(&mut self.writer, copy)
+    }
+
+    /// Adds the next older instances, newest first, to a container that is being restored. A rejection changes nothing.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn restore_instances(
+        &mut self,
+        container: &Path,
+        older: Vec<Instance>,
+        is_last: bool,
+    ) -> Result<Result<(), Refusal>, V::Error> {
+        restore::older_instances(&mut self.writer, container, older, is_last)
     }
 
     /// Records the response under the request's id, and returns the changes.

@@ -189,8 +189,15 @@ pub fn time_of_last<V: TreeView>(
 ) -> Result<Option<Timestamp>, V::Error> {
     let Some(state) = Tree::new(view, scl).instances(container)? else { return Ok(None) };
     let mut time = Ok(None);
-    let range = Range::instances(container, state.next.saturating_sub(count).max(state.oldest), state.next);
-    view.scan(&range, false, &mut |key, record| {
+    // Deletions and restores leave gaps in the sequences, and the instances must then be counted.
+    let has_gaps = (1..state.count).contains(&count) && state.next - state.oldest != state.count;
+    let from = if has_gaps || count >= state.count { state.oldest } else { state.next - count };
+    let mut remaining = if has_gaps { count } else { 1 };
+    view.scan(&Range::instances(container, from, state.next), has_gaps, &mut |key, record| {
+        remaining -= 1;
+        if remaining > 0 {
+            return ControlFlow::Continue(());
+        }
         time = match record {
             Record::Instance(instance) => Ok(Some(arrival_time(&instance))),
             _ => Err(view.corrupt(key)),

@@ -1,7 +1,7 @@
-//! The newest time and the last order of a shard. Both only increase, also across splits and merges.
+//! The newest time, the last order and the name epoch of a shard. They only increase, also across splits and merges.
 
 use super::view::{ViewError, newest_key};
-use banyan_model::{Timestamp, envelope::order_at, placement::ShardId};
+use banyan_model::{Timestamp, envelope::order_at, placement::ShardId, restored::NameEpoch};
 use banyan_storage::{Batch, ReadView};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -10,21 +10,29 @@ pub(crate) struct Clock {
     pub(crate) newest: Timestamp,
     /// See [`Journal::order`](banyan_model::apply::Journal::order). Without it, the clock is stored as in release 0.3.0.
     pub(crate) order: Option<u64>,
+    /// Stored only after a restore; the order is then 0 if there is none.
+    pub(crate) names: NameEpoch,
 }
 
 impl Clock {
     /// The clock of a shard that has applied no entry.
-    pub(crate) const START: Clock = Clock { newest: Timestamp(i64::MIN), order: None };
+    pub(crate) const START: Clock =
+        Clock { newest: Timestamp(i64::MIN), order: None, names: NameEpoch::from_bytes([0; 8]) };
 
     pub(crate) fn read(shard: ShardId, state: &ReadView<'_>) -> Result<Clock, ViewError> {
         let key = newest_key(shard);
         let Some(bytes) = state.get(&key)? else { return Ok(Clock::START) };
         let time = |bytes: &[u8; 8]| Timestamp(i64::from_be_bytes(*bytes));
         match bytes.as_chunks() {
-            ([newest], []) => Ok(Clock { newest: time(newest), order: None }),
+            ([newest], []) => Ok(Clock { newest: time(newest), ..Clock::START }),
             ([newest, order], []) => {
-                Ok(Clock { newest: time(newest), order: Some(u64::from_be_bytes(*order)) })
+                Ok(Clock { newest: time(newest), order: Some(u64::from_be_bytes(*order)), ..Clock::START })
             }
+            ([newest, order, names], []) => Ok(Clock {
+                newest: time(newest),
+                order: Some(u64::from_be_bytes(*order)).filter(|order| *order != 0),
+                names: NameEpoch::from_bytes(*names),
+            }),
             _ => Err(ViewError::Corrupt { key }),
         }
     }
@@ -33,6 +41,10 @@ impl Clock {
         let mut bytes = Vec::with_capacity(if self.order.is_some() { 16 } else { 8 });
         bytes.extend(self.newest.0.to_be_bytes());
         bytes.extend(self.order.into_iter().flat_map(u64::to_be_bytes));
+        if self.names != Clock::START.names {
+            bytes.resize(16, 0);
+            bytes.extend(self.names.to_bytes());
+        }
         batch.put(newest_key(shard), bytes.into(), false);
     }
 
@@ -43,6 +55,6 @@ impl Clock {
             clock.order.unwrap_or_else(|| order_at(Timestamp(clock.newest.0.saturating_add(1))))
         };
         let order = self.order.or(other.order).map(|_| reached(self).max(reached(other)));
-        Clock { newest: self.newest.max(other.newest), order }
+        Clock { newest: self.newest.max(other.newest), order, names: self.names.max(other.names) }
     }
 }

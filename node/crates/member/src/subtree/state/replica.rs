@@ -7,6 +7,7 @@ use super::{
     clock::Clock,
     merge_state,
     read_cache::ReadCache,
+    restore_entry::RestoreEntry,
     split_state::{self, ELSEWHERE},
     territory::{OwnedSlots, Territory},
     view::{self, StagedView, View, ViewError},
@@ -100,6 +101,7 @@ impl ShardReplica {
         // The clock of a new leader may be behind that of its predecessor.
         *newest = entry.at().max(*newest);
         let AppliedState { effects, arrivals, journal, hints, .. } = applied;
+        journal.names = journal.names.at(*newest);
         let outcome = match entry {
             ShardEntry::Command(mut command) => {
                 if planted::has(Bug::DropsDedup) {
@@ -125,6 +127,7 @@ impl ShardReplica {
                 arrivals.extend(stored.map(|(container, first)| NewInstances { container, first }));
                 outcome
             }
+            ShardEntry::Restore(entry) => entry.apply(staged, &self.scl, *newest, journal),
             ShardEntry::Registry(entry) => {
                 let v1::RegistryEntry { session, sequence, acked_below, batch, .. } = *entry;
                 let id = RequestId { session, sequence, acked_below };
@@ -176,17 +179,24 @@ impl ShardReplica {
 
 /// A log entry that changes the tree.
 #[allow(clippy::large_enum_variant)] // It lives only while it is applied.
-enum ShardEntry {
+pub(super) enum ShardEntry {
     Command(Command),
     Broker(v1::BrokerEntry),
     Registry(Box<v1::RegistryEntry>),
+    Restore(RestoreEntry),
 }
 
 impl ShardEntry {
     /// Returns the entry and, for a command that the device registry has wrapped, the batch with its audit record.
-    fn decode(bytes: Bytes) -> Result<(ShardEntry, Option<Box<v1::RegistryBatch>>), ConversionError> {
+    pub(super) fn decode(
+        bytes: Bytes,
+    ) -> Result<(ShardEntry, Option<Box<v1::RegistryBatch>>), ConversionError> {
         if let Some(entry) = convert::broker_entry_from_bytes(&bytes)? {
             return Ok((ShardEntry::Broker(entry), None));
+        }
+        if let Some(mut entry) = convert::restore_entry_from_bytes(&bytes)? {
+            let companion = v1::RegistryBatch { audit: entry.audit.take(), ..Default::default() };
+            return Ok((ShardEntry::Restore(RestoreEntry::decode(*entry)?), Some(Box::new(companion))));
         }
         let (command, companion) = match convert::registry_entry_from_bytes(&bytes)? {
             Some(entry) if entry.command.is_empty() => return Ok((ShardEntry::Registry(entry), None)),
@@ -199,6 +209,7 @@ impl ShardEntry {
     fn slot(&self) -> Option<Slot> {
         match self {
             ShardEntry::Command(command) => command.operation.slot(),
+            ShardEntry::Restore(entry) => entry.slot(),
             ShardEntry::Broker(entry) => entry
                 .batch
                 .as_ref()
@@ -209,9 +220,10 @@ impl ShardEntry {
         }
     }
 
-    fn at(&self) -> Timestamp {
+    pub(super) fn at(&self) -> Timestamp {
         match self {
             ShardEntry::Command(command) => command.at,
+            ShardEntry::Restore(entry) => entry.at,
             ShardEntry::Broker(entry) => Timestamp(entry.at_ms),
             ShardEntry::Registry(entry) => Timestamp(entry.at_ms),
         }
@@ -267,11 +279,12 @@ impl Replica for ShardReplica {
         }
         let mut applied = self.applied.lock();
         let view = View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache);
-        let Clock { mut newest, order } = match applied.clock {
+        let Clock { mut newest, order, names } = match applied.clock {
             Some(clock) => clock,
             None => view.clock().map_err(|error| Stop { reason: with_causes(&error), command: None })?,
         };
         applied.journal.order = order;
+        applied.journal.names = names;
         applied.journal.instances = self.signals.feeds().has_filters().then(Vec::new);
         applied.is_unrecorded = applied.journal.instances.is_none();
         let mut staged = StagedView::new(&view);
@@ -283,7 +296,7 @@ impl Replica for ShardReplica {
                 .map_err(|reason| Stop::at(at, reason))?;
             replies.push(reply);
         }
-        let clock = Clock { newest, order: applied.journal.order };
+        let clock = Clock { newest, order: applied.journal.order, names: applied.journal.names };
         if !commands.is_empty() {
             staged.write(clock, batch);
         }
@@ -323,7 +336,7 @@ impl Replica for ShardReplica {
             self.signals.parted();
         }
         match clock.map_or_else(|| self.stored_clock(), Ok) {
-            Ok(Clock { newest, order }) => {
+            Ok(Clock { newest, order, .. }) => {
                 self.signals.publish(newest, effects, &arrivals);
                 self.signals.feeds().publish(newest, order, instances, hints);
             }

@@ -6,6 +6,7 @@ use crate::{
     Path, Representation, ResourceType, Scl, TreeView, Value,
     record::{Instance, Resource},
     represent,
+    restored::NameEpoch,
     tree::Tree,
 };
 
@@ -20,7 +21,7 @@ pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Resul
         && let Some(state) = tree.instances(&path)?
     {
         // `version` and `state.next` both start at 1.
-        let changes = (version + state.next).saturating_sub(2);
+        let changes = (version + NameEpoch::counter(state.next)).saturating_sub(2);
         for (name, number) in [("cni", state.count), ("cbs", state.bytes), (extra::STATE_TAG, changes)] {
             view.set(name, Value::Long(i64::try_from(number).unwrap_or(i64::MAX)));
         }
@@ -32,7 +33,7 @@ pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Resul
 pub fn of_instance(scl: &Scl, container: &Path, instance: &Instance) -> Representation {
     let mut view = represent::instance(scl, container, instance, true);
     view.attributes.extend(crate::envelope::attributes(instance).iter().cloned());
-    let sequence = i64::try_from(instance.sequence).unwrap_or(i64::MAX);
+    let sequence = i64::try_from(NameEpoch::counter(instance.sequence)).unwrap_or(i64::MAX);
     view.set(
         extra::STATE_TAG,
         Value::Long(sequence.saturating_add(view.long(extra::STATE_TAG).unwrap_or(0))),

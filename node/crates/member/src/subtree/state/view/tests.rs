@@ -46,7 +46,7 @@ fn a_scan_merges_staged_and_stored_records() {
         for number in [2, 4, 6, 8] {
             staged.put(&key(number), Record::Pointer(u64::from(number)), true);
         }
-        staged.write(Clock { newest: Timestamp(7), order: None }, &mut batch);
+        staged.write(Clock { newest: Timestamp(7), ..Clock::START }, &mut batch);
     }
     state.commit(batch);
 
@@ -74,7 +74,7 @@ fn a_scan_merges_staged_and_stored_records() {
             [(2, 2), (4, 4), (6, 6), (8, 8)],
             "nothing is written yet"
         );
-        staged.write(Clock { newest: Timestamp(9), order: None }, &mut batch);
+        staged.write(Clock { newest: Timestamp(9), ..Clock::START }, &mut batch);
     }
     state.commit(batch);
     let view = View::new(&state, SHARD, &owned_slots, &read_cache);
@@ -140,7 +140,7 @@ fn records_of_another_shard_appear_absent() {
         let view = View::new(&state, SHARD, &owned_slots, &read_cache);
         let mut staged = StagedView::new(&view);
         staged.put(&key, Record::Pointer(1), true);
-        staged.write(Clock { newest: Timestamp(7), order: None }, &mut batch);
+        staged.write(Clock { newest: Timestamp(7), ..Clock::START }, &mut batch);
     }
     state.commit(batch);
     let seen = |shard: &Shard| {
@@ -215,7 +215,7 @@ fn the_cached_instances_match_the_state_after_any_change() {
                 }
                 _ => {}
             }
-            staged.write(Clock { newest: Timestamp(1), order: None }, &mut batch);
+            staged.write(Clock { newest: Timestamp(1), ..Clock::START }, &mut batch);
         }
         // Clients read the changed instances just before and just after the commit.
         let read = |number: &u64| {
@@ -273,7 +273,7 @@ fn the_cached_subscriptions_match_the_state_after_any_change() {
         let (prefix, _) = view.bounds(&Range::children(&collection));
         cached +=
             usize::from(matches!(read_cache.subscriptions.get_or_read(&prefix, || Err(())), Ok(Some(_))));
-        staged.write(Clock { newest: Timestamp(1), order: None }, &mut batch);
+        staged.write(Clock { newest: Timestamp(1), ..Clock::START }, &mut batch);
         drop(view);
         state.commit(batch);
         read_cache.open();

@@ -1,0 +1,216 @@
+//! Finds the snapshots and log entries that make up the state at one time.
+
+use super::{
+    Archive, ArchiveError, SNAPSHOTS,
+    catalog::{Catalog, Run, SEGMENT_READS},
+    segment::{CHECKPOINT_MS, Depth, Id},
+    spans::{cover, spans},
+};
+use crate::{About, Backup, Manifest, Place, Settings, digest::sha256};
+use banyan_model::Timestamp;
+use bytes::Bytes;
+use futures_util::{StreamExt, stream, stream::BoxStream};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    ops::RangeInclusive,
+};
+
+/// Limits for the runs that are read ahead.
+const READ_AHEAD_BYTES: usize = 16 << 20;
+const READ_AHEAD_RUNS: usize = 32;
+
+/// A state that can be restored: a full backup, or snapshots from an archive with the logs up to a time.
+#[derive(Debug)]
+pub struct RestorePoint {
+    snapshots: Backup,
+    logs: Option<Logs>,
+}
+
+#[derive(Debug)]
+struct Logs {
+    archive: Archive,
+    slot: Option<u64>,
+    until_ms: i64,
+    /// For each group, the last index and the runs in order.
+    groups: BTreeMap<u64, (u64, Vec<Run>)>,
+}
+
+/// Consecutive log entries to replay.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LogRun {
+    /// The encoded entries.
+    pub entries: Vec<Bytes>,
+    /// The replay ends before the first entry with a later time. `None` if the entries were archived before the chosen
+    /// time: they are then all applied, even if their shard's clock was ahead.
+    pub until: Option<Timestamp>,
+}
+
+impl RestorePoint {
+    /// Opens the full backup or the archive at a location. `until` defaults to the latest time in an archive. With `slot`,
+    /// only the shard with that slot is required. `cluster` selects among several archives.
+    ///
+    /// # Errors
+    /// [`ArchiveError`], which names the nearest times that can be restored.
+    pub async fn open(
+        place: Place,
+        cluster: Option<u64>,
+        until: Option<Timestamp>,
+        slot: Option<u64>,
+    ) -> Result<RestorePoint, ArchiveError> {
+        if let Some(archive) = Archive::find(&place, cluster).await? {
+            return archive.point(until, slot).await;
+        }
+        let snapshots = Backup::open(place.clone()).await?;
+        if until.is_some() {
+            let why = format!("{place} is a full backup, which has only one state; omit the time");
+            return Err(ArchiveError::Rejected(why));
+        }
+        Ok(RestorePoint { snapshots, logs: None })
+    }
+
+    /// Returns the snapshots. Their digest also identifies the entries that follow.
+    pub fn snapshots(&self) -> &Backup {
+        &self.snapshots
+    }
+
+    /// Returns the time of the state; `None` for a full backup.
+    pub fn until(&self) -> Option<Timestamp> {
+        self.logs.as_ref().map(|logs| Timestamp(logs.until_ms))
+    }
+
+    /// Returns the last index that [`RestorePoint::log`] yields; `None` for a full backup.
+    pub fn last_index(&self, group: u64) -> Option<u64> {
+        Some(self.logs.as_ref()?.groups.get(&group)?.0)
+    }
+
+    /// Streams the log of a group, starting with the run that follows the entry `after`.
+    pub fn log(&self, group: u64, after: u64) -> BoxStream<'_, Result<LogRun, ArchiveError>> {
+        let Some(logs) = &self.logs else { return stream::empty().boxed() };
+        let runs = logs.groups.get(&group).map_or(&[][..], |(_, runs)| runs);
+        let runs = runs[runs.partition_point(|run| run.after <= after).saturating_sub(1)..].to_vec();
+        let largest = runs.iter().map(|run| run.location.bytes as usize).fold(1, usize::max);
+        let read = move |run: Run| async move {
+            let until = (run.location.segment.0 > logs.until_ms).then_some(Timestamp(logs.until_ms));
+            Ok(LogRun { entries: logs.archive.read_run(run.location).await?, until })
+        };
+        stream::iter(runs).map(read).buffered((READ_AHEAD_BYTES / largest).clamp(1, READ_AHEAD_RUNS)).boxed()
+    }
+
+    /// Reads all objects that the restore needs.
+    ///
+    /// # Errors
+    /// [`ArchiveError`], which names the damaged objects and, for an archive, the nearest times that can be restored.
+    pub async fn check(&self) -> Result<(), ArchiveError> {
+        let Some(Logs { archive, slot, until_ms, groups }) = &self.logs else {
+            let faults = self.snapshots.faults().await;
+            return if faults.is_empty() { Ok(()) } else { Err(ArchiveError::Damaged(faults)) };
+        };
+        let mut faults = Vec::new();
+        for part in &self.snapshots.manifest().parts {
+            faults.extend(archive.check_snapshot(part).await);
+        }
+        let segments: BTreeSet<Id> =
+            groups.values().flat_map(|(_, runs)| runs).map(|run| run.location.segment).collect();
+        let mut reads =
+            stream::iter(segments).map(|id| archive.read_header(id, Depth::Whole)).buffered(SEGMENT_READS);
+        while let Some(read) = reads.next().await {
+            match read {
+                Ok(_) => {}
+                Err(ArchiveError::Damaged(more)) => faults.extend(more),
+                Err(error) => return Err(error),
+            }
+        }
+        if faults.is_empty() {
+            Ok(())
+        } else {
+            Err(archive.unrestorable(*slot, Some(*until_ms), faults).await)
+        }
+    }
+}
+
+impl Archive {
+    /// Like [`RestorePoint::open`], for this archive.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub async fn point(
+        &self,
+        until: Option<Timestamp>,
+        slot: Option<u64>,
+    ) -> Result<RestorePoint, ArchiveError> {
+        let listed = self.segments().await?;
+        let horizon = self.horizon().await?;
+        let time = match until {
+            Some(until) => until.0,
+            None => self.latest(&listed, slot, horizon).await?,
+        };
+        let mut faults = Vec::new();
+        for window in windows(&listed, time).into_iter().filter(|_| time >= horizon) {
+            let catalog = Catalog::default().read(self, &listed, window, Depth::Header, || {}).await?;
+            let Some(chains) = cover(catalog.chains.values(), slot, time) else { continue };
+            faults.clear();
+            let mut groups = BTreeMap::new();
+            for chain in &chains {
+                let mark = chain.marks[chain.marks.partition_point(|mark| mark.complete_ms < time)];
+                match catalog.runs(chain, mark, &HashSet::new()) {
+                    Ok(mut runs) => {
+                        runs.reverse();
+                        groups.insert(chain.snapshot.group, (mark.index, runs));
+                    }
+                    Err(fault) if faults.contains(&fault) => {}
+                    Err(fault) => faults.push(fault),
+                }
+            }
+            if faults.is_empty() {
+                let about = About::new(
+                    catalog.cluster,
+                    "",
+                    Timestamp(time),
+                    Settings::from(catalog.settings.clone()),
+                );
+                let manifest =
+                    Manifest { about, parts: chains.iter().map(|chain| chain.snapshot.clone()).collect() };
+                let mut identity = manifest.encode();
+                identity.extend(groups.values().flat_map(|(last, _)| last.to_be_bytes()));
+                let snapshots =
+                    Backup { place: self.place.child(SNAPSHOTS), manifest, digest: sha256(&identity) };
+                let logs = Logs { archive: self.clone(), slot, until_ms: time, groups };
+                return Ok(RestorePoint { snapshots, logs: Some(logs) });
+            }
+        }
+        Err(self.unrestorable(slot, Some(time), faults).await)
+    }
+
+    /// Returns the latest time that the headers cover. Fails if a damaged segment may have covered a later one.
+    async fn latest(
+        &self,
+        listed: &BTreeSet<Id>,
+        slot: Option<u64>,
+        horizon: i64,
+    ) -> Result<i64, ArchiveError> {
+        for window in windows(listed, listed.last().map_or(0, |id| id.0)) {
+            let catalog = Catalog::outline().read(self, listed, window, Depth::Header, || {}).await?;
+            let Some(last) = spans(catalog.chains.values(), slot, horizon).pop() else { continue };
+            let faults: Vec<_> =
+                catalog.faults.range((*last.end(), 0)..).map(|(_, fault)| fault.clone()).collect();
+            return if faults.is_empty() {
+                Ok(*last.end())
+            } else {
+                Err(self.unrestorable(slot, None, faults).await)
+            };
+        }
+        Err(self.unrestorable(slot, None, Vec::new()).await)
+    }
+}
+
+/// Returns growing periods around a time; the last one includes all segments. A restore usually needs only the segments since
+/// the last snapshots, and the next one of each node.
+fn windows(listed: &BTreeSet<Id>, time: i64) -> Vec<RangeInclusive<i64>> {
+    let Some((first, last)) = listed.first().zip(listed.last()) else { return Vec::new() };
+    let lengths = [3, 30, 160].map(|checkpoints| checkpoints * CHECKPOINT_MS);
+    let windows = lengths.map(|length| time.saturating_sub(length)..=time.saturating_add(length / 16));
+    let partial =
+        windows.into_iter().filter(|window| !(window.contains(&first.0) && window.contains(&last.0)));
+    partial.chain([0..=i64::MAX]).collect()
+}

@@ -1,0 +1,111 @@
+//! The operations on a location that only an archive needs: subdirectories, listing, partial reads and deletion.
+
+use super::{Bucket, Cause, Place, RANGE_TRIES, is_permanent};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use object_store::{GetOptions, ObjectStore};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom},
+    ops::Range,
+};
+
+impl Place {
+    /// Returns a subdirectory.
+    pub(crate) fn child(&self, name: &str) -> Place {
+        match self {
+            Place::Folder(dir) => Place::Folder(dir.join(name)),
+            Place::Bucket(bucket) => Place::Bucket(Bucket {
+                store: bucket.store.clone(),
+                prefix: bucket.prefix.clone().join(name),
+                address: self.name(name),
+            }),
+        }
+    }
+
+    /// Returns the names of the files and subdirectories; none if the directory does not exist.
+    pub(crate) async fn list(&self) -> Result<BTreeSet<String>, Cause> {
+        match self {
+            Place::Folder(dir) => {
+                let entries = if_found(fs::read_dir(dir))?.into_iter().flatten();
+                entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+            }
+            Place::Bucket(bucket) => {
+                let listed = bucket.store.list_with_delimiter(Some(&bucket.prefix)).await?;
+                let paths =
+                    listed.objects.iter().map(|object| &object.location).chain(&listed.common_prefixes);
+                Ok(paths.filter_map(|path| path.filename()).map(str::to_owned).collect())
+            }
+        }
+    }
+
+    /// Returns the part of a range that a file has, and the size of the file; `None` if it does not exist.
+    pub(crate) async fn read_range(
+        &self,
+        file: &str,
+        range: Range<u64>,
+    ) -> Result<Option<(Bytes, u64)>, Cause> {
+        let bucket = match self {
+            Place::Bucket(bucket) => bucket,
+            Place::Folder(dir) => {
+                let Some(mut file) = if_found(File::open(dir.join(file)))? else { return Ok(None) };
+                let size = file.metadata()?.len();
+                let mut bytes = vec![0; usize::try_from(range.end.min(size).saturating_sub(range.start))?];
+                file.seek(SeekFrom::Start(range.start))?;
+                file.read_exact(&mut bytes)?;
+                return Ok(Some((bytes.into(), size)));
+            }
+        };
+        let path = bucket.prefix.clone().join(file);
+        let mut tries = 1;
+        loop {
+            let options = GetOptions { range: Some(range.clone().into()), ..GetOptions::default() };
+            let read = async {
+                let response = bucket.store.get_opts(&path, options).await?;
+                let size = response.meta.size;
+                Ok((response.bytes().await?, size))
+            };
+            let error = match read.await {
+                Ok(read) => return Ok(Some(read)),
+                Err(error) => error,
+            };
+            // S3 also rejects a range that starts at or after the end.
+            match self.size(file).await? {
+                None => return Ok(None),
+                Some(size) if size <= range.start => return Ok(Some((Bytes::new(), size))),
+                Some(_) if tries < RANGE_TRIES && !is_permanent(&error) => tries += 1,
+                Some(_) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Deletes files, which need not exist.
+    pub(crate) async fn delete(&self, files: BTreeSet<String>) -> Result<(), Cause> {
+        match self {
+            Place::Folder(dir) => {
+                for file in files {
+                    if_found(fs::remove_file(dir.join(file)))?;
+                }
+            }
+            Place::Bucket(bucket) => {
+                let prefix = bucket.prefix.clone();
+                let paths = stream::iter(files).map(move |file| Ok(prefix.clone().join(file)));
+                let mut results = bucket.store.delete_stream(paths.boxed());
+                while let Some(result) = results.next().await {
+                    if !matches!(result, Err(object_store::Error::NotFound { .. })) {
+                        result?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,95 @@
+//! The log entry that restores resources into a running shard (docs/decisions/0101).
+
+use super::view::{StagedView, ViewError};
+use crate::subtree::{ShardError, ShardHandle};
+use banyan_model::{
+    Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
+    apply::{Journal, Outcome, Transaction},
+    path::Slot,
+    record::{Instance, Record},
+    restored::{self, ResourceCopy},
+};
+use banyan_proto::{
+    convert::{self, ConversionError},
+    v1,
+};
+
+pub(super) struct RestoreEntry {
+    pub(super) at: Timestamp,
+    renews_names: bool,
+    resources: Vec<ResourceCopy>,
+    instances: Vec<(Path, Vec<Instance>, bool)>,
+}
+
+impl RestoreEntry {
+    pub(super) fn decode(entry: v1::RestoreEntry) -> Result<RestoreEntry, ConversionError> {
+        let resource = |v1::RestoredResource { records, retained }| {
+            let records = records.into_iter().map(convert::record_from_bytes).collect::<Result<_, _>>()?;
+            let retained =
+                (!retained.is_empty()).then(|| convert::record_from_bytes(retained)).transpose()?;
+            ResourceCopy::from_records(records, retained).ok_or(ConversionError::Missing("resource"))
+        };
+        let instance = |bytes| match convert::record_from_bytes(bytes)? {
+            Record::Instance(instance) => Ok(instance),
+            _ => Err(ConversionError::Missing("instance")),
+        };
+        let page = |v1::RestoredInstances { container, instances, is_last }| {
+            let container = container.ok_or(ConversionError::Missing("container"))?;
+            Ok((container.into(), instances.into_iter().map(instance).collect::<Result<_, _>>()?, is_last))
+        };
+        Ok(RestoreEntry {
+            at: Timestamp(entry.at_ms),
+            renews_names: entry.renews_names,
+            resources: entry.resources.into_iter().map(resource).collect::<Result<_, _>>()?,
+            instances: entry.instances.into_iter().map(page).collect::<Result<_, ConversionError>>()?,
+        })
+    }
+
+    /// All resources of an entry are in one subtree.
+    pub(super) fn slot(&self) -> Option<Slot> {
+        let resource = self.resources.first().map(|copy| &copy.resource.path);
+        resource.or(self.instances.first().map(|(container, ..)| container)).map(Path::slot)
+    }
+
+    /// Applies the steps up to the first one that is rejected.
+    pub(super) fn apply(
+        self,
+        view: &StagedView<'_>,
+        scl: &Scl,
+        at: Timestamp,
+        journal: &mut Journal,
+    ) -> Result<Outcome, ViewError> {
+        if self.renews_names {
+            journal.names = journal.names.expired().at(at);
+        }
+        let mut transaction = Transaction::unordered(view, scl, at, journal);
+        let response = 'steps: {
+            for copy in self.resources {
+                if let Err(refusal) = transaction.restore_resource(copy)? {
+                    break 'steps refusal.into();
+                }
+            }
+            for (container, older, is_last) in self.instances {
+                if let Err(refusal) = transaction.restore_instances(&container, older, is_last)? {
+                    break 'steps refusal.into();
+                }
+            }
+            ResponsePrimitive::status(StatusCode::Ok)
+        };
+        transaction.finish(RequestId::default(), response, journal)
+    }
+}
+
+impl ShardHandle {
+    /// Applies a step of a restore, and sets its time.
+    pub(crate) async fn restore(&self, entry: v1::RestoreEntry) -> Result<ResponsePrimitive, ShardError> {
+        let entry = v1::RestoreEntry { at_ms: self.inner.signals.stamp().0, ..entry };
+        convert::response_from_bytes(self.propose(convert::restore_entry_to_bytes(entry)).await?)
+            .map_err(|_| ShardError::OutcomeUnknown("cannot decode the shard's response to the write"))
+    }
+
+    /// See [`restored::progress`].
+    pub(crate) fn restore_progress(&self, container: &Path) -> Result<Option<u64>, ShardError> {
+        self.inner.read_at(container, |view| restored::progress(view, container))
+    }
+}
