@@ -17,6 +17,7 @@ mod mqtt_clients;
 mod mqtt_subscriber;
 mod registers;
 mod report;
+mod restores;
 mod rights;
 mod round_context;
 mod streams;
@@ -33,6 +34,7 @@ use banyan_testkit::skip;
 use banyan_testkit::wait::eventually;
 use futures_util::FutureExt;
 
+use crate::archive::Archive;
 use crate::binaries::Binaries;
 use crate::cluster::{Cluster, Config};
 use crate::invariant::replicas::{self, Replica};
@@ -54,6 +56,7 @@ use mqtt_clients::ProtocolErrors;
 use registers::Registers;
 pub use registers::STEPS_MAX;
 pub use report::{Report, Tally, Violation};
+pub use restores::destroy_and_restore;
 use rights::Rights;
 pub use round_context::SERVES_WITHIN;
 use round_context::{RoundContext, until_success};
@@ -89,22 +92,19 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     let Options { kinds, length, round, planted } = options;
     let (lan, kinds) = possible_faults(kinds);
     let config = Config {
-        nodes: NODES,
-        edges: EDGES,
-        leader_return_ms: 1_500,
         disks: true,
         power_cuts: true,
-        mqtt: true,
-        onem2m: true,
-        coap: true,
         planted: planted.filter(|name| *name != CORRUPTING_RELAY),
         lan: lan.clone(),
-        ..Config::default()
+        ..cluster_config()
     };
-    let cluster = Cluster::start(binaries, config).await;
+    let mut archive_dir = tempfile::tempdir().expect("a temporary directory");
+    let archive = Archive::in_directory(archive_dir.path());
+    let cluster = Cluster::start(binaries, archive.shipping(restores::SETTINGS, config)).await;
     let faults = Faults::new(seed.rng(u64::MAX), kinds, lan.clone());
     let mut run = Run {
         cluster,
+        archive,
         faults,
         lan,
         seed,
@@ -123,8 +123,21 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     }
     if !run.report.violations.is_empty() && planted.is_none() {
         run.cluster.keep();
+        archive_dir.disable_cleanup(true);
     }
     run.report
+}
+
+fn cluster_config() -> Config {
+    Config {
+        nodes: NODES,
+        edges: EDGES,
+        leader_return_ms: 1_500,
+        mqtt: true,
+        onem2m: true,
+        coap: true,
+        ..Config::default()
+    }
 }
 
 /// Returns the message of a panic.
@@ -166,6 +179,7 @@ fn possible_faults(mut kinds: Vec<Fault>) -> (Option<Arc<Lan>>, Vec<Fault>) {
 /// A run in progress.
 struct Run<'a> {
     cluster: Cluster,
+    archive: Archive,
     faults: Faults,
     lan: Option<Arc<Lan>>,
     seed: &'a Seed,
@@ -215,6 +229,7 @@ impl Run<'_> {
         ]
         .map(|name| context.application(name));
         let paths: Vec<String> = paths.into_iter().chain(feeds.applications()).collect();
+        let restored = context.application("all");
 
         let until = Instant::now() + duration;
         while Instant::now() < until {
@@ -241,6 +256,7 @@ impl Run<'_> {
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.
         wills.end(self).await;
         self.judge("mqtt protocol", mqtt_errors.check().map_err(shorten));
+        restores::check_application(self, &restored).await;
         let replicas = replicas_at_rest(&self.cluster).await;
         if let Some(bytes) = self.judge("replicas", replicas::check(&replicas)) {
             self.report.count_checked("replicas identical within their group", replicas.len());

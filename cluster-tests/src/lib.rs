@@ -4,6 +4,7 @@
 //! sends ETSI requests with a [`device::Device`], injects faults through [`fault`], and checks with the [`oracle`] and
 //! the [`invariant`]s whether the guarantees of the architecture still hold.
 
+pub mod archive;
 pub mod binaries;
 pub mod body;
 pub mod bucket;
@@ -29,6 +30,7 @@ pub mod oracle;
 pub mod power_cut;
 pub mod process;
 pub mod repeat;
+pub mod s3;
 pub mod small_disk;
 pub mod sse;
 pub mod subscriber;

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use super::mqtt_clients::{delete_session, mqtt_edges};
 use super::report::{Tally, Violation};
+use super::restores::Recorded;
 use super::round_context::{RoundContext, SERVES_WITHIN, create, is_running, until_success};
 use super::{Run, shorten};
 use crate::body;
@@ -126,6 +127,17 @@ impl Feeds {
     /// Returns the paths of the feeds' applications.
     pub(super) fn applications(&self) -> impl Iterator<Item = String> {
         self.feeds.iter().map(Feed::owner)
+    }
+
+    /// Waits for the writers of a cluster that no longer exists.
+    pub(super) async fn abandon(self) -> Vec<Recorded> {
+        let recorded = |Writer { feed, history, .. }| Recorded {
+            owner: feed.owner(),
+            collection: format!("{}/contentInstances", feed.path()),
+            histories: vec![history],
+            stores_once: feed.protocol.stores_once(),
+        };
+        self.writers.join_all().await.into_iter().map(recorded).collect()
     }
 
     /// Writes a final value to each feed, and compares the stored values with what every client saw.

@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::Run;
 use super::report::Tally;
+use super::restores::Recorded;
 use super::round_context::{RoundContext, SERVES_WITHIN, create, is_running};
 use crate::body;
 use crate::invariant::{eviction, instances, notifications};
@@ -80,6 +81,12 @@ impl Instances {
             (listings, tally)
         });
         Instances { name, instances_max, application, collection, writers, reader }
+    }
+
+    /// Stops the writers of a cluster that no longer exists.
+    pub(super) async fn abandon(self) -> Recorded {
+        let histories = self.writers.end().await;
+        Recorded { owner: self.application, collection: self.collection, histories, stores_once: true }
     }
 
     /// Stops the writers and compares their histories, the stored instances and the notifications.

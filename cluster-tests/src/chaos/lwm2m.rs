@@ -5,9 +5,10 @@ mod meter;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use banyan_model::Timestamp;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -23,7 +24,11 @@ const NOTIFY_DELAY: Duration = Duration::from_millis(300);
 /// Number of values after which the meter gets a command, and changes its port and its edge.
 const VALUES_PER_VISIT: u32 = 8;
 
-pub(super) struct Lwm2m(JoinHandle<Result<Workload, String>>);
+pub(super) struct Lwm2m {
+    task: JoinHandle<Result<Workload, String>>,
+    /// The time at which each value was acknowledged.
+    acknowledged: Arc<Mutex<Vec<Instant>>>,
+}
 
 struct Workload {
     meter: Meter,
@@ -51,12 +56,22 @@ impl Lwm2m {
             workload.get("mgmtObjs/execute").await
         })
         .await;
-        Lwm2m(tokio::spawn(workload.run(Arc::clone(&context.stop))))
+        let acknowledged = Arc::default();
+        Lwm2m {
+            task: tokio::spawn(workload.run(Arc::clone(&context.stop), Arc::clone(&acknowledged))),
+            acknowledged,
+        }
+    }
+
+    /// Stops the meter of a cluster that no longer exists, and returns the times of its acknowledgments.
+    pub(super) fn abandon(self) -> Vec<Instant> {
+        self.task.abort();
+        self.acknowledged.lock().clone()
     }
 
     pub(super) async fn end(self, run: &mut Run<'_>) {
         let verdict = timeout(2 * SERVES_WITHIN, async {
-            self.0.await.expect("the LwM2M meter does not panic")?.check(run).await
+            self.task.await.expect("the LwM2M meter does not panic")?.check(run).await
         });
         let verdict =
             verdict.await.unwrap_or_else(|_| Err("the meter is not served after the faults".to_owned()));
@@ -65,9 +80,14 @@ impl Lwm2m {
 }
 
 impl Workload {
-    async fn run(mut self, stop: Arc<AtomicBool>) -> Result<Workload, String> {
+    async fn run(
+        mut self,
+        stop: Arc<AtomicBool>,
+        acknowledged: Arc<Mutex<Vec<Instant>>>,
+    ) -> Result<Workload, String> {
         while is_running(&stop) {
             self.meter.notify().await?;
+            acknowledged.lock().push(Instant::now());
             self.meter.listen(NOTIFY_DELAY).await;
             match self.meter.values % VALUES_PER_VISIT {
                 0 => self.meter.roam().await,
@@ -151,7 +171,7 @@ fn is_success(execution: &str) -> bool {
 }
 
 /// Checks that rows of time, name and value have exactly the values from 1 to `count`, apart from the unconfirmed 0.
-fn check_readings(csv: &str, count: u32) -> Result<(), String> {
+pub(super) fn check_readings(csv: &str, count: u32) -> Result<(), String> {
     let rows = csv.lines().skip(1).map(|line| {
         let mut cells = line.split(',');
         Some((Timestamp::parse(cells.next()?)?, cells.nth(1)?.parse::<f64>().ok()?))

@@ -81,6 +81,10 @@ pub struct Config {
     pub mutual: Option<PathBuf>,
     /// Directory of a backup from which to initialize the cluster. Default: an empty cluster.
     pub restore: Option<PathBuf>,
+    /// The time to which `restore` is restored. Default: the latest.
+    pub restore_until: Option<String>,
+    /// Settings of the nodes' `[backup]` section. Default: none.
+    pub backup: String,
     /// Settings of the nodes' `[storage]` section. Default: none.
     pub storage: &'static str,
     /// Enables fault injection into the nodes' disks: [`Cluster::disk`](super::Cluster::disk). Default: no.
@@ -137,6 +141,8 @@ impl Default for Config {
             handover: None,
             mutual: None,
             restore: None,
+            restore_until: None,
+            backup: String::new(),
             storage: "",
             disks: false,
             power_cuts: false,

@@ -183,6 +183,12 @@ fn node_config(
         // A top-level key must precede the first table.
         text.insert_str(0, &format!("restore = {:?}\n", backup.display().to_string()));
     }
+    if let Some(until) = &config.restore_until {
+        text.insert_str(0, &format!("restore_until = {until:?}\n"));
+    }
+    if !config.backup.is_empty() {
+        text.push_str(&format!("\n[backup]\n{}\n", config.backup));
+    }
     text.push_str("\n[raft]\n");
     for (key, value) in [
         ("snapshot_after_entries", config.snapshot_after_entries),

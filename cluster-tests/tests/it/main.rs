@@ -17,6 +17,7 @@ mod catch_up;
 mod chaos;
 mod check;
 mod conformance;
+mod continuous_backup;
 mod cut_link;
 mod data_commands;
 mod discovery_pages;

@@ -2,8 +2,8 @@
 //! unchanged.
 //!
 //! `released_data/requests.txt` creates a resource of every type, one per line: its collection and its body. For each
-//! release, the released binaries receive these requests, and their data directory is archived together with the
-//! resulting representations:
+//! release, the released binaries receive these requests, and their data directory is archived together with a
+//! backup and the resulting representations:
 //!
 //! ```sh
 //! PROGRAMS=<directory> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data
@@ -17,7 +17,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use banyan_model::{
-    ResourceType, Timestamp,
+    ResourceType, SubtreeRoot, Timestamp,
     tables::{Category, TYPES},
 };
 use banyan_testkit::wait::eventually;
@@ -36,7 +36,7 @@ const NODE: &str = "127.31.0.1:7000";
 const EDGE: &str = "127.31.0.1:8080";
 /// Contact that accepts the notifications while the data is generated, so that the archived outbox is empty.
 const CONTACT: &str = "127.31.0.1:8081";
-const LIMIT: Duration = Duration::from_secs(180);
+const LIMIT: Duration = Duration::from_secs(300);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOPS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -133,10 +133,20 @@ async fn keep(programs: &Path) {
     for path in paths {
         text.push_str(&format!("{path} {}\n", scl.shown(&path).await.replace('\n', "")));
     }
+    ctl(&programs, &["backup", &dir.path().join("backup").display().to_string()]);
+    let backup = kept().join(format!("{version}.backup.tgz"));
+    tar(&["--sort=name", "--owner=0", "--group=0", "-czf"], &backup, dir.path(), &["backup"]);
     scl.stop();
     std::fs::write(kept().join(format!("{version}.txt")), text).expect("the directory can be written");
     let archive = kept().join(format!("{version}.tar.gz"));
     tar(&["--sort=name", "--owner=0", "--group=0", "-czf"], &archive, dir.path(), &["data"]);
+}
+
+fn ctl(programs: &Binaries, arguments: &[&str]) {
+    let mut command = Command::new(&programs.node);
+    command.arg("ctl").args(arguments).args(["--node", NODE]).env("BANYAN_PROFILE", "");
+    let output = command.output().expect("the program runs");
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
 fn tar(options: &[&str], archive: &Path, dir: &Path, rest: &[&str]) {
@@ -185,6 +195,43 @@ async fn check(shown: &Path) {
     scl.stop();
 }
 
+/// Restores a cluster from the release's backup, and then each subtree once more into the running cluster.
+async fn check_backup(shown: &Path) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    tar(&["-xzf"], &shown.with_extension("backup.tgz"), dir.path(), &[]);
+    let backup = dir.path().join("backup").display().to_string();
+    let mut scl =
+        Scl::start_with(binaries::build(), dir.path(), [&format!("restore = {backup:?}"), ""]).await;
+    let text = std::fs::read_to_string(shown).expect("just listed");
+    let documents = || text.lines().map(|line| line.split_once(' ').expect("a path and a document"));
+    for (path, document) in documents() {
+        assert_eq!(normal(&scl.shown(path).await), normal(document), "{path} of {}", shown.display());
+    }
+    // The collections are modified when their members come back.
+    let unmodified = |document: &str| {
+        let document = normal(document);
+        document.replacen(
+            &format!(
+                ">{}</m2m:lastModifiedTime",
+                body::element(&document, "lastModifiedTime").unwrap_or_default()
+            ),
+            "",
+            1,
+        )
+    };
+    for (path, document) in documents() {
+        let below = banyan_model::Path::parse(&path["/m2m".len()..]).expect("a path");
+        if below.subtree() == SubtreeRoot::SclBase {
+            continue;
+        }
+        if below.segments().len() == 2 {
+            ctl(binaries::build(), &["restore", path, "--from", &backup, "--replace"]);
+        }
+        assert_eq!(unmodified(&scl.shown(path).await), unmodified(document), "{path} of {}", shown.display());
+    }
+    scl.stop();
+}
+
 #[test]
 fn data_from_every_release_is_read_unchanged() {
     beside(LIMIT, || async {
@@ -201,6 +248,7 @@ fn data_from_every_release_is_read_unchanged() {
         assert!(!releases.is_empty(), "no release archive was found");
         for shown in releases {
             check(&shown).await;
+            check_backup(&shown).await;
         }
     });
 }

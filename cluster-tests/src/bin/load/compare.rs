@@ -15,6 +15,7 @@
 //! - `readings`: the cost of a value that is sent over MQTT, batched, resent or watched, and of reading the newest
 //!   values (`readings`);
 //! - `builds`: creates, reads and notifications, relative to another build (`builds`);
+//! - `backup`: creates with and without log shipping, and restores of two sizes (`backup`);
 //! - `mqtt`: CPU time and memory under MQTT loads, compared with Mosquitto and NATS (`mqtt`);
 //! - `time-series`: the CPU time and disk space for storing and summarizing readings, compared with InfluxDB (`time_series`);
 //! - `fleet`: imports, logins, searches and blocks as the device registry grows (`fleet`);
@@ -30,6 +31,7 @@
 //!
 //! All child processes exit with the load generator.
 
+mod backup;
 mod builds;
 mod catch_up;
 mod flat;
@@ -93,6 +95,8 @@ pub(crate) enum Table {
     Failover,
     /// Creates, reads and notifications, relative to the binaries in `--baseline`; opt-in.
     Builds,
+    /// Creates with and without log shipping, and restores of `--instances` and of a tenth as many; opt-in.
+    Backup,
     /// oneM2M creates compared with ETSI M2M creates; opt-in.
     Onem2m,
     /// Creates with 0%, 1% and 100% of the requests traced; opt-in.
@@ -126,7 +130,7 @@ pub(crate) struct Options {
     /// Number of shards of the cluster.
     #[arg(long, default_value_t = 16)]
     shards: u64,
-    /// Number of instances in the small and the large container of `flat`. `readings` uses the larger number.
+    /// Number of instances in the small and the large container of `flat`. `readings` and `backup` use the larger number.
     #[arg(long, value_delimiter = ',', default_value = "1000,500000")]
     instances: Vec<u64>,
     /// Number of writes that the stopped node misses in `catch-up`.
@@ -266,6 +270,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(Table::Builds) {
         builds::run(&options, &dir).await?;
+    }
+    if options.wants(Table::Backup) {
+        backup::run(&options, &dir).await?;
     }
     if options.wants(Table::Mqtt) {
         mqtt::run(&options, &dir).await?;

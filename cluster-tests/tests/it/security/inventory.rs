@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use banyan_net::mid::{SUITES, SUITES_1_3};
+use banyan_proto::v1::{self, backup_client::BackupClient};
 use banyan_testkit::{
     certificates::{Factory, alt_names},
     skip::has_program,
@@ -63,6 +64,32 @@ fn listeners_offer_only_the_documented_suites() {
         let knows = ["-psk_identity", &node.kmr.identity, "-psk", &key];
         expect_suites("mid.psk", &tried(&mid.psk, &knows), &listed);
         assert!(scanned(&mid.psk, &factory, "device").is_empty(), "mid.psk takes no certificates");
+    });
+}
+
+#[test]
+fn only_the_certificate_of_a_node_may_use_the_backup_service() {
+    beside(LIMIT, || async {
+        let factory = Factory::new();
+        let roles = [(10, banyan_client::NODE_NAME), (11, banyan_client::EDGE_NAME)];
+        for (serial, role) in roles {
+            factory.issue(role, serial, |wanted| wanted.subject_alt_names = alt_names(&[role]));
+        }
+        let cluster = cluster(Config { mutual: Some(factory.folder()), ..Config::single() }).await;
+        for (_, role) in roles {
+            let [ca, certificate, key] = ["ca.pem", &format!("{role}.pem"), &format!("{role}.key")]
+                .map(|file| factory.folder().join(file));
+            let tls = banyan_client::Tls { ca, certificate, key };
+            let mut client =
+                BackupClient::new(banyan_client::connect(cluster.rpc(0), Some(&tls)).await.unwrap());
+            let errors = [
+                client.cursors(v1::CursorsRequest::default()).await.err(),
+                client.record_backup(v1::BackupRecord::default()).await.err(),
+                client.restore_resource(v1::RestoreRequest::default()).await.err(),
+            ];
+            let expected = (role == banyan_client::EDGE_NAME).then_some(tonic::Code::PermissionDenied);
+            assert_eq!(errors.map(|error| error.map(|status| status.code())), [expected; 3], "{role}");
+        }
     });
 }
 
