@@ -77,6 +77,6 @@ class Writer:
         self.connection.request(method, path, body, self.headers | kind)
         answer = self.connection.getresponse()
         text = answer.read()
-        if answer.status not in (200, 201):
+        if answer.status not in (200, 201, 204):
             raise HTTPException(f"{answer.status} {text[:200]!r}")
         return text

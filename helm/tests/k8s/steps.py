@@ -1,13 +1,18 @@
 """Operator tasks and faults. A step's first docstring line is its title in the report. Each step returns when all pods are ready again."""
 
 import contextlib
+import json
+import shlex
 import socket
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 
-from .cluster import CHART
+from . import store
+from .cluster import CHART, RUN, VALUES
+from .load import JSON, TEXT, Writer
 
 HOST = "nscl.example.com"
 VERSION = next(line.split()[1] for line in Path(CHART / "Chart.yaml").read_text().splitlines() if line.startswith("appVersion:"))
@@ -106,13 +111,8 @@ def autoscaling(cluster):
 
 def restore(cluster):
     """a backup is restored in another namespace"""
-    store = {"address": "10.200.0.1", "port": "9000"}
-    subprocess.Popen(["nsenter", "--net=/run/netns/cp", "--", "python3", Path(__file__).with_name("bucket.py"), *store.values()])
-    keys = ["--from-literal=AWS_ACCESS_KEY_ID=a", "--from-literal=AWS_SECRET_ACCESS_KEY=b"]
-    cluster.kubectl("create", "secret", "generic", "backups", *keys)
     place = "s3://backups/scl"
-    options = [f"--set=objectStore.endpoint=http://{':'.join(store.values())},objectStore.region=here,objectStore.secret=backups",
-               f"--set=backup.enabled=true,backup.place={place}"]
+    options = [store.start(cluster), f"--set=backup.enabled=true,backup.place={place}"]
     cluster.install("upgrade", *options)
     cluster.kubectl("create", "job", "--from=cronjob/banyan-backup", "now")
     cluster.kubectl("wait", "--for=condition=Complete", "job/now", "--timeout=120s")
@@ -120,7 +120,7 @@ def restore(cluster):
 
     elsewhere = "--namespace=rehearsal"
     cluster.kubectl("create", "namespace", "rehearsal")
-    cluster.kubectl("create", "secret", "generic", "backups", *keys, elsewhere)
+    cluster.kubectl(*store.SECRET, elsewhere)
     cluster.kubectl("create", "secret", "generic", "banyan-kek", f"--from-literal=kek={cluster.secret('kek', 'kek')}", elsewhere)
     options += [f"--set=restore.place={place}/{folder},backup.enabled=false,edge.config.egress.slots=0,edge.service.type=ClusterIP", elsewhere]
     cluster.install("install", *options)
@@ -128,6 +128,47 @@ def restore(cluster):
     assert "restored  from a backup of cluster" in status, status
     cluster.helm("uninstall", "banyan", elsewhere)
     cluster.kubectl("delete", "namespace", "rehearsal")
+
+
+def point_in_time(cluster):
+    """an application and then the cluster are restored with the manual's commands"""
+    place = "s3://backups/scl-log"
+    options = [store.start(cluster), f"--set=backup.log={place}"]
+    section = (CHART.parents[1] / "docs/kubernetes.md").read_text().split("## Continuous backup")[1].split("\n## ")[0]
+    of_application, of_cluster = (block.split("```")[0].splitlines() for block in section.split("```sh\n")[1:])
+
+    def is_shipped(moment):
+        with contextlib.suppress(RuntimeError):
+            verdict = json.loads(cluster.kubectl("exec", "banyan-node-0", "--", "banyan", "ctl", "verify", place, "-ojson"))
+            return datetime.fromisoformat(verdict["restorable"][-1]["until"]) > moment
+        return False
+
+    def shipped():
+        now = datetime.now(UTC)
+        cluster.until("the logs are shipped", lambda: is_shipped(now))
+        return now.isoformat(timespec="milliseconds")
+
+    def run(lines, moment):
+        chart = shlex.join([str(CHART), *(f"--values={file}" for file in VALUES), *options])
+        for line in lines:
+            cluster.run(*shlex.split(line.replace("helm/banyan -f values.yaml", chart).replace("2026-12-01T09:41:00Z", moment)))
+
+    cluster.install("upgrade", *options)
+    shipped()
+    heating = Writer("heating", HOST, cluster.secret("https", "ca.crt"), cluster.secret("credentials", "token"))
+    heating.begin()
+    heating.ask("POST", heating.instances, TEXT, "21")
+    before_deletion = shipped()
+    heating.ask("DELETE", "/m2m/applications/heating", JSON)
+    run(of_application, before_deletion)
+    assert heating.stored() == {21}
+
+    # Nothing may be acknowledged after the chosen time, because the run ends by looking for every acknowledged write.
+    cluster.kubectl("delete", "deployment", "banyan-edge", "--cascade=foreground")
+    run(of_cluster, shipped())
+    cluster.roll_out()
+    (RUN / "hosts").write_text(f"127.0.0.1 localhost\n{cluster.address()} {HOST}\n")
+    assert heating.stored() == {21}
 
 
 def zones(cluster):
@@ -188,4 +229,4 @@ def coap(cluster):
 
 
 EACH_TIME = ("upgrade", "cut-off")
-BY_NAME = ("refusal", "drain", "lost-volume", "certificates", "autoscaling", "restore", "zones", "coap")
+BY_NAME = ("refusal", "drain", "lost-volume", "certificates", "autoscaling", "restore", "point-in-time", "zones", "coap")
