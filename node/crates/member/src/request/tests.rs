@@ -796,3 +796,18 @@ async fn discovery_finds_the_permitted_resources_in_all_shards() {
     let (uris, _) = discover(&node, "/m2m", "even", None).await;
     assert!(uris.len() == 14 && !uris.iter().any(|uri| uri.ends_with("c04")), "{uris:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn background_reads_do_not_stop_a_shard_that_is_closed_for_a_merge() {
+    use banyan_model::placement::{MergeStep, MergeStepKind};
+    let node = Node::leading(1, |_, _| {}).await;
+    node.create_container("c").await;
+    let shard = node.shard_of("/containers/c");
+    let list = || {
+        shard.peek_records(|view| banyan_model::query::list_members(view, shard.scl(), "containers", None, 9))
+    };
+    shard.merge(MergeStep { since: 1, kind: MergeStepKind::Close }).await.unwrap();
+    assert!(list().is_err());
+    shard.merge(MergeStep { since: 1, kind: MergeStepKind::Reopen }).await.unwrap();
+    assert_eq!(list().unwrap().len(), 1);
+}

@@ -284,9 +284,6 @@ impl ShardHandle {
         if !self.is_confirmed {
             return self.inner.read(work);
         }
-        if self.inner.owned_slots.now().closed_since.is_some() {
-            return Err(ShardError::NotLeader { leader: None });
-        }
         self.inner.report(work)
     }
 
@@ -367,8 +364,13 @@ impl Inner {
     }
 
     fn look<T>(&self, work: impl FnOnce(&View<'_>) -> Result<T, ViewError>) -> Result<T, ShardError> {
+        let view = self.view();
+        // A shard that is closed for a merge still has its indexes, but hides the resources that they list.
+        if view.is_closed() {
+            return Err(ShardError::NotLeader { leader: None });
+        }
         // The read runs on the caller's thread, which also serves other requests, so a panic must not propagate.
-        match panic::catch_unwind(AssertUnwindSafe(|| work(&self.view()))) {
+        match panic::catch_unwind(AssertUnwindSafe(|| work(&view))) {
             Ok(read) => read.map_err(|error| self.fail(&error)),
             Err(_) => Err(ShardError::Defect),
         }
