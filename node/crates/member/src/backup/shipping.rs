@@ -149,6 +149,11 @@ impl Shipper<'_> {
         backups.exchange_cursors(self.lacking.keys().copied().collect()).await;
         let complete_ms = self.backups.now_ms();
         let observed = self.observe_all().await;
+        if !observed.is_empty() && !backups.time.lock().is_agreed {
+            return Err(
+                "the other nodes have not confirmed the time; synchronize the clocks if this persists".into(),
+            );
+        }
         let lacked = mem::take(&mut self.lacking);
         let mut runs = Vec::new();
         let mut bytes = 0;
