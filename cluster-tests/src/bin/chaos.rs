@@ -60,14 +60,14 @@ fn parse_planted(text: &str) -> Result<PlantedBugs, String> {
 #[tokio::main]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let binaries = match &arguments.programs {
-        Some(dir) => Binaries { node: dir.join("banyan"), edge: dir.join("banyan-edge") },
-        None => binaries::build().clone(),
-    };
+    if let Some(dir) = &arguments.programs {
+        binaries::use_directory(dir);
+    }
+    let binaries = binaries::build();
     let seed = arguments.seed.unwrap_or_else(rand::random);
     let success = match &arguments.planted {
-        None => guarantees_hold(&binaries, &arguments, seed).await,
-        Some(PlantedBugs(bugs)) => catches(&binaries, bugs, &arguments, seed).await,
+        None => guarantees_hold(binaries, &arguments, seed).await,
+        Some(PlantedBugs(bugs)) => catches(binaries, bugs, &arguments, seed).await,
     };
     if success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
