@@ -31,7 +31,7 @@ impl Limits {
     }
 
     /// Returns the time at which an instance created at `creation_time` exceeds maxInstanceAge.
-    fn due(&self, creation_time: Timestamp) -> Option<Timestamp> {
+    pub(super) fn due(&self, creation_time: Timestamp) -> Option<Timestamp> {
         self.age.and_then(|age| creation_time.checked_add(age))
     }
 

@@ -86,8 +86,17 @@ pub(super) fn older_instances<V: TreeView>(
         let why = format!("{} was deleted or restored concurrently", writer.scl.address(container));
         return Ok(Err(Refusal::new(StatusCode::Conflict, why)));
     };
-    // A container that has become empty has evicted newer instances than these.
-    older.retain(|instance| state.count > 0 && instance.sequence < reached);
+    older.retain(|instance| instance.sequence < reached);
+    if state.count == 0 {
+        // An empty container has forgotten the order of its readings, so nothing can be added before them.
+        let limits = Limits::of(&resource.representation);
+        older.retain(|instance| limits.due(instance.creation_time).is_none_or(|due| due > writer.at));
+        if !older.is_empty() {
+            let address = writer.scl.address(container);
+            let why = format!("{address} was emptied during the restore; stop its clients and use --replace");
+            return Ok(Err(Refusal::new(StatusCode::Conflict, why)));
+        }
+    }
     prepend(writer, &resource, state, older, is_last).map(Ok)
 }
 
@@ -127,4 +136,36 @@ fn prepend<V: TreeView>(
     state.change(writer.at);
     writer.put_instances(path, state);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Timestamp, Value,
+        apply::{Journal, Transaction},
+        fixture::{path, put, scl, tree},
+        time::XsdDuration,
+        tree::Tree,
+    };
+
+    #[test]
+    fn an_emptied_container_rejects_older_instances_unless_they_have_expired() {
+        let (mut memory, scl, journal) = (tree(), scl(), Journal::default());
+        let emptied = "applications/a/containers/emptied";
+        let age = Value::Duration(XsdDuration { millis: 60_000, ..XsdDuration::default() });
+        put(&mut memory, emptied, ResourceType::Container, &[("maxInstanceAge", age)]);
+        memory.records.insert(progress_key(&path(emptied)), Record::Pointer(2));
+        let source = path("applications/a/containers/c");
+        let older = Tree::new(&memory, &scl).instance(&source, 1).unwrap().unwrap();
+        let restore_after = |millis: i64| {
+            Transaction::unordered(&memory, &scl, Timestamp(older.creation_time.0 + millis), &journal)
+                .restore_instances(&path(emptied), vec![older.clone()], true)
+                .unwrap()
+        };
+        let why =
+            format!("/m2m/{emptied} was emptied during the restore; stop its clients and use --replace");
+        assert_eq!(restore_after(59_999), Err(Refusal::new(StatusCode::Conflict, why)));
+        assert_eq!(restore_after(60_000), Ok(()));
+    }
 }

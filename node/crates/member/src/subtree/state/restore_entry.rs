@@ -65,13 +65,13 @@ impl RestoreEntry {
         let mut transaction = Transaction::unordered(view, scl, at, journal);
         let response = 'steps: {
             for copy in self.resources {
-                if let Err(refusal) = transaction.restore_resource(copy)? {
-                    break 'steps refusal.into();
+                if let Err(rejection) = transaction.restore_resource(copy)? {
+                    break 'steps rejection.into();
                 }
             }
             for (container, older, is_last) in self.instances {
-                if let Err(refusal) = transaction.restore_instances(&container, older, is_last)? {
-                    break 'steps refusal.into();
+                if let Err(rejection) = transaction.restore_instances(&container, older, is_last)? {
+                    break 'steps rejection.into();
                 }
             }
             ResponsePrimitive::status(StatusCode::Ok)
