@@ -276,3 +276,25 @@ fn first_instance<V: TreeView>(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{path, scl, tree};
+
+    #[test]
+    fn the_last_instances_are_counted_across_a_gap_in_the_sequences() {
+        let mut memory = tree();
+        let container = path("applications/a/containers/c");
+        memory.records.remove(&Key::instance(&container, 4));
+        let Some(Record::Instances(state)) = memory.records.get_mut(&Key::instances(&container)) else {
+            panic!("the fixture has this container")
+        };
+        state.count -= 1;
+        for (count, time) in [(1, 1_005_000), (2, 1_003_000), (3, 1_002_000), (4, 1_001_000), (9, 1_001_000)]
+        {
+            let found = time_of_last(&memory, &scl(), &container, count).unwrap();
+            assert_eq!(found, Some(Timestamp(time)), "the last {count}");
+        }
+    }
+}
