@@ -56,7 +56,7 @@ pub use saf::ForwardOutcome;
 use crate::{
     directory::View,
     security::Keys,
-    subtree::{ShardError, ShardHandle, Shards, Write},
+    subtree::{ReadResponse, ShardError, ShardHandle, Shards, Write},
 };
 use banyan_client::Client;
 use banyan_metrics::counters;
@@ -451,11 +451,17 @@ impl RequestRouter {
         let collection = request.target.root_collection();
         let discovers = admit::is_discovery(&request.target);
         if collection.is_none() && !discovers {
-            match shard.try_retrieve(&request) {
-                Ok(Some(mut response)) => {
-                    self.add_presence(&shard, &request.target, &mut response);
+            match shard.try_read(&request) {
+                Ok(Some(response)) => {
+                    let response = match response {
+                        ReadResponse::Encoded(bytes) => What::Response(bytes),
+                        ReadResponse::Decoded(mut response) => {
+                            self.add_presence(&shard, &request.target, &mut response);
+                            response_of(&response)
+                        }
+                    };
                     shard.metrics().reads.took(start.elapsed());
-                    return answer(response_of(&response));
+                    return answer(response);
                 }
                 Err(error) => return answer(responsible.encode(Err(error))),
                 Ok(None) => {}

@@ -55,6 +55,7 @@ pub use requests::{
 pub(crate) use requests::{
     audit::record as audit_record,
     broker::{MissingContainer, creation},
+    read::ReadResponse,
 };
 pub use rights::{Lease, LeaseFuture, Rights, RightsError, Source};
 pub use shards::{Shards, WeakShards};

@@ -220,6 +220,38 @@ async fn a_created_resource_can_be_retrieved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_read_of_an_instance_follows_its_request_and_the_state() {
+    let node = Node::leading(1, |_, _| {}).await;
+    let latest = || retrieve("/containers/c/contentInstances/latest");
+    let content = |response| match representation(response).remove("content") {
+        Some(Value::Content(content)) => Some(content.bytes),
+        _ => None,
+    };
+    // The second container has the path and the sequence numbers of the first one.
+    for values in [["1", "2"], ["3", "4"]] {
+        node.create_container("c").await;
+        for value in values {
+            node.ask(&create_instance("c", value)).await;
+            let first = node.ask(&latest()).await;
+            assert_eq!(node.ask(&latest()).await, first);
+            assert_eq!(content(first.clone()), Some(value.into()));
+
+            let mut conditional = latest();
+            conditional.conditions.if_none_match.extend(first.etag);
+            assert_eq!(node.ask(&conditional).await.status, StatusCode::NotModified);
+            let mut metadata = latest();
+            metadata.filter.as_mut().unwrap().meta_data_only = true;
+            assert_eq!(content(node.ask(&metadata).await), None);
+            let part = node.ask(&retrieve("/containers/c/contentInstances/latest/content")).await;
+            assert!(matches!(part.body, Body::Raw { bytes, .. } if bytes == value));
+            assert_eq!(node.ask(&by_device(latest())).await.status, StatusCode::NotFound);
+        }
+        node.ask(&request(Method::Delete, "/containers/c", Body::None)).await;
+        assert_eq!(node.ask(&latest()).await.status, StatusCode::NotFound);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retried_request_is_applied_once_and_gets_the_same_response() {
     let node = Node::leading(1, |_, _| {}).await;
     node.create_container("c").await;

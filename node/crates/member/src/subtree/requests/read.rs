@@ -12,8 +12,12 @@ use banyan_model::{
     SubtreeRoot,
     admit::{Admission, Target},
     announce::scl_path,
-    apply, links,
+    apply,
+    filter::FilterCriteria,
+    key::Key,
+    links,
     outbox::Message,
+    primitive::{Conditions, Listing},
     query,
     record::Resource,
     route::{self, Route},
@@ -21,6 +25,7 @@ use banyan_model::{
     tree::Tree,
     value::NamedReference,
 };
+use bytes::Bytes;
 use std::{
     panic::{self, AssertUnwindSafe},
     time::Instant,
@@ -34,7 +39,39 @@ pub(crate) enum Step<T> {
     Long,
 }
 
+/// The response to a read.
+#[allow(clippy::large_enum_variant, reason = "it is sent immediately")]
+pub(crate) enum ReadResponse {
+    Decoded(ResponsePrimitive),
+    /// A whole instance, which needs no further work.
+    Encoded(Bytes),
+}
+
+impl From<ResponsePrimitive> for ReadResponse {
+    fn from(response: ResponsePrimitive) -> ReadResponse {
+        ReadResponse::Decoded(response)
+    }
+}
+
 impl ShardHandle {
+    /// Like [`ShardHandle::try_retrieve`], but reuses the response if an instance is read repeatedly, as `latest` is.
+    pub(crate) fn try_read(&self, request: &RequestPrimitive) -> Result<Option<ReadResponse>, ShardError> {
+        let shard = &*self.inner;
+        let step = shard.step(&request.target, |view| {
+            retrieve_with(shard, view, request, &Leases::new(), false, |admission| {
+                let respond = || query::retrieve(view, &shard.scl, request, admission);
+                match whole_instance(request, admission) {
+                    Some(key) => view.instance_response(&key, respond).map(ReadResponse::Encoded),
+                    None => respond().map(ReadResponse::Decoded),
+                }
+            })
+        })?;
+        Ok(match step {
+            Step::Done(response) => Some(response),
+            Step::Missing(_) | Step::Long => None,
+        })
+    }
+
     /// Serves a RETRIEVE synchronously if it needs neither an accessRight from another shard nor a long scan. Otherwise
     /// returns `None`; use [`ShardHandle::retrieve`] in that case.
     ///
@@ -384,15 +421,43 @@ fn retrieve(
     leases: &Leases,
     may_be_long: bool,
 ) -> Result<Step<ResponsePrimitive>, ViewError> {
+    retrieve_with(shard, view, request, leases, may_be_long, |admission| {
+        query::retrieve(view, &shard.scl, request, admission)
+    })
+}
+
+/// Authorizes a RETRIEVE, and calls `respond` if it is granted.
+fn retrieve_with<T: From<ResponsePrimitive>>(
+    shard: &Inner,
+    view: &View<'_>,
+    request: &RequestPrimitive,
+    leases: &Leases,
+    may_be_long: bool,
+    respond: impl FnOnce(&Admission) -> Result<T, ViewError>,
+) -> Result<Step<T>, ViewError> {
     let admission = match authorise::authorise(shard, view, request, leases)? {
         Verdict::Granted(admission) => admission,
-        Verdict::Refused(refusal) => return Ok(Step::Done(explained(view, request, refusal)?.into())),
+        Verdict::Refused(refusal) => {
+            return Ok(Step::Done(ResponsePrimitive::from(explained(view, request, refusal)?).into()));
+        }
         Verdict::Missing(path) => return Ok(Step::Missing(path)),
     };
     if !may_be_long && is_long(&admission) {
         return Ok(Step::Long);
     }
-    query::retrieve(view, &shard.scl, request, &admission).map(Step::Done)
+    respond(&admission).map(Step::Done)
+}
+
+/// Returns the key of the instance if the response to a RETRIEVE depends on nothing else.
+fn whole_instance(request: &RequestPrimitive, admission: &Admission) -> Option<Key> {
+    let Target::Instance { container, sequence, accessor } = &admission.target else { return None };
+    let is_plain = accessor.is_empty()
+        && request.onem2m.is_none()
+        && request.readings.is_none()
+        && !matches!(request.listing, Listing::From(_))
+        && request.conditions == Conditions::default()
+        && request.filter.as_ref().is_ok_and(|filter| *filter == FilterCriteria::default());
+    is_plain.then(|| Key::instance(container, *sequence))
 }
 
 /// Adds the reason to the response for an ended subscription while its final notification is pending. Only the

@@ -1,5 +1,5 @@
 //! A cache of instances that are on disk: the oldest ones of full containers, and those that clients have just read, such as
-//! `latest`.
+//! `latest`. An instance that was read whole also keeps its encoded response.
 //!
 //! A create in a full container removes the oldest instance and needs the next one, which the following create removes.
 //! One scan of the state finds both. When the cached instances are used up, the next scan reads twice as many.
@@ -25,7 +25,7 @@ pub(crate) struct InstanceCache {
 }
 
 struct Cache {
-    by_key: LruCache<Vec<u8>, Lookup>,
+    by_key: LruCache<Vec<u8>, Entry>,
     bytes: usize,
     /// True from the first invalidation of a batch until the batch is visible.
     is_changing: bool,
@@ -34,6 +34,17 @@ struct Cache {
 impl Default for Cache {
     fn default() -> Cache {
         Cache { by_key: LruCache::unbounded(), bytes: 0, is_changing: false }
+    }
+}
+
+struct Entry {
+    lookup: Lookup,
+    response: Option<Bytes>,
+}
+
+impl From<Lookup> for Entry {
+    fn from(lookup: Lookup) -> Entry {
+        Entry { lookup, response: None }
     }
 }
 
@@ -48,18 +59,18 @@ pub(crate) enum Lookup {
 
 impl InstanceCache {
     pub(crate) fn get(&self, key: &[u8]) -> Lookup {
-        self.cache.lock().by_key.get(key).cloned().unwrap_or(Lookup::Unread(FIRST))
+        self.cache.lock().by_key.get(key).map_or(Lookup::Unread(FIRST), |entry| entry.lookup.clone())
     }
 
     /// Caches the result of a scan for `count` instances.
     pub(crate) fn keep(&self, read: Vec<(Vec<u8>, Bytes)>, count: usize) {
         let mut cache = self.cache.lock();
         if let Some(next) = read.last().filter(|_| read.len() == count).and_then(|(last, _)| after(last)) {
-            cache.put(next, Lookup::Unread((2 * count).min(MOST)));
+            cache.put(next, Lookup::Unread((2 * count).min(MOST)).into());
         }
         for (key, bytes) in read {
             if bytes.len() <= RECORD_BYTES_MAX {
-                cache.put(key, Lookup::Instance(bytes));
+                cache.put(key, Lookup::Instance(bytes).into());
             }
         }
     }
@@ -68,7 +79,21 @@ impl InstanceCache {
     pub(crate) fn learn(&self, key: &[u8], instance: &[u8]) {
         let mut cache = self.cache.lock();
         if !cache.is_changing && instance.len() <= RECORD_BYTES_MAX {
-            cache.put(key.to_vec(), Lookup::Instance(Bytes::copy_from_slice(instance)));
+            cache.put(key.to_vec(), Lookup::Instance(Bytes::copy_from_slice(instance)).into());
+        }
+    }
+
+    /// Returns the encoded response that shows an instance.
+    pub(crate) fn response(&self, key: &[u8]) -> Option<Bytes> {
+        self.cache.lock().by_key.get(key)?.response.clone()
+    }
+
+    /// Caches a response that was made from a live view.
+    pub(crate) fn learn_response(&self, key: &[u8], response: &Bytes) {
+        let mut cache = self.cache.lock();
+        if !cache.is_changing && response.len() <= RECORD_BYTES_MAX {
+            let lookup = cache.take(key).map_or(Lookup::Unread(FIRST), |entry| entry.lookup);
+            cache.put(key.to_vec(), Entry { lookup, response: Some(response.clone()) });
         }
     }
 
@@ -90,10 +115,10 @@ impl InstanceCache {
 }
 
 impl Cache {
-    fn put(&mut self, key: Vec<u8>, lookup: Lookup) {
+    fn put(&mut self, key: Vec<u8>, entry: Entry) {
         self.take(&key);
-        self.bytes += size(&key, &lookup);
-        self.by_key.put(key, lookup);
+        self.bytes += size(&key, &entry);
+        self.by_key.put(key, entry);
         while self.bytes > BYTES_MAX
             && let Some((key, evicted)) = self.by_key.pop_lru()
         {
@@ -101,16 +126,14 @@ impl Cache {
         }
     }
 
-    fn take(&mut self, key: &[u8]) {
-        if let Some(lookup) = self.by_key.pop(key) {
-            self.bytes -= size(key, &lookup);
-        }
+    fn take(&mut self, key: &[u8]) -> Option<Entry> {
+        self.by_key.pop(key).inspect(|entry| self.bytes -= size(key, entry))
     }
 }
 
-fn size(key: &[u8], lookup: &Lookup) -> usize {
-    let instance = if let Lookup::Instance(bytes) = lookup { bytes.len() } else { 0 };
-    key.len() + instance
+fn size(key: &[u8], entry: &Entry) -> usize {
+    let instance = if let Lookup::Instance(bytes) = &entry.lookup { bytes.len() } else { 0 };
+    key.len() + instance + entry.response.as_ref().map_or(0, Bytes::len)
 }
 
 /// Returns the key of the next instance in the container.

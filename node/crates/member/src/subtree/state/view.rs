@@ -11,7 +11,7 @@ use super::{
     territory::{OwnedSlots, Territory},
 };
 use banyan_model::{
-    Path, Timestamp, TreeView,
+    Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
     key::{self, Key, Range, RecordOwner, Space},
     path::Slot,
     placement::ShardId,
@@ -327,6 +327,26 @@ impl<'a> View<'a> {
             Lookup::Unread(_) => self.base.get(physical)?.inspect(|bytes| cache.learn(physical, bytes)),
         };
         bytes.map(|bytes| read(physical, bytes)).transpose()
+    }
+
+    /// Returns the encoded response that shows the instance with this key. `respond` makes it if it is not cached.
+    pub(crate) fn instance_response(
+        &self,
+        key: &Key,
+        respond: impl FnOnce() -> Result<ResponsePrimitive, ViewError>,
+    ) -> Result<Bytes, ViewError> {
+        let cache = &self.read_cache.instances;
+        with_physical(self.shard, key, |physical| {
+            if let Some(encoded) = cache.response(physical) {
+                return Ok(encoded);
+            }
+            let response = respond()?;
+            let encoded = convert::response_to_bytes(&response);
+            if response.status == StatusCode::Ok {
+                cache.learn_response(physical, &encoded);
+            }
+            Ok(encoded)
+        })
     }
 
     /// Returns the keys in a range that a write reads, if the range is a short collection of subscriptions.
