@@ -376,13 +376,19 @@ impl Group {
 
     /// Updates [`Leadership`] until the replica stops.
     async fn follow(self) {
-        let Inner { raft, shared, leadership, .. } = &*self.inner;
+        let Inner { raft, shared, leadership, config, .. } = &*self.inner;
         let mut metrics = raft.metrics();
+        let mut roles = raft.server_metrics();
         let mut members = None;
         let mut acked = metrics.borrow_watched().last_quorum_acked;
         loop {
-            let (now, stopped) = {
+            let role = roles.borrow_and_update().clone();
+            let (now, is_current, stopped) = {
                 let metrics = metrics.borrow_watched();
+                // openraft publishes a new role shortly before the metrics that include it.
+                let is_current = role.vote == metrics.vote
+                    && role.current_leader == metrics.current_leader
+                    && Arc::ptr_eq(&role.membership_config, &metrics.membership_config);
                 let term = metrics.current_term;
                 let is_me = metrics.current_leader == Some(shared.node);
                 let ready = is_me && shared.applied_term() == term;
@@ -402,7 +408,7 @@ impl Group {
                     shared.alone.store(alone, Ordering::Release);
                     members = Some(metrics.membership_config.clone());
                 }
-                (Leadership { term, leader, is_me, ready }, metrics.running_state.clone().err())
+                (Leadership { term, leader, is_me, ready }, is_current, metrics.running_state.clone().err())
             };
             let now =
                 if stopped.is_some() { Leadership { term: now.term, ..Leadership::default() } } else { now };
@@ -414,6 +420,10 @@ impl Group {
             }
             if !now.is_me {
                 shared.leaving.store(false, Ordering::Release);
+            }
+            // The metrics change several times for each entry. Until the role changes, only `acked` needs them.
+            if is_current && now.ready == now.is_me {
+                let _ = tokio::time::timeout(config.heartbeat, roles.changed()).await;
             }
             // The core reports why it exited, unless it panicked.
             if metrics.changed().await.is_err() && metrics.borrow_watched().running_state.is_ok() {
