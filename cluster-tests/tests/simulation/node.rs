@@ -58,6 +58,8 @@ impl Machine {
         let (store, hands) =
             banyan_storage::simulation::open(&self.dir, &self.disk, banyan_storage::Config::default())
                 .expect("the disk contents are valid");
+        // A leader under CPU contention delays its appends.
+        store.cpu_contention().set(self.rng.random());
         let hands = Arc::new(hands);
         let id = self.id;
         let [for_log, for_state] = [(); 2].map(|()| StdRng::seed_from_u64(self.rng.random()));

@@ -63,9 +63,14 @@ impl CommitPace {
         self.has_all = true;
     }
 
+    /// Returns true if the log has entries that were not sent.
+    pub(crate) fn has_new_entries(&self) -> bool {
+        self.log_end.load(Ordering::Acquire) > self.sent_end
+    }
+
     /// Returns true if the input need not be polled yet; the task is woken when it must be.
     pub(crate) fn waits(&mut self, cx: &mut Context<'_>) -> bool {
-        if !self.has_all || self.log_end.load(Ordering::Acquire) > self.sent_end {
+        if !self.has_all || self.has_new_entries() {
             self.is_waiting = false;
             return false;
         }

@@ -406,6 +406,7 @@ impl Group {
                     shared.voter.store(voter, Ordering::Release);
                     let alone = voter && metrics.membership_config.voter_ids().count() == 1;
                     shared.alone.store(alone, Ordering::Release);
+                    shared.followers.set_members(shared.node, metrics.membership_config.membership());
                     members = Some(metrics.membership_config.clone());
                 }
                 (Leadership { term, leader, is_me, ready }, is_current, metrics.running_state.clone().err())

@@ -24,7 +24,7 @@ use crate::hibernation::{IDLE_CHECKS, WakeReason};
 use crate::link::{Connection, RequestHandler};
 use crate::log::Log;
 use crate::machine::{StateMachine, meta_range};
-use crate::network::Network;
+use crate::network::{Batching, Network};
 use crate::shared::ReplicaContext;
 use crate::snapshot::Source;
 use crate::start::STARTING_MAX;
@@ -50,6 +50,7 @@ pub struct Groups {
     closed: AtomicBool,
     /// The result of emptying the snapshot directory, which is done once, when the first group starts.
     emptied: OnceLock<io::Result<()>>,
+    created: Instant,
     me: Weak<Groups>,
 }
 
@@ -88,6 +89,7 @@ impl Groups {
             start_permits: Arc::new(Semaphore::new(STARTING_MAX)),
             closed: AtomicBool::new(false),
             emptied: OnceLock::new(),
+            created: Instant::now(),
             me: me.clone(),
         });
         groups.links.set_owner(groups.me.clone() as Weak<dyn RequestHandler>);
@@ -173,8 +175,13 @@ impl Groups {
         let silent_for = if log.has_vote() { self.config.election_timeout_max } else { Duration::ZERO };
         let votes_from = self.votes_from.lock().get(&group).copied().unwrap_or_default();
         let permits = self.snapshot_permits.clone();
-        // `log_end` is only needed to delay commit notifications.
-        let log_end = (!replica.is_read_by_followers()).then(|| log.end());
+        let batching = (!replica.is_read_by_followers()).then(|| Batching {
+            log_end: log.end(),
+            // Half of the time for which a follower waits for its last commit when it is told to sleep.
+            commit_delay: self.config.heartbeat / 4,
+            contention: self.store.cpu_contention(),
+            epoch: self.created,
+        });
         let may_sleep = replica.may_sleep() && !self.config.hibernate_after.is_zero();
         // A replica that may sleep starts ticking only when it is its turn to elect a leader.
         config.enable_tick = !may_sleep;
@@ -193,9 +200,7 @@ impl Groups {
                 "the state is corrupt: it is older than the last purged log entry".to_owned(),
             ));
         }
-        // Half of the time for which a follower waits for its last commit when it is told to sleep.
-        let commit_delay = self.config.heartbeat / 4;
-        let network = Network { links: self.links.clone(), shared: shared.clone(), log_end, commit_delay };
+        let network = Network { links: self.links.clone(), shared: shared.clone(), batching };
         let raft = Raft::new(self.node, Arc::new(config), network, log, machine)
             .await
             .map_err(|fatal| storage(fatal.to_string()))?;

@@ -37,6 +37,7 @@ mod commit_pace;
 mod link;
 mod network;
 mod serve;
+mod spare;
 
 mod runtime;
 mod task;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use banyan_model::placement::NodeId;
 use banyan_proto::v1::raft_message::Body;
-use banyan_storage::GroupId;
+use banyan_storage::{CpuContention, GroupId};
 use futures_util::{Stream, StreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::base::{BoxFuture, BoxStream};
@@ -32,6 +32,7 @@ use crate::link::{Connection, Links, PendingReply};
 use crate::machine::Snapshot;
 use crate::shared::ReplicaContext;
 use crate::snapshot::{self, Content, TransferError};
+use crate::spare::SparePace;
 use crate::types::{LogId, Types, Vote};
 use crate::wire;
 
@@ -48,18 +49,27 @@ const LINK_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
     pub(crate) shared: Arc<ReplicaContext>,
-    /// The index after the last entry of this node's log; `None` if followers must learn of each commit immediately.
-    pub(crate) log_end: Option<Arc<AtomicU64>>,
-    /// Maximum delay before other followers learn that their last entries are committed.
+    /// `None` if followers must learn of each entry and each commit immediately.
+    pub(crate) batching: Option<Batching>,
+}
+
+/// What the append streams of a group need in order to send entries and commits in batches.
+#[derive(Clone)]
+pub(crate) struct Batching {
+    /// The index after the last entry of this node's log.
+    pub(crate) log_end: Arc<AtomicU64>,
+    /// Maximum delay before followers learn that their last entries are committed.
     pub(crate) commit_delay: Duration,
+    pub(crate) contention: CpuContention,
+    /// The same instant for all groups of this node.
+    pub(crate) epoch: Instant,
 }
 
 /// The client for one group on one node.
 pub(crate) struct Peer {
     links: Arc<Links>,
     shared: Arc<ReplicaContext>,
-    log_end: Option<Arc<AtomicU64>>,
-    commit_delay: Duration,
+    batching: Option<Batching>,
     target: NodeId,
     /// True if this client sends single heartbeats instead of append streams.
     heartbeats: bool,
@@ -69,8 +79,7 @@ impl Network {
     fn peer(&self, target: NodeId, heartbeats: bool) -> Peer {
         let links = self.links.clone();
         let shared = self.shared.clone();
-        let log_end = self.log_end.clone();
-        Peer { links, shared, log_end, commit_delay: self.commit_delay, target, heartbeats }
+        Peer { links, shared, batching: self.batching.clone(), target, heartbeats }
     }
 }
 
@@ -211,7 +220,11 @@ impl NetStreamAppend<Types> for Peer {
             // would retry in a busy loop.
             let connection = self.links.wait_for(self.target, LINK_WAIT).await;
             let connection = connection.ok_or_else(|| unreachable("no link"))?;
-            let pace = self.log_end.clone().map(|log_end| CommitPace::new(log_end, self.commit_delay));
+            let pace =
+                self.batching.clone().map(|Batching { log_end, commit_delay, contention, epoch }| Pace {
+                    commits: CommitPace::new(log_end, commit_delay),
+                    spare: SparePace::new(self.shared.followers.clone(), self.target, contention, epoch),
+                });
             let number = self.links.next_stream();
             let stream: BoxStream<'s, _> =
                 Box::pin(AppendStream::new(connection, &self.shared, pace, number, input));
@@ -261,7 +274,7 @@ struct AppendStream<S> {
     stream: u64,
     /// `None` when the input has ended.
     input: Option<S>,
-    pace: Option<CommitPace>,
+    pace: Option<Pace>,
     in_flight: VecDeque<PendingAppend>,
     idle: Pin<Box<Sleep>>,
     failed: bool,
@@ -270,13 +283,28 @@ struct AppendStream<S> {
 struct PendingAppend {
     answer: PendingReply,
     prev: Option<LogId>,
+    /// When the request was sent, if it has entries.
+    entries_sent: Option<Instant>,
+}
+
+/// The delays of an append stream that sends in batches.
+struct Pace {
+    commits: CommitPace,
+    spare: SparePace,
+}
+
+impl Pace {
+    /// Returns true if the next request should wait.
+    fn waits(&mut self, cx: &mut Context<'_>) -> bool {
+        self.commits.waits(cx) || (self.commits.has_new_entries() && self.spare.waits(cx))
+    }
 }
 
 impl<S> AppendStream<S> {
     fn new(
         connection: Arc<Connection>,
         shared: &Arc<ReplicaContext>,
-        pace: Option<CommitPace>,
+        pace: Option<Pace>,
         stream: u64,
         input: S,
     ) -> AppendStream<S> {
@@ -316,21 +344,29 @@ where
             }
             match input.poll_next_unpin(cx) {
                 Poll::Pending => {
-                    this.pace.iter_mut().for_each(CommitPace::drained);
+                    this.pace.iter_mut().for_each(|pace| pace.commits.drained());
                     break;
                 }
                 Poll::Ready(None) => this.input = None,
                 Poll::Ready(Some(mut request)) => {
-                    this.pace.iter_mut().for_each(|pace| pace.prepare(&mut request));
+                    let now = Instant::now();
+                    let entries_sent = (!request.entries.is_empty()).then_some(now);
+                    if let Some(pace) = &mut this.pace {
+                        pace.commits.prepare(&mut request);
+                        if entries_sent.is_some() {
+                            let bytes = request.entries.iter().map(|entry| entry.encoded.len()).sum();
+                            pace.spare.sent(bytes, now);
+                        }
+                    }
                     let prev = request.prev_log_id;
                     let body = Body::Append(wire::append_to(request, this.stream, false));
                     let Some(answer) = this.connection.request(this.shared.group, body) else {
                         return this.fail("link closed");
                     };
                     if this.in_flight.is_empty() {
-                        this.idle.as_mut().reset(Instant::now() + STREAM_IDLE_TIMEOUT);
+                        this.idle.as_mut().reset(now + STREAM_IDLE_TIMEOUT);
                     }
-                    this.in_flight.push_back(PendingAppend { answer, prev });
+                    this.in_flight.push_back(PendingAppend { answer, prev, entries_sent });
                 }
             }
         }
@@ -348,9 +384,14 @@ where
         }
         if let Poll::Ready(body) = Pin::new(&mut oldest.answer).poll(cx) {
             let answer = append_response(body, oldest.prev);
+            let had_entries = oldest.entries_sent.is_some();
             this.in_flight.pop_front();
+            let now = Instant::now();
+            if had_entries && let Some(pace) = &mut this.pace {
+                pace.spare.responded(this.in_flight.iter().find_map(|next| next.entries_sent), now);
+            }
             // A response shows that the peer is alive, so the timeout restarts.
-            this.idle.as_mut().reset(Instant::now() + STREAM_IDLE_TIMEOUT);
+            this.idle.as_mut().reset(now + STREAM_IDLE_TIMEOUT);
             this.failed = !matches!(answer, Ok(Ok(_)));
             return Poll::Ready(Some(answer));
         }

@@ -39,7 +39,8 @@ pub trait Replica: Send + Sync + 'static {
     }
 
     /// Returns true if followers also read their state, and so must learn of each commit immediately. Otherwise commits
-    /// are announced in batches, which saves messages and makes applying cheaper.
+    /// are announced in batches, which saves messages and makes applying cheaper, and under CPU contention a follower that the
+    /// quorum does not need gets its entries in batches.
     fn is_read_by_followers(&self) -> bool {
         true
     }

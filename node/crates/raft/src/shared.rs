@@ -19,6 +19,7 @@ use crate::proposal::InFlight;
 use crate::reclaim::{CopyTransfers, LogParts};
 use crate::shipping::AppliedLog;
 use crate::snapshot::Outbound;
+use crate::spare::Followers;
 use crate::types::LogId;
 
 /// Held by every task that has a store handle. openraft's tasks exit shortly after its core, and the data directory can
@@ -34,6 +35,7 @@ pub(crate) struct ReplicaContext {
     /// Node-wide limit on concurrent snapshot creation and transfer.
     pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) followers: Arc<Followers>,
     /// The snapshot being sent to followers, kept while an interrupted transfer may resume.
     pub(crate) outbound: Outbound,
     /// Maximum number of entries that a cached snapshot may lag behind: half of the entries that the log retains, so
@@ -95,6 +97,7 @@ impl ReplicaContext {
             room,
             snapshot_permits,
             in_flight: Arc::default(),
+            followers: Arc::default(),
             outbound: Outbound::default(),
             copy_age_max: config.log_keep_entries / 2,
             voter: AtomicBool::new(true),

@@ -39,7 +39,7 @@ pub use config::{Config, ConfigError};
 pub use disk::{DiskHealth, DiskReserve};
 pub use error::{Fatal, OpenError, SnapshotError};
 pub use group_id::GroupId;
-pub use log::{GroupLog, LogBounds};
+pub use log::{CpuContention, GroupLog, LogBounds};
 pub use snapshot::{Export, ExportSize};
 pub use state::{Batch, GroupState, KeyRange, ReadView};
 pub use stats::{Histograms, Stats, Timing};

@@ -16,6 +16,7 @@ use crate::planted::{self, Bug};
 use crate::store::StoreContext;
 use crate::{Fatal, GroupId};
 use cache::{Index, LogLookup};
+pub use cores::CpuContention;
 use writer::{Op, WriteCallback};
 
 #[cfg(debug_assertions)]

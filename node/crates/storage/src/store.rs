@@ -312,6 +312,11 @@ impl Store {
         disk::classify(disk::free_bytes(dir), config.free_bytes_min, busy)
     }
 
+    /// Returns the measurement of CPU contention, which the log writer keeps up to date.
+    pub fn cpu_contention(&self) -> crate::CpuContention {
+        self.shared.log_queue.contention.clone()
+    }
+
     /// Returns the disk space that snapshots must leave free.
     pub fn room(&self) -> DiskReserve {
         self.shared.room()

@@ -1,6 +1,8 @@
 //! Detects CPU contention from the time that a thread waits in the run queue each time it wakes up.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Sampling interval.
@@ -8,6 +10,24 @@ const READ_EVERY: Duration = Duration::from_millis(100);
 /// Average wait in nanoseconds above which the CPU counts as contended. With idle cores, the wait is a few
 /// microseconds.
 const LONG_WAIT_NS: u64 = 50_000;
+
+/// The log writer's last measurement of CPU contention; cheap to clone.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CpuContention(Arc<AtomicBool>);
+
+impl CpuContention {
+    /// Returns true if the threads of this process wait for cores, so that larger batches are worth a short delay.
+    pub fn is_high(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Records a measurement. Outside of this crate, only tests and simulations call it.
+    #[doc(hidden)]
+    pub fn set(&self, is_high: bool) {
+        self.0.store(is_high, Ordering::Relaxed);
+    }
+}
 
 /// A thread's total wait for a core, and the number of times that it was scheduled, since it started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

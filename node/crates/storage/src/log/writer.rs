@@ -16,7 +16,7 @@ use banyan_metrics::Histogram;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::GroupIndex;
-use super::cores::CoreGauge;
+use super::cores::{CoreGauge, CpuContention};
 use crate::Fatal;
 use crate::engine::{LogEngine, LogWrite};
 use crate::failure::FailureLatch;
@@ -61,6 +61,7 @@ pub(crate) struct LogQueue {
     failure: FailureLatch,
     pub(super) cached: AtomicUsize,
     pub(super) counters: Counters,
+    pub(crate) contention: CpuContention,
 }
 
 pub(crate) struct Counters {
@@ -107,6 +108,7 @@ impl LogQueue {
             failure,
             cached: AtomicUsize::new(0),
             counters: Counters::default(),
+            contention: CpuContention::default(),
         }
     }
 
@@ -247,7 +249,9 @@ pub(crate) fn run(
     let mut cores = CoreGauge::new();
     let mut gather = Duration::ZERO;
     while let Some(ops) = queue.take(gather) {
-        gather = if cores.are_short() && ops.len() > LINGER_ABOVE { LINGER } else { Duration::ZERO };
+        let is_contended = cores.are_short();
+        queue.contention.set(is_contended);
+        gather = if is_contended && ops.len() > LINGER_ABOVE { LINGER } else { Duration::ZERO };
         writer.round(queue, engine, progress, ops);
         written();
     }
