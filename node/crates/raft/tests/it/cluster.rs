@@ -25,6 +25,8 @@ use crate::toy::{Command, Toy};
 pub(crate) const GROUP: GroupId = GroupId(7);
 /// The ids of the nodes in a cluster of three.
 pub(crate) const NODES: [NodeId; 3] = [NodeId(11), NodeId(22), NodeId(33)];
+/// Interval between the empty frames of [`Tap::signs_of_life_only`]; much shorter than an election timeout.
+const EMPTY_FRAME_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for any condition that a test waits for.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shortest election timeout of [`long_timeouts`].
@@ -62,7 +64,7 @@ pub(crate) struct Tap {
     pub(crate) messages: AtomicUsize,
     /// A node whose messages are lost, although its links are up.
     pub(crate) mute: AtomicU64,
-    /// A node that receives only responses to its own requests and pings.
+    /// A node that receives only responses to its own requests and pings, and empty frames that keep its links alive.
     pub(crate) signs_of_life_only: AtomicU64,
     /// A node that responds, but takes [`SLOW_APPEND_DELAY`] for each append.
     pub(crate) slow: AtomicU64,
@@ -264,7 +266,13 @@ fn pump(
     tap: Arc<Tap>,
 ) -> JoinHandle<()> {
     tokio::spawn(async move {
-        while let Some(mut frame) = outgoing.next().await {
+        loop {
+            let mut frame = match tokio::time::timeout(EMPTY_FRAME_INTERVAL, outgoing.next()).await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => return,
+                Err(_) if tap.signs_of_life_only.load(Ordering::Relaxed) == to.0 => RaftFrame::default(),
+                Err(_) => continue,
+            };
             if tap.mute.load(Ordering::Relaxed) == from.0 {
                 continue;
             }
