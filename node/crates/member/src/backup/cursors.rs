@@ -4,7 +4,7 @@
 
 use super::{Backups, Cause, agreed_time::AgreedTime};
 use crate::clock;
-use banyan_model::placement::NodeId;
+use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::v1::{self, ShippingCursor, backup_client::BackupClient};
 use banyan_storage::Fatal;
 use futures_util::future::join_all;
@@ -55,12 +55,7 @@ impl Backups {
     pub(super) async fn exchange_cursors(&self, lacking: Vec<u64>) {
         let directory = &self.node.directory;
         let Some(view) = directory.views().borrow().clone() else { return };
-        let mut shared: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
-        for shard in view.placed().filter(|shard| shard.is_on(directory.node())) {
-            for node in shard.replicas.iter().chain(&shard.leaving) {
-                shared.entry(*node).or_default().push(shard.id.0);
-            }
-        }
+        let mut shared = shared_groups(&view.placed().collect::<Vec<_>>(), directory.node());
         let own: BTreeSet<u64> = shared.remove(&directory.node()).into_iter().flatten().collect();
         self.state.lock().cursors.retain(|group, _| own.contains(group));
         let nodes = shared.len() + 1;
@@ -130,5 +125,38 @@ impl Backups {
 
     fn archive_name(&self) -> String {
         self.archive().map(|archive| archive.place().to_string()).unwrap_or_default()
+    }
+}
+
+/// Returns the groups of `node`, listed under each node that has a replica of them.
+///
+/// A node without replicas gets the nodes of one group, with empty lists, so that they can outvote its clock. It may prune the
+/// archive, and it keeps its agreed time if it later leads a group whose clocks have no majority.
+fn shared_groups(placed: &[&Shard], node: NodeId) -> BTreeMap<NodeId, Vec<u64>> {
+    let mut shared: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
+    for shard in placed.iter().filter(|shard| shard.is_on(node)) {
+        for replica in shard.replicas.iter().chain(&shard.leaving) {
+            shared.entry(*replica).or_default().push(shard.id.0);
+        }
+    }
+    if shared.is_empty()
+        && let Some(position) = node.0.checked_rem(placed.len() as u64)
+    {
+        shared.extend(placed[position as usize].replicas.iter().map(|replica| (*replica, Vec::new())));
+    }
+    shared
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use banyan_model::{path::Slot, placement::ShardId};
+
+    #[test]
+    fn a_node_without_replicas_asks_other_nodes_for_the_time() {
+        let shard = Shard::founded(ShardId(7), Slot(0), Slot(u64::MAX), [1, 2, 3].map(NodeId).into());
+        let expected = |groups: Vec<u64>| [1, 2, 3].map(|node| (NodeId(node), groups.clone())).into();
+        assert_eq!(shared_groups(&[&shard], NodeId(1)), expected(vec![7]));
+        assert_eq!(shared_groups(&[&shard], NodeId(4)), expected(Vec::new()));
     }
 }

@@ -20,7 +20,9 @@ impl Backups {
             sleep(CHECK_INTERVAL.min(prune_interval)).await;
             let leads = self.node.directory.group().is_some_and(|group| group.leadership().borrow().ready);
             let mut result = self.find_lost_snapshots(&archive).await;
-            if result.is_ok() && leads && config.retention_ms > 0 && Instant::now() >= next_prune {
+            // A clock that is ahead would delete times that are still within the retention.
+            let may_prune = leads && config.retention_ms > 0 && self.time.lock().is_agreed;
+            if result.is_ok() && may_prune && Instant::now() >= next_prune {
                 result = archive.prune(config.retention_ms, self.now_ms()).await.map(|deleted| {
                     tracing::info!(deleted, "archive pruned");
                     next_prune = Instant::now() + prune_interval;
