@@ -62,7 +62,11 @@ impl<'a> Trial<'a> {
         } else {
             sleep(GRACE).await;
             let result = self.client.resume(&self.account.container).await;
-            let is_rejected = result.as_ref().is_err_and(is_end);
+            // If a new request arrived before the credential became invalid, it has replaced this registration.
+            let is_replaced = |failure: &Failure| {
+                column.way == AccessMethod::LwM2mKeyless && failure.text.contains("is not registered")
+            };
+            let is_rejected = result.as_ref().is_err_and(|failure| is_end(failure) || is_replaced(failure));
             require(is_rejected, || format!("the open connection or session continues: {result:?}"))
         }
     }
