@@ -39,6 +39,15 @@ pub(crate) enum Step<T> {
     Long,
 }
 
+impl<T> Step<T> {
+    fn done(self) -> Option<T> {
+        match self {
+            Step::Done(value) => Some(value),
+            Step::Missing(_) | Step::Long => None,
+        }
+    }
+}
+
 /// The response to a read.
 #[allow(clippy::large_enum_variant, reason = "it is sent immediately")]
 pub(crate) enum ReadResponse {
@@ -65,11 +74,8 @@ impl ShardHandle {
                     None => respond().map(ReadResponse::Decoded),
                 }
             })
-        })?;
-        Ok(match step {
-            Step::Done(response) => Some(response),
-            Step::Missing(_) | Step::Long => None,
-        })
+        });
+        step.map(Step::done)
     }
 
     /// Serves a RETRIEVE synchronously if it needs neither an accessRight from another shard nor a long scan. Otherwise
@@ -78,13 +84,10 @@ impl ShardHandle {
     /// # Errors
     /// [`ShardError`].
     pub fn try_retrieve(&self, request: &RequestPrimitive) -> Result<Option<ResponsePrimitive>, ShardError> {
-        match self
-            .inner
-            .step(&request.target, |view| retrieve(&self.inner, view, request, &Leases::new(), false))?
-        {
-            Step::Done(response) => Ok(Some(response)),
-            Step::Missing(_) | Step::Long => Ok(None),
-        }
+        let shard = &*self.inner;
+        shard
+            .step(&request.target, |view| retrieve(shard, view, request, &Leases::new(), false))
+            .map(Step::done)
     }
 
     /// Serves a RETRIEVE.
