@@ -1,7 +1,7 @@
 //! Sends entries to a spare follower in batches while the leader's node is short of CPU time (docs/decisions/0102).
 //!
 //! A follower is a *spare* if the leader and other followers form a quorum that responds promptly. No write waits for a
-//! spare, and an append costs about as much CPU time for one entry as for ten. Only the time of sending changes: an entry
+//! spare, and every append has a fixed cost, however few entries it carries. Only the time of sending changes: an entry
 //! is still committed when a quorum has it on disk.
 
 #[cfg(test)]
