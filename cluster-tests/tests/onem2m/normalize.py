@@ -1,0 +1,75 @@
+"""Replaces the values that a server may choose freely, such as IDs and times, so that two outcomes can be compared."""
+
+import re
+
+TIMESTAMP = re.compile(r"\d{8}T\d{6}(,\d{1,6})?")
+# The standard allows any form of address in these attributes.
+REFERENCES = {"acpi", "macp", "mid", "nl", "sur", "hael", "nu", "m2m:uri", "uri"}
+# In these attributes, the request chooses between structured and unstructured addresses.
+RESULTS = {"m2m:uril", "val"}
+# The AE-IDs that the cases choose. A server has generated any other one.
+CHOSEN_ID = re.compile(r"[CS]?(app|other|second|Admin)")
+
+
+class Normalizer:
+    def __init__(self, outcome, has_generated_name):
+        self.outcome, self.has_generated_name = outcome, has_generated_name
+
+    def address(self, text, keeps_form):
+        relative = text.removeprefix("/id-in/")
+        if relative in self.outcome.addresses:
+            address = self.outcome.addresses[relative]
+            return f"<ri of {address}>" if keeps_form else address
+        return self.text("", relative)
+
+    def text(self, name, value):
+        if name in ("ri", "pi"):
+            return f"<ri of {self.outcome.addresses[value]}>" if value in self.outcome.addresses and name == "pi" else "<ri>"
+        if name == "aei" and not CHOSEN_ID.fullmatch(value):
+            return f"{value[0]}<generated>"
+        if name == "rn" and self.has_generated_name:
+            return "<generated>"
+        if name in REFERENCES or name in RESULTS:
+            return self.address(value, name in RESULTS)
+        if TIMESTAMP.fullmatch(value):
+            value = re.sub(r",0*$|(,\d*?)0+$", lambda match: match[1] or "", value)
+            if name in ("ct", "lt", "et") and value not in self.outcome.placeholders:
+                return "<time>"
+        for actual, placeholder in self.outcome.placeholders.items():
+            value = value.replace(actual, placeholder)
+        return value
+
+    def value(self, value, name=""):
+        if isinstance(value, str):
+            return self.text(name, value)
+        if isinstance(value, dict):
+            if "rsc" in value:
+                # Of a response primitive inside the content, only the status and a successful result are compared.
+                value = {"rsc": value["rsc"], "rs": value.get("rs"), "pc": value.get("pc") if (value["rsc"] or 0) < 4000 else None}
+                value = {key: item for key, item in value.items() if item}
+            if name == "m2m:rce":
+                # The element's name becomes a value, so that the attributes are compared even if the name differs.
+                element = next(key for key in value if key != "uri")
+                value = {"uri": value.get("uri"), "element": element, element.split(":")[-1]: value[element]}
+            return {key: self.value(item, key) for key, item in value.items()}
+        if not isinstance(value, list) or name == "con":
+            return value
+        items = [self.value(item, name) for item in value]
+        # The standard does not order discovery results, child resources or the responses of group members.
+        if name == "m2m:uril":
+            return sorted(items)
+        if name in ("ch", "rrf"):
+            return sorted(f"{item.get('nm')} {item.get('typ')} {item.get('val')}" for item in items)
+        if name == "m2m:rsp":
+            return sorted(items, key=lambda item: (item["rsc"], [(each.get("pi"), each.get("rn")) for each in item.get("pc", {}).values()]))
+        if items and all(isinstance(item, dict) and "rn" in item for item in items):
+            return {item["rn"]: item for item in items}
+        return items
+
+    def notifications(self):
+        """Returns the notifications by target, because only those to the same target are ordered."""
+        result = {}
+        for notification in self.outcome.notifications:
+            category = {"X-M2M-EC": notification["ec"]} if notification["ec"] else {}
+            result.setdefault(notification["target"], []).append(self.value(notification["body"]) | category)
+        return result
