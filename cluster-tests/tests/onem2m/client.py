@@ -68,7 +68,7 @@ class Client:
     def fill(self, text):
         def value(match):
             if match[2]:
-                return self.created.get(match[3], {}).get(match[2], "unknown")
+                return self.created[match[3]][match[2]]
             return {"receiver": self.receiver.url(self.inbox), "future": FUTURE, "unique": f"unique{next(SERIAL)}"}[match[1]]
 
         return re.sub(r"<(receiver|future|unique|(\w+) of ([^>]+))>", value, text)

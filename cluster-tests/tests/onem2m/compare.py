@@ -47,8 +47,11 @@ def diagnostic_faults(case, banyan):
             text = response.body.get("m2m:dbg") if isinstance(response.body, dict) else None
             if not text:
                 yield Difference(case.name, "m2m:dbg", "any text", "absent", index)
-            elif index == 0 and case.culprits and response.status in ("4000", "4102", "5001") and not set(case.culprits) & set(re.findall(r"\w+", text)):
-                yield Difference(case.name, "m2m:dbg", f"names {case.culprits[-1]}", text, index)
+            elif index == 0 and case.culprits and response.status in ("4000", "4102", "4125", "5001"):
+                # A 5001 may instead be about the whole type, which is the element of the body.
+                names = {*case.culprits, *(case.steps[0].body if response.status == "5001" else ())}
+                if not any(re.search(rf"\b{name}\b", text) for name in names):
+                    yield Difference(case.name, "m2m:dbg", f"names {case.culprits[-1]}", text, index)
 
 
 def differences(case, acme, banyan):

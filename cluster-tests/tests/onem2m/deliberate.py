@@ -8,8 +8,8 @@ PATTERN_COLUMNS = ("case", "aspect", "acme", "banyan")
 
 
 def compiled(pattern):
-    """In a pattern, `*` matches any characters except a space, `**` matches any characters, and `(a|b)` matches either alternative."""
-    special = {"**": ".*", "*": "[^ ]*", "(": "(?:", "|": "|", ")": ")"}
+    """In a pattern, `*` matches any characters except a space, `**` any characters, `#` a number, and `(a|b)` either alternative."""
+    special = {"**": ".*", "*": "[^ ]*", "#": r"\d+", "(": "(?:", "|": "|", ")": ")"}
     return re.compile("".join(special.get(token, re.escape(token)) for token in re.findall(r"\*\*|.", pattern)))
 
 

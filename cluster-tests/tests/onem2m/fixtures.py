@@ -62,7 +62,7 @@ def mandatory_attributes(kind):
     return {name: valid_value(attribute) for name, attribute in kind.attributes.items() if attribute.create == "M"} | kind.selector
 
 
-def creation(kind, parent, name, **attributes):
+def creation(kind, parent, name, /, **attributes):
     """Returns a valid CREATE. The owner of the AE sends it below the AE, and the administrator elsewhere."""
     originator = OWNER if f"{parent}/".startswith(f"{AE}/") else ADMIN
     if kind.name == "ae":
@@ -81,7 +81,7 @@ def ancestors(kind, kinds):
     return setup, address_of(setup[-1])
 
 
-def lineage(kind, kinds, name="subject", **attributes):
+def lineage(kind, kinds, name="subject", /, **attributes):
     """Returns the requests that create the ancestors of a resource and then the resource."""
     setup, parent = ancestors(kind, kinds)
     return [*setup, creation(kind, parent, name, **attributes)]

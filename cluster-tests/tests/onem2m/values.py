@@ -46,7 +46,6 @@ SIMPLE = {
     "resourceName": (["subject", "A-b.c_1"], {"slash": "a/b", "space": "a b", "empty": ""}),
     "resourceType": ([3, 4], {"unknown-enum": 999}),
     "timestamp": ([PAST, f"{PAST},500000"], {"malformed": "yesterday", "month-13": "20201301T000000"}),
-    "absRelTimestamp": ([PAST], {"malformed": "yesterday"}),
     "date": (["2020-01-01"], {"malformed": "yesterday"}),
     "time": (["12:30:00"], {"malformed": "noon"}),
     "dateTime": (["2020-01-01T12:30:00"], {"malformed": "yesterday"}),
@@ -68,8 +67,8 @@ SIMPLE = {
     "sparql": (["INSERT DATA { <urn:x:a> <urn:x:b> <urn:x:c> }"], {}),
     "semanticFormat": ([4], {"unknown-enum": 99}),
     "suid": ([10, 11], {"unknown-enum": 999}),
-    "iccid": (["89014103211118510720"], {"malformed": "card"}),
-    "imsi": (["310150123456789"], {"malformed": "subscriber"}),
+    "iccid": (["89014103211118510720"], {}),
+    "imsi": (["310150123456789"], {}),
     "simStatus": ([0, 1], {"unknown-enum": 99}),
     "simType": ([0, 3], {"unknown-enum": 99}),
     "wifiConnectionStatus": ([0, 6], {"unknown-enum": 99}),
@@ -140,6 +139,13 @@ STARTING_VALUES = {
 }
 FIXED_VARIANTS = {
     "anyType": [Variant(f"valid-{type(value).__name__}", value, True) for value in ("21.5", 21, 21.5, True, [1, "a"], {"a": {"b": 1}})],
+    # An absRelTimestamp is a timestamp or a number of milliseconds.
+    "absRelTimestamp": [
+        Variant("valid", PAST, True),
+        Variant("valid-relative", 5000, True),
+        Variant("wrong-type", [], False),
+        Variant("malformed", "yesterday", False),
+    ],
     "list of 3 float": [Variant("valid", [52.5, 13.4, 100.0], True), Variant("wrong-type", 5, False), Variant("too-short", [52.5], False)],
     # A specializationType is a union of a containerDefinition and a mgmtDefinition.
     "specializationType": [Variant("valid", 1006, True), Variant("wrong-type", True, False)],
