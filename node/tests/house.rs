@@ -31,7 +31,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/net", "metrics model"),
     ("node/crates/http", "net codec model program"),
     ("node/crates/console", "http net client management model program proto"),
-    ("node/crates/ctl", "http net backup client management model program proto registry"),
+    ("node/crates/ctl", "http net backup client codec management model program proto registry"),
     ("node/crates/data", "http net backup codec model program"),
     // Uses none of the edge crates.
     (
@@ -76,6 +76,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("ratatui-core", &["node/crates/ctl"]),
     ("ratatui-termion", &["node/crates/ctl"]),
     ("tokio-openssl", &["node/crates/net"]),
+    ("tokio-tungstenite", &["node/crates/onem2m"]),
     ("ppp", &["node/crates/net"]),
     ("tracing-subscriber", &["node/crates/member", "node/crates/program"]),
     ("rustix", &["node/crates/program", "node/crates/storage"]),

@@ -133,6 +133,8 @@ pub enum LaterFeature {
     /// Restoring resources into a running cluster, and new instance names after any restore: `restore` in the log, and the
     /// name epoch in a shard's clock.
     Restore,
+    /// Generic oneM2M resources and named attributes ([`banyan_model::onem2m::generic`]), and events for MQTT targets.
+    OneM2mTypes,
 }
 
 impl LaterFeature {
@@ -145,6 +147,7 @@ impl LaterFeature {
         LaterFeature::NameIndex,
         LaterFeature::DeviceRegistry,
         LaterFeature::Restore,
+        LaterFeature::OneM2mTypes,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -157,6 +160,7 @@ impl LaterFeature {
             LaterFeature::NameIndex => "name-index",
             LaterFeature::DeviceRegistry => "device-registry",
             LaterFeature::Restore => "restore",
+            LaterFeature::OneM2mTypes => "onem2m-types",
         }
     }
 
@@ -169,7 +173,8 @@ impl LaterFeature {
             | LaterFeature::CompactStorage
             | LaterFeature::NameIndex
             | LaterFeature::DeviceRegistry
-            | LaterFeature::Restore => "0.4.0",
+            | LaterFeature::Restore
+            | LaterFeature::OneM2mTypes => "0.4.0",
         }
     }
 

@@ -1,11 +1,13 @@
 //! oneM2M: the transcripts in `onem2m/cases`, and tests that need fault injection or authentication.
 
+mod bindings;
 mod contacts;
+mod definitions;
 mod faults;
 mod isolation;
 mod operations;
 mod proof;
-mod transcript;
+pub(crate) mod transcript;
 
 use std::path::Path;
 use std::time::Duration;

@@ -8,6 +8,8 @@
 //! ```sh
 //! PROGRAMS=<directory> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data
 //! ```
+//!
+//! With the binaries of 0.3.0, `BANYAN_GOLDEN=onem2m` archives the resources in `released_data/onem2m` instead.
 
 mod onem2m;
 
@@ -103,8 +105,7 @@ impl Scl {
 }
 
 /// Creates the resources with the binaries of a new release, and archives the data directory and the representations.
-async fn keep(programs: &Path) {
-    let programs = Binaries { node: programs.join("banyan"), edge: programs.join("banyan-edge") };
+async fn keep(programs: Binaries) {
     let version = Command::new(&programs.node).arg("--version").output().expect("the program runs").stdout;
     let version = String::from_utf8_lossy(&version).split_whitespace().last().expect("a version").to_owned();
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -235,10 +236,13 @@ async fn check_backup(shown: &Path) {
 #[test]
 fn data_from_every_release_is_read_unchanged() {
     beside(LIMIT, || async {
-        if let Some(programs) = std::env::var_os("PROGRAMS")
-            && std::env::var("BANYAN_GOLDEN").is_ok_and(|asked| asked == "release")
-        {
-            keep(Path::new(&programs)).await;
+        if let Some(dir) = std::env::var_os("PROGRAMS").map(PathBuf::from) {
+            let programs = Binaries { node: dir.join("banyan"), edge: dir.join("banyan-edge") };
+            match std::env::var("BANYAN_GOLDEN").as_deref() {
+                Ok("release") => keep(programs).await,
+                Ok("onem2m") => onem2m::keep_resources(&programs).await,
+                _ => {}
+            }
         }
         let files = std::fs::read_dir(kept()).expect("the directory is there");
         let files = files.map(|file| file.expect("readable").path());
@@ -250,5 +254,6 @@ fn data_from_every_release_is_read_unchanged() {
             check(&shown).await;
             check_backup(&shown).await;
         }
+        onem2m::check_resources().await;
     });
 }

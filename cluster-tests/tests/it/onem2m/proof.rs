@@ -89,7 +89,9 @@ pub(super) async fn edge_with(cluster: &Cluster, settings: &str) -> String {
     let edge = banyan_edge::Edge::bind(toml::from_str(&text).expect("settings")).await.expect("a free port");
     let address = edge.addresses().http.expect("a listener").to_string();
     tokio::spawn(edge.serve(std::future::pending()));
-    while Application::new(&address, "").retrieve("-").await.expect("a response").code != 2000 {
+    while Application::with_headers(&address, String::new()).retrieve("-").await.expect("a response").code
+        != 2000
+    {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     address

@@ -37,7 +37,7 @@ struct Player {
 }
 
 /// Returns the steps that failed.
-pub(super) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
+pub(crate) async fn play(file: &Path, edges: &[String]) -> Vec<String> {
     let receiver = Subscriber::start().await;
     let variables = vec![("$URL".to_owned(), receiver.contact(""))];
     let mut player = Player { receiver, taken: HashMap::new(), variables };

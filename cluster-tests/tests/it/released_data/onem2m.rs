@@ -1,6 +1,7 @@
 //! Reads a release's data over oneM2M: each resource has its id, and the ids that it references resolve.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use banyan_model::{
@@ -8,10 +9,12 @@ use banyan_model::{
     onem2m::id::resource_id,
     tables::{Category, TYPES},
 };
+use cluster_tests::binaries::{self, Binaries};
 use cluster_tests::onem2m::Application;
 use serde_json::Value as Json;
 
-use super::EDGE;
+use super::{EDGE, Scl, kept, tar};
+use crate::onem2m::transcript;
 
 /// Types that oneM2M does not have. In oneM2M, parameters are part of their management object.
 const ONLY_ETSI: [&str; 3] = ["m2mPoc", "communicationChannel", "parameters"];
@@ -74,4 +77,31 @@ fn collect_ids(shown: &Json, ids: &mut BTreeSet<String>) {
         ids.extend(child["ri"].as_str().map(str::to_owned));
         collect_ids(child, ids);
     }
+}
+
+/// Archives the resources that release 0.3.0 stores for the requests of oneM2M clients.
+pub(super) async fn keep_resources(programs: &Binaries) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    play(programs, dir.path(), "", "written-by-0.3.0.txt").await;
+    tar(&["--sort=name", "--owner=0", "--group=0", "-czf"], &resources(), dir.path(), &["data"]);
+}
+
+/// Opens those resources, first as during an upgrade and then with all features.
+pub(super) async fn check_resources() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    tar(&["-xzf"], &resources(), dir.path(), &[]);
+    play(binaries::build(), dir.path(), "[placement]\nfeatures_after_ms = 0\n", "before-the-feature.txt")
+        .await;
+    play(binaries::build(), dir.path(), "[placement]\nfeatures_after_ms = 1\n", "with-the-feature.txt").await;
+}
+
+fn resources() -> PathBuf {
+    kept().join("onem2m/0.3.0.tar.gz")
+}
+
+async fn play(programs: &Binaries, dir: &std::path::Path, node_settings: &str, transcript: &str) {
+    let scl = Scl::start_with(programs, dir, [node_settings, "[onem2m]\nenabled = true\n"]).await;
+    let faults = transcript::play(&kept().join("onem2m").join(transcript), &[EDGE.to_owned()]).await;
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    scl.stop();
 }

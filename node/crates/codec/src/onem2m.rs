@@ -1,16 +1,26 @@
 //! The oneM2M JSON serialization (docs/standard/onem2m/requests.md 4): CREATE and UPDATE bodies, representations, and
-//! notifications. The model crate defines the names and tables.
+//! notifications. `definitions` has the resource types, and the model crate has their storage layout.
 
 mod body;
+mod conform;
 mod content;
+mod definitions;
+mod element;
 mod notification;
 mod policy;
+mod primitive;
 mod represent;
 mod subscription;
+mod value_type;
 mod values;
 pub mod verbatim;
 
 pub use body::{link, set_member_type};
+pub use definitions::{Definition, DefinitionError, FLEX_CONTAINER, Specializations};
+pub use element::{Element, check_creatable};
+pub use primitive::Primitive;
+pub use subscription::rate_limit;
+pub use values::duration;
 
 use banyan_model::{Scl, onem2m::id::CseNames};
 

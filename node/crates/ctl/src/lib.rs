@@ -7,11 +7,13 @@ mod backup;
 mod campaign;
 pub mod certs;
 mod check;
+mod definitions;
 mod device;
 mod edges;
 mod encryption;
 mod explain;
 mod feature;
+mod flex;
 pub mod init;
 mod keys;
 mod leave;
@@ -180,6 +182,9 @@ enum Command {
     /// Manage LwM2M object definitions: the names, types and units of resources
     #[command(subcommand)]
     Object(object::Command),
+    /// Manage oneM2M flexContainer definitions: their attributes and children
+    #[command(subcommand)]
+    Flex(flex::Command),
     /// Show who has changed what, and when
     ///
     /// Example: banyan ctl audit --since 1d --device box-7
@@ -511,6 +516,7 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Device(command) => device::run(command, output).await?,
         Command::Preset(command) => preset::run(command, output).await?,
         Command::Object(command) => object::run(command, output).await?,
+        Command::Flex(command) => flex::run(command, output).await?,
         Command::Audit(audit) => audit::run(audit, output).await?,
         Command::Campaign(command) => campaign::run(command, output).await?,
         Command::Check(check) => check::run(check, output).await?,

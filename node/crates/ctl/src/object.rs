@@ -1,14 +1,14 @@
 //! `banyan ctl object`: the cluster's LwM2M object definitions (docs/lwm2m-objects.md).
 
-mod store;
-
 use crate::{
     CtlError, NodeArguments,
+    definitions::{self, Definitions},
     output::Output,
     table::{or_dash, table},
     tree::Tree,
 };
-use banyan_management::lwm2m::{DataType, ObjectDefinition};
+use banyan_management::lwm2m::{DataType, ObjectDefinition, stored_definitions};
+use banyan_model::Representation;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::{
@@ -17,11 +17,28 @@ use std::{
     io::Read,
     path::{Path, PathBuf},
 };
-use store::Objects;
 
 const FILE_BYTES_MAX: usize = 16 << 20;
 const ADDED: &str = "added";
 const BUILT_IN: &str = "built-in";
+
+/// Definitions, keyed by object id.
+type Objects = BTreeMap<u16, ObjectDefinition>;
+
+impl Definitions for Objects {
+    const PATH: [&str; 3] = stored_definitions::PATH;
+    const NAMESPACE: &str = stored_definitions::NAMESPACE;
+    const ELEMENT: &str = stored_definitions::ELEMENT;
+
+    fn decode(stored: &Representation) -> Result<Objects, String> {
+        let elements = stored.elements().iter().map(|element| (&element.name, &element.text));
+        Ok(stored_definitions::read(elements)?.into_iter().map(|object| (object.id, object)).collect())
+    }
+
+    fn encode(&self) -> Result<String, String> {
+        stored_definitions::write(self.values())
+    }
+}
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
@@ -60,9 +77,11 @@ pub(crate) struct ObjectId {
 pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError> {
     match command {
         Command::Add { files, node } => add(read_files(&files)?, &Tree::open(&node).await?, output).await,
-        Command::List { all, node } => list(&store::read(&Tree::open(&node).await?).await?, all, output),
+        Command::List { all, node } => {
+            list(&definitions::read(&Tree::open(&node).await?).await?, all, output)
+        }
         Command::Show(ObjectId { id, node }) => {
-            show(&store::read(&Tree::open(&node).await?).await?, id, output)
+            show(&definitions::read(&Tree::open(&node).await?).await?, id, output)
         }
         Command::Delete(ObjectId { id, node }) => delete(id, &Tree::open(&node).await?, output).await,
     }
@@ -97,7 +116,7 @@ fn read_file(path: &Path) -> Result<Vec<ObjectDefinition>, String> {
 }
 
 async fn add(new: Objects, tree: &Tree, output: Output) -> Result<(), CtlError> {
-    let before = store::change(tree, |objects| objects.extend(new.clone())).await?;
+    let before = definitions::change(tree, |objects: &mut Objects| objects.extend(new.clone())).await?;
     let state = |object: &ObjectDefinition| match before.get(&object.id) {
         None => "created",
         Some(old) if old == object => "unchanged",
@@ -107,7 +126,7 @@ async fn add(new: Objects, tree: &Tree, output: Output) -> Result<(), CtlError> 
 }
 
 async fn delete(id: u16, tree: &Tree, output: Output) -> Result<(), CtlError> {
-    let before = store::change(tree, |objects| drop(objects.remove(&id))).await?;
+    let before = definitions::change(tree, |objects: &mut Objects| drop(objects.remove(&id))).await?;
     if !before.contains_key(&id) {
         let why =
             format!("object {id} has not been added; `banyan ctl object list` shows what can be deleted");

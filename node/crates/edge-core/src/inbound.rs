@@ -13,6 +13,7 @@ use crate::{
     guard::Guard,
     metrics::{CountingService, Metrics},
     outbound::{Outbound, Sender},
+    topics::TopicApi,
     web::HttpApi,
 };
 use banyan_console::Recorder;
@@ -59,6 +60,11 @@ pub trait Inbound: Send + Sync {
 
     /// Returns the API that the protocol adds to the application listeners. Called before [`Inbound::open`].
     fn http_api(&mut self, _cluster: &ClusterContext) -> Option<Arc<dyn HttpApi>> {
+        None
+    }
+
+    /// Returns the API that the protocol adds to the MQTT listeners. Called after [`Inbound::http_api`].
+    fn topic_api(&self) -> Option<Arc<dyn TopicApi>> {
         None
     }
 
@@ -228,6 +234,8 @@ pub struct ClusterContext {
     pub identity: Arc<dyn Identity>,
     /// Additional APIs on the application listeners.
     pub apis: Vec<Arc<dyn HttpApi>>,
+    /// An additional API on the MQTT listeners.
+    pub topic_api: Option<Arc<dyn TopicApi>>,
     config: binding::Config,
     forwarder: Forwarder,
     relay: Relay,
@@ -253,6 +261,7 @@ impl ClusterContext {
             first: Binding::new(config.clone(), Arc::clone(&identity), forwarder.clone()),
             identity,
             apis: Vec::new(),
+            topic_api: None,
             config,
             forwarder,
         }
@@ -266,6 +275,11 @@ impl ClusterContext {
     /// Returns the forwarder to the cluster, for requests that did not arrive over HTTP.
     pub fn forwarder(&self) -> &Forwarder {
         &self.forwarder
+    }
+
+    /// Returns the maximum size of a request body, in bytes.
+    pub fn body_bytes_max(&self) -> usize {
+        self.config.limits.bytes_max
     }
 
     /// Returns the memory budget for bodies, which all protocols share.

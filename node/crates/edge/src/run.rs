@@ -360,6 +360,7 @@ async fn start_accepting_requests(startup: Startup) {
     let mut cluster =
         ClusterContext::new(binding_config(&config, scl), identity, public_uri, &sender, forwarder);
     cluster.apis = inbound.iter_mut().filter_map(|listeners| listeners.http_api(&cluster)).collect();
+    cluster.topic_api = inbound.iter().find_map(|listeners| listeners.topic_api());
     cluster.apis.push(Arc::new(DevicesApi::new(cluster.scl().clone(), client.clone(), timeout)));
     let special = inbound.iter_mut().flat_map(|listeners| listeners.open(&edge, &cluster)).collect();
     edge.is_open.store(true, Ordering::Release);

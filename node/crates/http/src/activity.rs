@@ -1,5 +1,7 @@
 //! Shared state of one connection: its in-flight requests, and whether the client has half-closed it.
 
+use crate::upgrade::Upgrade;
+use parking_lot::Mutex;
 use std::{
     net::SocketAddr,
     sync::{
@@ -61,6 +63,8 @@ pub(super) struct Activity {
     /// Number of the request after which the connection closes; 0 if there is none.
     last_request: AtomicU64,
     sending_ended: SetOnce<()>,
+    /// Set once the service has agreed to switch protocols.
+    upgrade: SetOnce<Mutex<Option<Box<Upgrade>>>>,
 }
 
 impl Activity {
@@ -74,6 +78,7 @@ impl Activity {
             request_count: AtomicU64::new(0),
             last_request: AtomicU64::new(0),
             sending_ended: SetOnce::new(),
+            upgrade: SetOnce::new(),
         }
     }
 
@@ -113,6 +118,21 @@ impl Activity {
     /// Waits until the client has half-closed the connection.
     pub(super) async fn sending_ended(&self) {
         self.sending_ended.wait().await;
+    }
+
+    /// Records that the connection switches protocols after the current response.
+    pub(super) fn begin_upgrade(&self, upgrade: Upgrade) {
+        // hyper reads no further request after one that asks for an upgrade.
+        let _ = self.upgrade.set(Mutex::new(Some(Box::new(upgrade))));
+    }
+
+    /// True if further input belongs to another protocol.
+    pub(super) fn is_upgrading(&self) -> bool {
+        self.upgrade.initialized()
+    }
+
+    pub(super) fn take_upgrade(&self) -> Option<Box<Upgrade>> {
+        self.upgrade.get()?.lock().take()
     }
 
     fn touch(&self) {

@@ -115,6 +115,11 @@ impl<S, P> Guard<S, P> {
         }
     }
 
+    /// Returns the stream, for the protocol that follows an upgrade.
+    pub(super) fn into_inner(self) -> S {
+        self.stream
+    }
+
     /// Waits for input, with a timeout in the middle of a head and before the first request.
     fn poll_head(&mut self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.scanner.in_head() && self.scanner.heads() > 0 {
@@ -220,6 +225,10 @@ impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for Guard<S, P> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        if this.activity.is_upgrading() {
+            // hyper ends once it has written the response.
+            return Poll::Pending;
+        }
         if let Some(ConnectionRejection { poison, .. }) = &mut this.refusal {
             if poison.is_empty() {
                 // Not EOF: hyper would consider the client gone and drop its pending responses.

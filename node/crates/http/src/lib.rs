@@ -39,6 +39,7 @@ mod relay;
 mod response;
 mod server;
 mod tap;
+mod upgrade;
 
 pub mod handler;
 pub mod identity;
@@ -60,6 +61,7 @@ pub use relay::{Hop, Relay};
 pub use response::{ErrorText, http_status, refusal, response_notify};
 pub use server::{Server, ServerConfig, Service};
 pub use tap::{RequestDetails, RequestTap};
+pub use upgrade::upgrade;
 
 pub use body::ResponseBody;
 

@@ -9,6 +9,7 @@ use crate::{
     activity::{Activity, OpenRequest},
     guard::{Guard, SlowPeerLimits},
     misdirected,
+    upgrade::Upgrade,
 };
 use banyan_net::{
     Acceptor, HalfOpen, NewConnection, Peer, RefusalCounters,
@@ -221,7 +222,10 @@ async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection
                 answer_rate_min: config.answer_rate_min,
             };
             let guard = Guard::new(stream, limits, half_open, Arc::clone(&activity));
-            exchange(shared, guard, activity, peer).await;
+            exchange(shared, guard, Arc::clone(&activity), peer).await;
+            if let Some(upgrade) = activity.take_upgrade() {
+                Box::pin(serve_upgraded(*upgrade)).await;
+            }
         }
         Ok(Err(failure)) => debug!(%address, %failure, "handshake failed"),
         Err(_) => debug!(%address, "handshake timed out"),
@@ -258,7 +262,7 @@ async fn exchange<S: Service>(
             }
         }
     });
-    let mut connection = pin!(shared.builder.serve_connection(TokioIo::new(stream), service));
+    let mut connection = pin!(shared.builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
     let mut stop = pin!(stop_after_last_answers(shared));
     let mut closed = pin!(closed(peer.session.as_deref()));
     let mut is_closing = false;
@@ -292,6 +296,15 @@ async fn exchange<S: Service>(
         is_closing = true;
         next_check = Instant::now() + LINGER;
         connection.as_mut().graceful_shutdown();
+    }
+}
+
+/// Passes a connection to the protocol that follows its last response, if that response was sent.
+async fn serve_upgraded(Upgrade { pending, serve }: Upgrade) {
+    let Ok(upgraded) = pending.await else { return };
+    match auto::upgrade::downcast::<TokioIo<Guard<Box<dyn Stream>, HalfOpen>>>(upgraded) {
+        Ok(parts) if parts.read_buf.is_empty() => serve(parts.io.into_inner().into_inner()).await,
+        _ => debug!("closing a connection that sent data before its upgrade was accepted"),
     }
 }
 

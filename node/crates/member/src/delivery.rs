@@ -41,6 +41,7 @@ mod forward;
 mod local_contact;
 mod members;
 mod outbound;
+mod rate_windows;
 mod revocation;
 mod roots;
 mod shard;

@@ -30,6 +30,7 @@ use banyan_edge_core::{
     inbound::{ClusterContext, EdgeContext, Inbound, OnceOpen, Port, StartError},
     metrics::Metrics,
     outbound::Outbound,
+    topics::TopicApi,
 };
 use banyan_http::identity::Identity;
 use banyan_model::{Scl, primitive::ReferencePoint};
@@ -91,6 +92,8 @@ struct Cluster {
     guard: Arc<Guard>,
     unreached: Arc<UnreachedSubscribers>,
     budget: Budget,
+    /// Serves some topics instead of the broker.
+    api: Option<Arc<dyn TopicApi>>,
 }
 
 impl MqttMetrics {
@@ -183,6 +186,7 @@ impl Inbound for MqttListeners {
             guard: Arc::clone(&edge.guard),
             unreached: Arc::clone(&cluster.forwarder().unreached),
             budget: cluster.budget(),
+            api: cluster.topic_api.clone(),
         };
         service.cluster.open(Arc::new(cluster));
         Vec::new()

@@ -181,13 +181,23 @@ impl ClientTopics {
             return Err(invalid_topic("only the server may publish to $sparkplug/"));
         }
         let destination = self.place_unchecked(topic)?;
-        if destination.is_some() && !self.is_allowed(Access::Write, topic) {
-            return Err(MessageRefusal::new(
-                RefusalCause::Right,
-                "the ACL does not allow publishing to this topic",
-            ));
+        if destination.is_some() {
+            self.check_write(topic)?;
         }
         Ok(destination)
+    }
+
+    /// Checks a topic that belongs to an API, and therefore has no destination.
+    pub(crate) fn check_api_topic(&self, topic: &str) -> Result<(), MessageRefusal> {
+        check_topic(topic)?;
+        self.check_write(topic)
+    }
+
+    fn check_write(&self, topic: &str) -> Result<(), MessageRefusal> {
+        if self.is_allowed(Access::Write, topic) {
+            return Ok(());
+        }
+        Err(MessageRefusal::new(RefusalCause::Right, "the ACL does not allow publishing to this topic"))
     }
 
     /// Like [`ClientTopics::place`], for a message that the server derives: ignores the ACL and accepts `$sparkplug` topics.
@@ -195,10 +205,7 @@ impl ClientTopics {
     /// # Errors
     /// The topic is invalid or outside the client's space.
     pub fn place_unchecked(&self, topic: &str) -> Result<Option<Destination>, MessageRefusal> {
-        if topic.bytes().any(|byte| matches!(byte, b'+' | b'#')) {
-            return Err(invalid_topic("+ and # are allowed only in subscriptions"));
-        }
-        check_text(topic).map_err(invalid_topic)?;
+        check_topic(topic)?;
         match first_level(topic) {
             SYSTEM => return Ok(None),
             SHARED => return Err(invalid_topic("$share/ is allowed only in subscriptions")),
@@ -245,6 +252,13 @@ impl ClientTopics {
     fn is_allowed(&self, access: Access, topic: &str) -> bool {
         self.permissions.as_ref().is_none_or(|permissions| permissions.allows(access, topic))
     }
+}
+
+fn check_topic(topic: &str) -> Result<(), MessageRefusal> {
+    if topic.bytes().any(|byte| matches!(byte, b'+' | b'#')) {
+        return Err(invalid_topic("+ and # are allowed only in subscriptions"));
+    }
+    check_text(topic).map_err(invalid_topic)
 }
 
 /// Checks the rules that topics and filters have in common.

@@ -5,7 +5,7 @@
 mod decoder;
 mod handshake;
 
-pub use handshake::{HandshakeError, accept, accept_checked, is_request};
+pub use handshake::{HandshakeError, accept, accept_checked, accept_key, is_request};
 
 use crate::Stream;
 use bytes::{Buf, BufMut, BytesMut};

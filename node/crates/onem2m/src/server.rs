@@ -1,23 +1,31 @@
 //! The oneM2M view of the resource tree, served on the same port as ETSI M2M (docs/decisions/0077 and 0080).
 //!
-//! A request becomes a [`Call`]. Most calls make one request to the cluster, and `result` translates its response to
+//! A binding (`http_binding`, `mqtt`, `websocket`) turns a request into a [`Head`], from which a [`Call`] is made.
+//! Most calls make one request to the cluster, and `result` translates its response to
 //! oneM2M.
 
 mod address;
 mod answer;
 mod api;
+mod connections;
 mod descendants;
 mod head;
+mod http_binding;
 mod members;
+mod mqtt;
 mod names;
 mod non_blocking;
 mod notify;
 mod originator;
 mod parameters;
 mod poll;
+mod primitive;
+mod push;
 mod read;
 mod references;
 mod result;
+mod specializations;
+mod websocket;
 mod write;
 
 pub use api::OneM2mApi;
@@ -26,22 +34,24 @@ use crate::{config, metrics::OneM2mCounters};
 use address::Address;
 use answer::{Code, OneM2mResponse};
 use banyan_codec::onem2m::Dialect;
-use banyan_edge_core::{
-    cluster::Forwarder,
-    inbound::{ClusterContext, EdgeBinding},
+use banyan_edge_core::{cluster::Forwarder, inbound::ClusterContext};
+use banyan_http::identity::Identity;
+use banyan_model::{
+    Entity, Path, Scl,
+    onem2m::id::{self, CseNames},
 };
-use banyan_http::{Client, RequestBody, Response};
-use banyan_model::{Scl, onem2m::id::CseNames};
-use banyan_net::Peer;
-use banyan_proto::release::Feature;
+use banyan_net::Budget;
+use banyan_proto::release::{Feature, LaterFeature};
 use bytes::Bytes;
+use connections::Connections;
 use head::Head;
-use http::{Request, request::Parts};
 use names::RootNames;
-use originator::Originator;
+use originator::{Client, Originator};
 use parameters::{Operation, Parameters};
+use specializations::SpecializationCache;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent requests that wait for a response from a notification target.
 const OUTBOUND_REQUESTS_MAX: usize = 1_024;
@@ -57,7 +67,15 @@ struct Cse {
     forwarder: Forwarder,
     counters: Arc<OneM2mCounters>,
     /// HTTP client for notification targets.
-    contacts: Client,
+    contacts: banyan_http::Client,
+    connections: Arc<Connections>,
+    specializations: SpecializationCache,
+    identity: Arc<dyn Identity>,
+    /// The memory for incomplete WebSocket messages, and the size limit of one.
+    budget: Budget,
+    message_bytes_max: usize,
+    /// Cancelled when the edge stops.
+    stop: CancellationToken,
     calling: Arc<Semaphore>,
     root_names: RootNames,
     /// True if originators must authenticate.
@@ -79,7 +97,12 @@ struct Call {
 }
 
 impl Cse {
-    fn new(settings: &config::OneM2m, counters: Arc<OneM2mCounters>, cluster: &ClusterContext) -> Cse {
+    fn new(
+        settings: &config::OneM2m,
+        counters: Arc<OneM2mCounters>,
+        cluster: &ClusterContext,
+        stop: CancellationToken,
+    ) -> Cse {
         let demands_proof = cluster.identity.is_proved();
         Cse {
             names: settings.names(),
@@ -90,6 +113,12 @@ impl Cse {
             forwarder: cluster.forwarder().clone(),
             contacts: cluster.contacts.clone(),
             calling: Arc::new(Semaphore::new(OUTBOUND_REQUESTS_MAX)),
+            connections: Arc::default(),
+            specializations: SpecializationCache::default(),
+            identity: Arc::clone(&cluster.identity),
+            budget: cluster.budget(),
+            message_bytes_max: cluster.body_bytes_max(),
+            stop,
             root_names: RootNames::default(),
             demands_proof,
             hides_resources: demands_proof && !settings.reveal_resources,
@@ -98,64 +127,35 @@ impl Cse {
         }
     }
 
-    /// Returns true for a oneM2M request, which is recognized by its headers or by an address that ETSI M2M does not
-    /// have.
-    fn is_onem2m_request<B>(&self, request: &Request<B>) -> bool {
-        let path = request.uri().path();
-        let is_below_scl_base =
-            path.strip_prefix(&self.scl.base).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
-        let headers = request.headers();
-        !is_below_scl_base
-            && (headers.contains_key(head::ORIGINATOR)
-                || headers.contains_key(head::REQUEST_ID)
-                || ["~", "_", "-", self.names.name.as_str()].contains(&first))
-    }
-
-    /// Handles a request, subject to the same limits as the ETSI M2M binding.
-    async fn respond(
+    /// Validates the parameters of a request and identifies its originator. The binding adds the body to the call.
+    async fn admit(
         self: &Arc<Cse>,
-        binding: &EdgeBinding,
-        request: Request<RequestBody>,
-        peer: &Peer,
-    ) -> Response {
-        let (parts, body) = request.into_parts();
-        let response = self.answer(binding, &parts, body, peer).await.unwrap_or_else(|refusal| refusal);
-        self.counters.count(response.code.number);
-        response.into_response(&parts.headers)
-    }
-
-    async fn answer(
-        self: &Arc<Cse>,
-        binding: &EdgeBinding,
-        parts: &Parts,
-        body: RequestBody,
-        peer: &Peer,
-    ) -> Result<OneM2mResponse, OneM2mResponse> {
-        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
-        let mut parameters = Parameters::new(Head::read(parts, &self.names)?)?;
-        let address = self.address(&parameters.head.to)?;
-        if address.is_cse_base() && parameters.is_plain_retrieve() {
-            // CSEBase is readable by everyone, because clients retrieve it first.
-            return Ok(OneM2mResponse::ok(
-                parameters.selected("m2m:cb".to_owned(), self.attributes(parameters.is_old)),
-            ));
-        }
-        let originator = self.originator(binding, parts, peer, &parameters, &address).await?;
-        parameters.head.from.clone_from(&originator.id);
-        binding
-            .count_entity(parts, peer, &originator.entity)
-            .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
-        self.check_feature()?;
-        // The body counts toward the limit on all request bodies until the response is ready.
-        let body = match parameters.head.operation {
-            Operation::Retrieve | Operation::Delete => None,
-            _ => {
-                Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?)
+        head: Head,
+        client: Client<'_>,
+    ) -> Result<(Call, Address), OneM2mResponse> {
+        let mut parameters = Parameters::new(head)?;
+        parameters.check(&self.names)?;
+        let address = match self.address(&parameters.head.to) {
+            // A published client library writes a resource-ID as if it were a CSE-ID.
+            Err(refusal) if parameters.is_old && !parameters.head.to.starts_with("//") => {
+                self.address(parameters.head.to.trim_start_matches('/')).map_err(|_| refusal)?
             }
+            address => address?,
         };
-        let bytes = body.as_ref().map(|body| body.bytes.clone()).unwrap_or_default();
-        Call { cse: Arc::clone(self), parameters, originator, body: bytes }.answer(address).await
+        if address.polling_channel().is_some() && !matches!(client, Client::Http { .. }) {
+            let why = "pcu: polling is not needed on this connection; put its address into poa, or use HTTP";
+            return Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, why));
+        }
+        // CSEBase is readable by everyone, because clients retrieve it first.
+        let is_anonymous =
+            parameters.reads_cse_base(&address) && (parameters.is_old || !parameters.head.from.is_empty());
+        let originator = if is_anonymous {
+            Originator::nobody()
+        } else {
+            self.originator(client, &parameters, &address).await?
+        };
+        parameters.head.from.clone_from(&originator.id);
+        Ok((Call { cse: Arc::clone(self), parameters, originator, body: Bytes::new() }, address))
     }
 
     /// Rejects requests until every node supports oneM2M, because an older node would treat them as ETSI M2M requests.
@@ -167,6 +167,12 @@ impl Cse {
         Err(OneM2mResponse::busy(
             "oneM2M is unavailable until the cluster upgrade is finished (docs/upgrade.md)",
         ))
+    }
+
+    /// Returns true if the nodes store generic resources and named attributes, and notify MQTT targets.
+    fn has_types_feature(&self) -> bool {
+        let map = self.forwarder.client.map();
+        map.borrow().as_ref().is_some_and(|map| LaterFeature::OneM2mTypes.is_in(&map.features))
     }
 
     fn address(&self, text: &str) -> Result<Address, OneM2mResponse> {
@@ -181,6 +187,13 @@ impl Cse {
 impl Call {
     async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
+        if self.parameters.reads_cse_base(&address) {
+            return self.cse_base();
+        }
+        self.cse.check_feature()?;
+        if !self.parameters.attributes.is_empty() || !self.parameters.named_conditions.is_empty() {
+            Box::pin(self.check_attribute_names()).await?;
+        }
         if let Some(id) = &address.request {
             return self.state_of_request(id).await;
         }
@@ -197,6 +210,19 @@ impl Call {
             Operation::Delete => self.delete(&address).await,
             Operation::Notify => self.notify(&address).await,
         }
+    }
+
+    /// Returns the application that registers with this request or has sent it.
+    fn application(&self) -> Option<Entity> {
+        let Cse { scl, names, .. } = &*self.cse;
+        let registered = self
+            .originator
+            .application
+            .as_ref()
+            .map(|id| Path::scl_base().child("applications").child(id.as_str()));
+        registered
+            .map(|path| Entity(scl.address(&path)))
+            .or_else(|| id::entity(scl, names, &self.originator.id))
     }
 
     fn dialect(&self) -> Dialect<'_> {

@@ -33,14 +33,20 @@ pub(super) const TEXT_OPTIONS: [(u16, &str); 13] = [
     (311, "x-m2m-gid"),
     (331, "x-m2m-vsi"),
     (339, "x-m2m-as"),
-    (256, "x-m2m-origin"),
-    (257, "x-m2m-ri"),
+    (OLD_ORIGINATOR, "x-m2m-origin"),
+    (OLD_REQUEST_ID, "x-m2m-ri"),
 ];
 /// The oneM2M integer options and their headers.
 pub(super) const NUMBER_OPTIONS: [(u16, &str); 4] =
     [(303, "x-m2m-ec"), (307, "x-m2m-rsc"), (319, "x-m2m-cto"), (323, "x-m2m-cts")];
 /// The option with the type of the resource that a oneM2M request creates.
 const RESOURCE_TYPE: u16 = 267;
+/// The options of an old draft. A client that names its originator in the first one expects the other two.
+const OLD_ORIGINATOR: u16 = 256;
+const OLD_REQUEST_ID: u16 = 257;
+const OLD_STATUS: u16 = 265;
+/// The Content-Format `application/json`.
+const JSON: u32 = 50;
 
 /// Returns the CoAP ETag for an HTTP ETag or for a payload.
 pub fn entity_tag(original: &[u8]) -> Bytes {
@@ -179,7 +185,7 @@ pub(super) fn fields_of(message: &Message) -> Vec<(String, String)> {
 
 /// Adds the oneM2M options that correspond to the headers.
 pub(super) fn add_onem2m_options(headers: &HeaderMap, message: &mut Message) {
-    for (number, name) in TEXT_OPTIONS.into_iter().filter(|(number, _)| *number > 257) {
+    for (number, name) in TEXT_OPTIONS.into_iter().filter(|(number, _)| *number > OLD_REQUEST_ID) {
         if let Some(value) = headers.get(name).filter(|value| value.len() <= 255) {
             message.add(number, value.as_bytes().to_vec());
         }
@@ -246,6 +252,17 @@ pub async fn from_http(request: &Message, response: Response) -> Answer {
     let onem2m_code = text(headers, "x-m2m-rsc").and_then(|code| code.parse().ok());
     let mut message = Message::new(code_of(head.status, request.code, onem2m_code));
     add_onem2m_options(headers, &mut message);
+    if let Some(code) = onem2m_code.filter(|_| request.options().any(|(number, _)| number == OLD_ORIGINATOR))
+    {
+        message.set_number(OLD_STATUS, u32::from(code));
+        if payload.is_empty() && request.number(option::ACCEPT).is_none_or(|format| format == JSON) {
+            // Such a client crashes unless every response has a JSON document.
+            message.payload = Bytes::from_static(b"{}");
+        }
+        if let Some(id) = headers.get("x-m2m-ri") {
+            message.add(OLD_REQUEST_ID, id.as_bytes().to_vec());
+        }
+    }
     let is_error = !message.code.is_success();
     if is_error && payload.len() > ERROR_BYTES_MAX {
         let own_text = head.extensions.get::<ErrorText>().map(|text| text.0.clone());

@@ -1,6 +1,6 @@
-//! Fuzzes the oneM2M parsers for bodies, filters and ids.
+//! Fuzzes the oneM2M parsers for bodies, primitives, filters, ids and definitions.
 
-use banyan_codec::onem2m::Dialect;
+use banyan_codec::onem2m::{Dialect, FLEX_CONTAINER, Primitive, Specializations};
 use banyan_model::{
     Scl, Value,
     onem2m::{
@@ -13,7 +13,7 @@ use banyan_model::{
 };
 
 /// Parses the input: the first byte selects the dialect, the rest of the first line is a query, and the remainder is a
-/// body. Panics if a parsed resource cannot be serialized, or if a resource id does not round-trip.
+/// body. Panics if a parsed resource cannot be serialized, or if an id or a definition does not round-trip.
 pub fn read(bytes: &[u8]) {
     let Some((choice, rest)) = bytes.split_first() else { return };
     let (query, body) = rest.split_at(rest.iter().position(|byte| *byte == b'\n').unwrap_or(0));
@@ -28,7 +28,16 @@ pub fn read(bytes: &[u8]) {
     let pairs = query.split('&').filter_map(|field| field.split_once('='));
     let filter = Filter::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
     let _ = dialect.changes(body);
-    let mut numbers: Vec<u32> = TYPES.iter().map(|of| of.number).collect();
+    if let Ok(primitive) = Primitive::parse(body) {
+        let _ = (primitive.check_names(), primitive.query(true), primitive.result_targets());
+    }
+    if let Ok(definitions) = Specializations::read(rest) {
+        let stored = definitions.to_csv();
+        if stored.len() <= Specializations::BYTES_MAX {
+            assert_eq!(Specializations::read(stored.as_bytes()), Ok(definitions));
+        }
+    }
+    let mut numbers: Vec<u32> = TYPES.iter().map(|of| of.number).chain([FLEX_CONTAINER]).collect();
     numbers.dedup();
     for mut resource in numbers.into_iter().filter_map(|number| dialect.new_resource(number, body, None, "Cmyself").ok()) {
         resource.set(extra::ADDRESS, Value::Text("/m2m/containers/c".to_owned()));

@@ -1,10 +1,13 @@
-//! Parses CREATE and UPDATE bodies into stored attributes, using the oneM2M tables.
+//! Parses CREATE and UPDATE bodies into stored attributes, using the [`Definition`] of the type.
 //!
 //! Addresses in a body are still unresolved: the edge resolves each one, writes the result into the reference, and then
 //! calls [`link`].
 
 use super::{
     Dialect,
+    definitions::{AttributeDefinition, Definition, FLEX_CONTAINER, Specializations},
+    element::{Attributes, Element, check_creatable},
+    value_type::ValueType,
     values::{not_implemented, text},
 };
 use banyan_model::{
@@ -13,8 +16,9 @@ use banyan_model::{
     onem2m::{
         event, extra,
         filter::parse_time,
+        generic,
         shown::{MEMBER_TYPES, NEVER, STRATEGIES},
-        types::{Attribute, Shape, TYPES, Type, number},
+        types::{Attribute, Shape, number},
     },
     path::SEGMENT_BYTES_MAX,
     tables::Mode,
@@ -31,8 +35,48 @@ const REFERENCES_MAX: usize = 8;
 /// Maximum number of members that are looked up; the operator may allow fewer.
 const MEMBERS_MAX: usize = 10_000;
 
-/// The unparsed attributes of a body.
-pub(super) type Attributes<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
+/// A new resource, or the changes to one, while its attributes are being parsed.
+struct Draft<'a> {
+    of: &'a Definition,
+    resource: Representation,
+    /// The attributes that the layout has no place for, as JSON.
+    named: BTreeMap<&'a str, Cow<'a, str>>,
+}
+
+impl<'a> Draft<'a> {
+    fn new(of: &'a Definition) -> Draft<'a> {
+        let mut resource = Representation::new(of.layout.0.stored.unwrap_or(ResourceType::Container));
+        if of.layout.is_generic() {
+            resource.set(generic::ELEMENT, Value::Text(of.element.clone()));
+        }
+        Draft { of, resource, named: BTreeMap::new() }
+    }
+
+    fn remove(&mut self, name: &'a str) {
+        match self.of.layout.attribute(name) {
+            Some(place) => self.resource.set(place.key(self.resource.resource_type), Value::Empty),
+            None => drop(self.named.insert(name, "null".into())),
+        }
+    }
+
+    /// Adds what the nodes must know about the type of a new generic resource.
+    fn describe(&mut self) {
+        for (name, types) in [(generic::PARENTS, &self.of.parents), (generic::CHILDREN, &self.of.children)] {
+            self.resource.set(name, Value::List(types.clone()));
+        }
+        if self.of.number == FLEX_CONTAINER {
+            self.resource.set(generic::HAS_STATE, Value::Bool(true));
+        }
+    }
+
+    fn finish(mut self) -> Representation {
+        if !self.named.is_empty() {
+            let named = self.named.iter().map(|(name, json)| (*name, json.as_ref())).collect();
+            self.resource.set(generic::NAMED, generic::named_value(&named));
+        }
+        self.resource
+    }
+}
 
 impl Dialect<'_> {
     /// Parses the CREATE body for resource type `number`. `name` is used if the body specifies no name. `originator` is
@@ -48,22 +92,37 @@ impl Dialect<'_> {
         name: Option<&str>,
         originator: &str,
     ) -> Result<Representation, Refusal> {
-        if !TYPES.iter().any(|of| of.number == number && of.stored.is_some()) {
-            return Err(not_implemented(&format!("ty={number}: creating this resource type")));
-        }
-        let (of, mut attributes) = attributes(body)?;
-        let Some(resource_type) = of.stored.filter(|_| of.number == number) else {
-            return Err(Refusal::attribute(
-                "ty",
-                format_args!("is {number}, but the body is an m2m:{}", of.name),
-            ));
-        };
-        let mut resource = Representation::new(resource_type);
+        check_creatable(number)?;
+        self.create(number, Element::parse(body)?, name, originator, &Specializations::default())
+    }
+
+    /// Like [`Dialect::new_resource`], with the operator's definitions in addition to the built-in ones.
+    ///
+    /// # Errors
+    /// As for [`Dialect::new_resource`].
+    pub fn create(
+        &self,
+        number: u32,
+        element: Element<'_>,
+        name: Option<&str>,
+        originator: &str,
+        added: &Specializations,
+    ) -> Result<Representation, Refusal> {
+        let of = element.for_create(number, added)?;
+        let mut attributes = element.attributes;
+        let mut draft = Draft::new(of);
         let sent_name = attributes.remove("rn").map(|name| parsed("rn", name)).transpose()?;
-        let name = sent_name.as_ref().map(|name| text("rn", name)).transpose()?.or(name);
+        let name = sent_name
+            .as_ref()
+            .filter(|name| !name.is_null())
+            .map(|name| text("rn", name))
+            .transpose()?
+            .or(name);
         if let Some(name) = name {
             check_name(name)?;
-            resource.set(if number == number::AE { extra::NAME } else { "id" }, Value::Text(name.to_owned()));
+            draft
+                .resource
+                .set(if number == number::AE { extra::NAME } else { "id" }, Value::Text(name.to_owned()));
         }
         if self.is_old && number == number::INSTANCE {
             // A published client library misspells `cnf` as `cnt`, and its server ignored the attribute.
@@ -71,29 +130,33 @@ impl Dialect<'_> {
         }
         // An unnamed instance needs no oneM2M type attribute, so it takes no more space than an ETSI M2M instance.
         if number != number::INSTANCE || name.is_some() {
-            resource.set(extra::TYPE, Value::Long(number.into()));
+            draft.resource.set(extra::TYPE, Value::Long(number.into()));
         }
-        let is_missing = |attribute: &&Attribute| {
-            attribute.create == Mode::Mandatory && !attributes.contains_key(attribute.name)
-        };
-        let is_needed = |attribute: &&Attribute| {
-            !self.is_old || !["api", "rr", "srv", "mnm", "mid"].contains(&attribute.name)
-        };
-        if let Some(attribute) = of.attributes.iter().filter(is_missing).find(is_needed) {
-            return Err(Refusal::attribute(attribute.name, "is missing"));
+        for attribute in &of.attributes {
+            let is_needed =
+                attribute.create == Mode::Mandatory && !(self.is_old && attribute.rules.is_legacy_optional);
+            if is_needed && !attributes.contains_key(attribute.name.as_str()) {
+                return Err(Refusal::attribute(&attribute.name, "is missing"));
+            }
+            if let Some(default) = &attribute.default {
+                self.store(&mut draft, attribute, default)?;
+            }
         }
         for (name, raw) in &attributes {
             let attribute = writable(of, name, |attribute| attribute.create)?;
-            let value = match attribute.shape {
-                Shape::Content => continue,
-                Shape::Creator if raw.get() == "null" => Some(Value::Text(originator.to_owned())),
-                _ if raw.get() == "null" && self.is_old && attribute.create != Mode::Mandatory => None,
-                _ => self.value(attribute, &parsed(name, raw)?, raw)?,
-            };
-            if let Some(value) = value {
-                resource.set(attribute.key(resource_type), value);
+            let is_mandatory_custom = of.specialization.is_some() && attribute.rules.is_kept;
+            match (&attribute.value, raw.get()) {
+                (ValueType::Content, _) => {}
+                (ValueType::Creator, "null") => draft.resource.set("cr", Value::Text(originator.to_owned())),
+                (_, "null") if attribute.create != Mode::Mandatory && !is_mandatory_custom => {}
+                (_, json) => self.store(&mut draft, attribute, json)?,
             }
         }
+        exclusions(of, &attributes)?;
+        if of.layout.is_generic() {
+            draft.describe();
+        }
+        let mut resource = draft.finish();
         self.derive(of, &attributes, &mut resource, true)?;
         // A new resource has no attributes to remove.
         resource.attributes.retain(|(_, value)| *value != Value::Empty);
@@ -105,47 +168,91 @@ impl Dialect<'_> {
     /// # Errors
     /// As for [`Dialect::new_resource`]; `MethodNotAllowed` for an instance.
     pub fn changes(&self, body: &[u8]) -> Result<Representation, Refusal> {
-        let (of, attributes) = attributes(body)?;
-        let resource_type = match of.stored {
-            Some(ResourceType::ContentInstance) | None
-                if [number::INSTANCE, number::CSE_BASE].contains(&of.number) =>
-            {
-                let why = format!("an m2m:{} cannot be updated", of.name);
-                return Err(Refusal::new(StatusCode::MethodNotAllowed, why));
-            }
-            Some(resource_type) => resource_type,
-            None => {
-                return Err(not_implemented(&format!(
-                    "m2m:{}: updating this resource type through oneM2M",
-                    of.name
-                )));
-            }
-        };
+        self.update(Element::parse(body)?, None, &Specializations::default())
+    }
+
+    /// Like [`Dialect::changes`], with the operator's definitions. `cnd` selects among those with the same element name.
+    ///
+    /// # Errors
+    /// As for [`Dialect::changes`].
+    pub fn update(
+        &self,
+        element: Element<'_>,
+        cnd: Option<&str>,
+        added: &Specializations,
+    ) -> Result<Representation, Refusal> {
+        let of = element.for_update(cnd, added)?;
+        let attributes = element.attributes;
         if attributes.contains_key(extra::POLICIES) && attributes.len() > 1 {
             return Err(Refusal::attribute(extra::POLICIES, "must be the only attribute in the UPDATE"));
         }
-        let mut changes = Representation::new(resource_type);
-        changes.set(extra::TYPE, Value::Long(of.number.into()));
-        if let Some(definition) = of.definition {
-            changes.set(extra::DEFINITION, Value::Long(definition));
+        let mut draft = Draft::new(of);
+        draft.resource.set(extra::TYPE, Value::Long(of.number.into()));
+        if let Some(definition) = of.management_definition {
+            draft.resource.set(extra::DEFINITION, Value::Long(definition));
+        }
+        if let Some(specialization) = &of.specialization {
+            draft.resource.set(generic::SPECIALIZATION, Value::Text(specialization.clone()));
         }
         for (name, raw) in &attributes {
             let attribute = writable(of, name, |attribute| attribute.update)?;
-            let value = match parsed(name, raw)? {
-                Json::Null if attribute.create == Mode::Mandatory => {
+            match raw.get() {
+                "null" if attribute.create == Mode::Mandatory || attribute.rules.is_kept => {
                     return Err(Refusal::attribute(name, "cannot be removed"));
                 }
-                Json::Null => None,
-                value => self.value(attribute, &value, raw)?,
-            };
-            changes.set(attribute.key(resource_type), value.unwrap_or(Value::Empty));
+                // Such an attribute is never stored.
+                "null" if attribute.value == ValueType::Unsupported => {}
+                "null" => draft.remove(&attribute.name),
+                json => self.store(&mut draft, attribute, json)?,
+            }
         }
+        for excluded in exclusions(of, &attributes)? {
+            match excluded.value {
+                ValueType::Boolean => self.store(&mut draft, excluded, "false")?,
+                _ => draft.remove(&excluded.name),
+            }
+        }
+        let mut changes = draft.finish();
         self.derive(of, &attributes, &mut changes, false)?;
         Ok(changes)
     }
 
-    /// Parses an attribute value. Returns `None` for a value that is equivalent to an absent attribute.
-    fn value(&self, attribute: &Attribute, value: &Json, raw: &RawValue) -> Result<Option<Value>, Refusal> {
+    /// Validates the JSON text of an attribute, and puts the value in its place.
+    fn store<'a>(
+        &self,
+        draft: &mut Draft<'a>,
+        attribute: &'a AttributeDefinition,
+        json: &'a str,
+    ) -> Result<(), Refusal> {
+        let AttributeDefinition { name, value: of, rules, .. } = attribute;
+        if *of == ValueType::Unsupported {
+            return Err(not_implemented(name));
+        }
+        let mut value: Json = serde_json::from_str(json).map_err(|error| Refusal::attribute(name, error))?;
+        let is_converted = self.conform(name, of, &mut value)?;
+        if rules.is_only_false && value == true {
+            return Err(not_implemented(&format!("{name}: true")));
+        }
+        if rules.is_not_zero && value == 0 && !self.is_old {
+            let why = format!(
+                "{name}: a limit of 0 is not implemented; for no limit, omit the attribute or send null"
+            );
+            return Err(Refusal::new(StatusCode::NotImplemented, why));
+        }
+        // The text that was sent has all digits of its numbers.
+        let json = if is_converted { Cow::Owned(value.to_string()) } else { Cow::Borrowed(json) };
+        match draft.of.layout.attribute(name) {
+            Some(place) => {
+                let stored = self.value(place, &value, &json)?.unwrap_or(Value::Empty);
+                draft.resource.set(place.key(draft.resource.resource_type), stored);
+            }
+            None => drop(draft.named.insert(name, json)),
+        }
+        Ok(())
+    }
+
+    /// Converts a valid value to its stored form. Returns `None` for a value that is equivalent to an absent attribute.
+    fn value(&self, attribute: &Attribute, value: &Json, json: &str) -> Result<Option<Value>, Refusal> {
         let name = attribute.name;
         Ok(Some(match attribute.shape {
             Shape::Text => Value::Text(text(name, value)?.to_owned()),
@@ -166,12 +273,8 @@ impl Dialect<'_> {
                 }
             },
             Shape::List | Shape::References => return self.list(attribute, value),
-            Shape::Json if value.is_null() => return Err(Refusal::attribute(name, "must not be null")),
-            Shape::Json => Value::Text(raw.get().to_owned()),
-            Shape::Creator => {
-                return Err(Refusal::attribute(name, "must be null; the server sets it to the originator"));
-            }
-            Shape::Content | Shape::Unsupported => return Err(not_implemented(name)),
+            Shape::Json => Value::Text(json.to_owned()),
+            Shape::Creator | Shape::Content | Shape::Unsupported => return Err(not_implemented(name)),
         }))
     }
 
@@ -204,7 +307,7 @@ impl Dialect<'_> {
     /// Checks type-specific rules and adds derived attributes.
     fn derive(
         &self,
-        of: &Type,
+        of: &Definition,
         attributes: &Attributes<'_>,
         resource: &mut Representation,
         is_new: bool,
@@ -226,10 +329,9 @@ impl Dialect<'_> {
                 resource.set("channelType", Value::Text("LONG_POLLING".to_owned()));
                 Ok(())
             }
-            number::MGMT_OBJ if resource.long(extra::DEFINITION) != of.definition => Err(Refusal::attribute(
-                extra::DEFINITION,
-                format_args!("does not match the type m2m:{}", of.name),
-            )),
+            number::MGMT_OBJ if resource.long(extra::DEFINITION) != of.management_definition => Err(
+                Refusal::attribute(extra::DEFINITION, format_args!("does not match the type {}", of.element)),
+            ),
             _ => Ok(()),
         }
     }
@@ -240,7 +342,10 @@ impl Dialect<'_> {
         }
         if application.get("poa").is_some() {
             let is_called = |uri: &&String| {
-                !uri.starts_with('/') && event::is_served(uri) && !uri.contains(char::is_whitespace)
+                !uri.starts_with('/')
+                    && event::is_served(uri)
+                    && !event::is_mqtt_target(uri)
+                    && !uri.contains(char::is_whitespace)
             };
             let first = extra::texts(application, "poa").iter().find(is_called);
             application.set("aPoC", first.map_or(Value::Empty, |uri| Value::Text(uri.clone())));
@@ -289,42 +394,44 @@ pub fn set_member_type(group: &mut Representation, number: i64) {
     }
 }
 
-/// Returns the type that a body names, and its attributes.
-fn attributes(body: &[u8]) -> Result<(&'static Type, Attributes<'_>), Refusal> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    let mut types: BTreeMap<Cow<'_, str>, Attributes<'_>> =
-        serde_json::from_slice(body).map_err(|error| {
-            if body.is_empty() {
-                Refusal::attribute("body", "is missing")
-            } else if error.is_eof() {
-                Refusal::attribute("body", "truncated JSON; Content-Length must count bytes, not characters")
-            } else {
-                Refusal::attribute(
-                    "body",
-                    format_args!(r#"expected JSON such as {{"m2m:cnt": {{}}}}: {error}"#),
-                )
-            }
-        })?;
-    let (Some((name, attributes)), true) = (types.pop_first(), types.is_empty()) else {
-        return Err(Refusal::attribute("body", "must have a single member named after the resource type"));
-    };
-    let of = name.strip_prefix("m2m:").and_then(Type::named);
-    Ok((
-        of.ok_or_else(|| Refusal::attribute("body", format_args!("unknown resource type {name}")))?,
-        attributes,
-    ))
-}
-
 /// Returns an attribute that a client may set.
-fn writable(of: &Type, name: &str, mode: fn(&Attribute) -> Mode) -> Result<&'static Attribute, Refusal> {
+fn writable<'a>(
+    of: &'a Definition,
+    name: &str,
+    mode: fn(&AttributeDefinition) -> Mode,
+) -> Result<&'a AttributeDefinition, Refusal> {
     match of.attribute(name) {
-        Some(attribute) if attribute.shape == Shape::Unsupported => Err(not_implemented(name)),
         Some(attribute) if mode(attribute) != Mode::NotPermitted => Ok(attribute),
-        None if !["rn", "ri", "pi", "ty", "ct", "lt", "aei"].contains(&name) => {
-            Err(Refusal::attribute(name, format_args!("is not an attribute of an m2m:{}", of.name)))
+        None if !["rn", "ri", "pi", "ty", "ct", "lt"].contains(&name) => {
+            Err(Refusal::attribute(name, format_args!("is not an attribute of an {}", of.element)))
         }
         _ => Err(Refusal::attribute(name, "cannot be set by this request")),
     }
+}
+
+/// Returns the attributes that the body excludes, or rejects a body that also sets one of them.
+fn exclusions<'a>(
+    of: &'a Definition,
+    attributes: &Attributes<'_>,
+) -> Result<Vec<&'a AttributeDefinition>, Refusal> {
+    let is_set = |name: &str| {
+        let value = attributes.get(name).map(|raw| raw.get().trim_matches('"'));
+        value.is_some_and(|value| value != "null" && !value.eq_ignore_ascii_case("false"))
+    };
+    let mut excluded = Vec::new();
+    for attribute in &of.attributes {
+        let Some(other) = attribute.rules.excludes.as_deref().filter(|_| is_set(&attribute.name)) else {
+            continue;
+        };
+        if is_set(other) {
+            return Err(Refusal::attribute(
+                &attribute.name,
+                format_args!("cannot be set together with {other}; send only one of them"),
+            ));
+        }
+        excluded.extend(of.attribute(other));
+    }
+    Ok(excluded)
 }
 
 pub(super) fn parsed(name: &str, raw: &RawValue) -> Result<Json, Refusal> {

@@ -1,10 +1,6 @@
 //! The `con` and `cnf` attributes of an instance. Content is stored in the ETSI M2M form: bytes and a media type.
 
-use super::{
-    Dialect, JsonReader,
-    body::{Attributes, parsed},
-    values::is_writable,
-};
+use super::{Dialect, JsonReader, body::parsed, element::Attributes, values::is_writable};
 use banyan_model::{
     Refusal, Representation, Value,
     onem2m::extra,
@@ -36,13 +32,10 @@ impl Dialect<'_> {
             .split(':')
             .next()
             .filter(|name| name.contains('/') && name.chars().all(|c| matches!(c, ' '..='~')));
-        if media_type.is_none() && !format.is_empty() && !self.is_old {
-            return Err(Refusal::attribute(
-                "cnf",
-                "expected a media type and an encoding, such as text/plain:0",
-            ));
-        }
         let value = parsed("con", raw)?;
+        if value.is_null() && !self.is_old {
+            return Err(Refusal::attribute("con", "must not be null; send an empty string for no content"));
+        }
         let default = if value.is_object() || value.is_array() { "application/json" } else { "text/plain" };
         let media_type = media_type.unwrap_or(default);
         // Use the original text, so that numbers keep all their digits.

@@ -25,6 +25,9 @@ impl Dialect<'_> {
     }
 
     fn of_events(&self, events: &[Event], is_batch: bool, read: JsonReader) -> Json {
+        // With `ln`, the queue keeps a whole batch only in order to count it.
+        let is_latest_only = events.last().is_some_and(|event| extra::is_set(&event.subscription, "ln"));
+        let events = if is_latest_only { &events[events.len() - 1..] } else { events };
         let mut notifications = events.iter().map(|event| self.of_event(event, read));
         if is_batch {
             json!({ "m2m:agn": { "m2m:sgn": notifications.collect::<Vec<_>>() } })

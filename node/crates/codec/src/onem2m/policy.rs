@@ -2,7 +2,8 @@
 
 use super::{
     Dialect,
-    body::{Attributes, parsed},
+    body::parsed,
+    element::{Attributes, is_resource_type},
     values::members,
 };
 use banyan_model::{
@@ -67,6 +68,9 @@ impl Dialect<'_> {
             let children = children.filter(|children| !children.is_empty());
             let children = children
                 .ok_or_else(|| Refusal::attribute("acod", "must list at least one resource type in chty"))?;
+            if let Some(number) = children.iter().chain(&parent).find(|number| !is_resource_type(**number)) {
+                return Err(Refusal::attribute("acod", format_args!("{number} is not a resource type")));
+            }
             child_types.extend(
                 children
                     .iter()

@@ -1,13 +1,13 @@
 //! Representations of resources, and their addresses.
 
-use super::{Dialect, JsonReader, content, verbatim};
+use super::{Definition, Dialect, FLEX_CONTAINER, JsonReader, content, verbatim};
 use banyan_model::{
     Path, Representation, Timestamp, Value,
     onem2m::{
-        address, extra,
+        address, extra, generic,
         id::resource_id,
         shown::ShownResource,
-        types::{Shape, TYPES, number},
+        types::{Shape, number},
     },
 };
 use serde_json::{Map, Value as Json, json};
@@ -30,7 +30,7 @@ impl Dialect<'_> {
     pub fn cse_base(&self, address: &str, now: Timestamp) -> Map<String, Json> {
         let names = self.names;
         let creation_time = self.time(self.scl.founded_at);
-        let creatable = TYPES.iter().filter(|of| of.stored.is_some()).map(|of| of.number);
+        let creatable = Definition::built_in().iter().map(|of| of.number).chain([FLEX_CONTAINER]);
         let attributes = [
             ("rn", json!(names.name)),
             ("ri", json!(names.id)),
@@ -78,6 +78,12 @@ impl Dialect<'_> {
                 {
                     read(json.as_bytes())?
                 }
+                Value::List(named) if name == generic::NAMED => {
+                    for (name, json) in generic::entries(&named) {
+                        shown.insert(name.to_owned(), read(json.as_bytes())?);
+                    }
+                    continue;
+                }
                 Value::Text(text) => text.into(),
                 Value::Long(number) => number.into(),
                 Value::Bool(truth) => truth.into(),
@@ -94,7 +100,7 @@ impl Dialect<'_> {
             };
             shown.insert(name.to_owned(), value);
         }
-        Some((path, ["m2m:", of.name].concat(), shown))
+        Some((path, generic::element(view)?, shown))
     }
 
     /// Returns the structured address of a resource, or its resource-ID if it has none. `root_name` is the name of the

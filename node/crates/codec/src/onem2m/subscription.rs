@@ -2,14 +2,16 @@
 
 use super::{
     Dialect,
-    body::{Attributes, parsed},
-    values::{members, not_implemented, text},
+    body::parsed,
+    element::{Attributes, is_resource_type},
+    values::{duration, members, not_implemented, text},
 };
 use banyan_model::{
     Refusal, Representation, Value,
     onem2m::{extra, filter::Filter},
 };
 use serde_json::{Value as Json, json};
+use std::time::Duration;
 
 /// Members of `enc` that are filter conditions.
 const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "exa", "sza", "szb", "fo"];
@@ -17,6 +19,16 @@ const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "
 const BATCH_MAX: i64 = 1_000;
 /// Default batching delay in milliseconds.
 const BATCH_DELAY: i64 = 60_000;
+
+/// Returns the rate limit of a stored subscription, as the number of notifications in a time window.
+pub fn rate_limit(subscription: &Representation) -> Option<(u64, Duration)> {
+    let limit: Json = serde_json::from_str(subscription.text("rl")?).ok()?;
+    // The limit was validated when it was stored, possibly in a legacy form.
+    let count = limit["mnn"].as_u64().or_else(|| limit["mnn"].as_str()?.trim().parse().ok())?;
+    let seconds = || limit["tww"].as_u64().or_else(|| limit["tww"].as_str()?.trim().parse().ok());
+    let window = limit["tww"].as_str().and_then(duration).or_else(|| seconds().map(Duration::from_secs))?;
+    Some((count, window))
+}
 
 impl Dialect<'_> {
     /// Validates a subscription and adds the attributes derived from `enc`, `bn` and `rl`.
@@ -27,10 +39,8 @@ impl Dialect<'_> {
         is_new: bool,
     ) -> Result<(), Refusal> {
         let sent = |name: &str| attributes.get(name).map(|raw| parsed(name, raw)).transpose();
-        for (name, allowed) in [("nct", 1..=3), ("pn", 1..=2), (extra::COUNTER, 1..=i64::MAX)] {
-            if subscription.long(name).is_some_and(|number| !allowed.contains(&number)) {
-                return Err(Refusal::attribute(name, "is out of range"));
-            }
+        if let Some(content @ 4..) = subscription.long("nct") {
+            return Err(not_implemented(&format!("nct: {content}")));
         }
         if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
             self.criteria(&criteria, subscription)?;
@@ -80,9 +90,18 @@ impl Dialect<'_> {
         let mut conditions = Vec::new();
         for (name, value) in criteria.iter().filter(|(name, _)| CONDITIONS.contains(&name.as_str())) {
             let value = if value.is_number() { value.to_string() } else { text(name, value)?.to_owned() };
+            if value == "0" && (name == "sts" || name == "szb") {
+                return Err(Refusal::attribute(
+                    "enc",
+                    format_args!("{name}: nothing is below 0; expected 1 or more"),
+                ));
+            }
             conditions.push((name.clone(), value));
         }
         let child_types = criteria.get("chty").map_or(Ok(Vec::new()), |types| self.numbers("chty", types))?;
+        if let Some(number) = child_types.iter().find(|number| !is_resource_type(**number)) {
+            return Err(Refusal::attribute("enc", format_args!("chty: {number} is not a resource type")));
+        }
         conditions.extend(child_types.iter().map(|number| ("ty".to_owned(), number.to_string())));
         let filter = Filter::new(conditions)?;
         let conditions = filter.parameters().iter().map(|(name, value)| format!("{name}={value}")).collect();

@@ -5,7 +5,7 @@ use banyan_model::{
 };
 use serde_json::{Value as Json, json};
 
-fn with<T>(is_old: bool, work: impl FnOnce(Dialect<'_>) -> T) -> T {
+pub(super) fn with<T>(is_old: bool, work: impl FnOnce(Dialect<'_>) -> T) -> T {
     let names = CseNames { name: "cse-in".to_owned(), id: "id-in".to_owned() };
     let scl = Scl {
         id: "nscl".to_owned(),
@@ -71,14 +71,14 @@ fn client_json_keeps_its_digits_and_member_order() {
     for sent in
         ["89014103211118510720", "1.10", r#"{"z":0.12345678901234567890,"a":[1E2]}"#, r#"{"\u0000":"}"}"#]
     {
-        let body = format!(r#"{{"m2m:cin":{{"con":{sent},"conr":{sent}}}}}"#);
+        let body = format!(r#"{{"m2m:cin":{{"con":{sent}}}}}"#);
         let mut instance = read(false, 4, &body).expect("an instance");
         instance.set(extra::ADDRESS, Value::Text("/m2m/containers/c/contentInstances/i".to_owned()));
         let (_, _, attributes) =
             with(false, |dialect| dialect.verbatim_representation(&instance)).expect("an instance");
         assert!(verbatim::equals(&attributes["con"], &serde_json::from_str(sent).expect("JSON")));
         let text = verbatim::to_text(&json!([attributes]));
-        assert!(text.contains(&format!(r#""con":{sent},"conr":{sent},"#)), "{text}");
+        assert!(text.contains(&format!(r#""con":{sent},"#)), "{text}");
     }
 }
 
@@ -170,16 +170,16 @@ fn a_rejection_names_the_cause() {
     let rule = |rule: &str| format!(r#"{{"m2m:acp":{{"pv":{{}},"pvs":{{"acr":[{rule}]}}}}}}"#);
     let subscription = |more: &str| format!(r#"{{"m2m:sub":{{"nu":["http://a/n"],{more}}}}}"#);
     for (number, body, cause) in [
-        (28, "{}", "ty=28"),
+        (29, "{}", "ty=29"),
         (3, "", "is missing"),
         (3, r#"{"m2m:cnt":{"rn":"D"#, "truncated JSON"),
-        (3, "<cnt/>", "expected JSON"),
+        (3, "<cnt/>", "is XML"),
         (3, r#"{"m2m:cin":{"con":"1"}}"#, "the body is an m2m:cin"),
-        (3, r#"{"cnt":{}}"#, "unknown resource type cnt"),
+        (3, r#"{"cnt":{}}"#, "send m2m:cnt"),
         (3, r#"{"m2m:cnt":{"rn":"a/b"}}"#, "rn:"),
         (3, r#"{"m2m:cnt":{"rn":"la"}}"#, "virtual"),
         (3, r#"{"m2m:cnt":{"mia":-1}}"#, "mia:"),
-        (3, r#"{"m2m:cnt":{"cr":"Cother"}}"#, "cr: must be null"),
+        (3, r#"{"m2m:cnt":{"cr":"Cother"}}"#, "cr: invalid value"),
         (3, r#"{"m2m:cnt":{"at":["/gw"]}}"#, "at: not implemented"),
         (3, r#"{"m2m:cnt":{"xyz":1}}"#, "xyz: is not an attribute"),
         (3, r#"{"m2m:cnt":{"lbl":["\u0001"]}}"#, "control character"),

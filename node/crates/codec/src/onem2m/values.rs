@@ -5,6 +5,7 @@ use super::Dialect;
 use crate::lexical;
 use banyan_model::{Refusal, StatusCode};
 use serde_json::{Map, Value as Json};
+use std::time::Duration;
 
 impl Dialect<'_> {
     /// Parses a non-negative integer.
@@ -39,16 +40,18 @@ impl Dialect<'_> {
 
     /// Parses a duration into milliseconds: `PT60S`, or a number of seconds, which another oneM2M implementation uses.
     pub(super) fn millis(&self, name: &str, value: &Json) -> Result<i64, Refusal> {
-        let duration = value
-            .as_str()
-            .and_then(lexical::duration)
-            .filter(|duration| !duration.negative && duration.months == 0);
-        let millis = match duration {
-            Some(duration) => i64::try_from(duration.millis).ok(),
+        let millis = match value.as_str().and_then(duration) {
+            Some(duration) => i64::try_from(duration.as_millis()).ok(),
             None => self.number(name, value).ok().and_then(|seconds| seconds.checked_mul(1_000)),
         };
         millis.ok_or_else(|| Refusal::attribute(name, "invalid duration; expected a duration such as PT60S"))
     }
+}
+
+/// Parses a duration of a fixed length, such as `PT60S`.
+pub fn duration(text: &str) -> Option<Duration> {
+    let duration = lexical::duration(text).filter(|duration| !duration.negative && duration.months == 0)?;
+    Some(Duration::from_millis(duration.millis))
 }
 
 /// Returns true if a string can be served to ETSI clients as XML, which forbids most control characters.

@@ -189,6 +189,8 @@ impl Stream {
         async move {
             let subscriber = job.creator.clone();
             let contact = job.contact.clone();
+            // A oneM2M application that is not connected may come back at any edge.
+            let may_return_here = job.needs() == EdgeAbility::Onem2m;
             let Delivery { result, label } = outbounds.deliver(job).await;
             if label != super::ELSEWHERE {
                 metrics.count_delivery(label);
@@ -196,7 +198,7 @@ impl Stream {
             match result.http_status {
                 // Neither a job without a subscriber nor one that another edge has to run shows whether a subscriber is
                 // reachable.
-                _ if subscriber.is_empty() || result.is_elsewhere => {}
+                _ if subscriber.is_empty() || result.is_elsewhere && !may_return_here => {}
                 200..=299 => unreached.report_delivery(&subscriber, &contact),
                 _ => unreached.add(&subscriber, &contact, &results),
             }

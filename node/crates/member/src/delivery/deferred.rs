@@ -194,7 +194,7 @@ async fn send_to_contact<S: Source>(
         let what = Some(delivery_job::What::Result(v1::OneM2mResult { note, answer }));
         return run_on_edge(
             context,
-            DeliveryJob { what, needs: EdgeAbility::Onem2m.into(), ..DeliveryJob::default() },
+            DeliveryJob { what, contact, needs: EdgeAbility::Onem2m.into(), ..DeliveryJob::default() },
         )
         .await;
     }

@@ -4,6 +4,7 @@ use super::{
     Config, Counters, DeliveryFailures, Edges,
     attempt::{QueueAction, attempt},
     counters::Queues,
+    rate_windows::RateWindows,
     source::{LeaderState, Source},
     tries::FailedAttempts,
 };
@@ -37,6 +38,7 @@ pub(super) struct DispatcherContext {
     pub(super) edges: Edges,
     pub(super) counters: Arc<Counters>,
     pub(super) failures: Arc<DeliveryFailures>,
+    pub(super) rate_windows: RateWindows,
     notifies: Arc<Semaphore>,
     messages: Arc<Semaphore>,
     requests: Arc<Semaphore>,
@@ -52,6 +54,7 @@ impl DispatcherContext {
             failures: edges.failures(),
             edges,
             counters: Arc::default(),
+            rate_windows: RateWindows::default(),
             config,
         }
     }

@@ -148,6 +148,9 @@ impl Edges {
         if banyan_model::contact::is_held_by_an_edge(&job.contact) {
             return Box::pin(self.deliver_by_holder(job, limit)).await;
         }
+        if job.needs() == EdgeAbility::Onem2m && !job.contact.is_empty() && !is_url(&job.contact) {
+            return Box::pin(self.deliver_to_application(job, limit)).await;
+        }
         self.deliver_by_any(job, limit).await
     }
 
@@ -216,6 +219,11 @@ impl Edges {
             self.inner.slot_free.notify_waiters();
         }
     }
+}
+
+/// Returns true for a oneM2M target that every edge can call.
+fn is_url(target: &str) -> bool {
+    !target.starts_with('/') && !banyan_model::onem2m::event::is_mqtt_target(target)
 }
 
 /// Returns the edge's capabilities that this release knows. Edges of earlier releases report them as booleans.

@@ -50,16 +50,25 @@ pub(super) async fn deliver<S: Source>(
         source.operate(Operation::EndSubscription { path: subscription, final_status }).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     }
+    let has_rate_limit = first.kind != EventKind::End && first.subscription.get(extra::PAUSE).is_some();
+    let rate_limit = if has_rate_limit { source.rate_limit(&subscription)? } else { None };
+    if let Some(delay) = rate_limit.and_then(|limit| context.rate_windows.wait(queue, limit)) {
+        return Ok(QueueAction::Held(delay));
+    }
     let subscriber = Subscriber::new(&first.subscriber, &first.target);
     let due = batch.open_until.unwrap_or(head.at);
     let is_overdue =
         source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
-    let why = match send(context, &batch, head).await {
+    let why = match send(context, first, &batch, head).await {
         Verdict::Taken => {
             context.counters.count(CountedOutcome::Confirmed);
             context.failures.contact_is_back(&subscriber);
+            if let Some((_, length)) = rate_limit {
+                context.rate_windows.count(queue, length);
+            }
             source.operate(acknowledgement).await?;
-            return Ok(QueueAction::Again(pause(first)));
+            // A subscription that has ended has no stored limit, so its last events are spread evenly.
+            return Ok(QueueAction::Again(if rate_limit.is_some() { Duration::ZERO } else { pause(first) }));
         }
         Verdict::Gone(why) => why,
         Verdict::Hopeless(why) => why.to_owned(),
@@ -87,19 +96,21 @@ fn batch_size(entries: &[OutboxEntry]) -> Option<usize> {
     usize::try_from(event.subscription.long(extra::BATCH_SIZE)?).ok()
 }
 
-/// Returns the subscription's minimum interval between two notifications.
+/// Returns the average interval between two notifications that the subscription's rate limit allows.
 fn pause(event: &Event) -> Duration {
     Duration::from_millis(
         event.subscription.long(extra::PAUSE).and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0),
     )
 }
 
-async fn send(context: &DispatcherContext, batch: &Batch<'_>, head: &OutboxEntry) -> Verdict {
+async fn send(context: &DispatcherContext, first: &Event, batch: &Batch<'_>, head: &OutboxEntry) -> Verdict {
     let events = batch.events.iter().map(|&event| event.into()).collect();
     let job = DeliveryJob {
         what: Some(What::Events(v1::Events { events, is_batch: batch.is_aggregated })),
         traceparent: head.trace.map(|trace| trace.to_string()).unwrap_or_default(),
         needs: EdgeAbility::Onem2m.into(),
+        contact: first.target.clone(),
+        creator: first.subscriber.clone(),
         ..DeliveryJob::default()
     };
     attempt::run_on_edge(context, job).await

@@ -83,6 +83,11 @@ impl Source for ShardSource {
         Ok(NotifyTiming { least: least.unwrap_or_default(), tolerance })
     }
 
+    fn rate_limit(&self, subscription: &Path) -> Result<Option<(u64, Duration)>, SourceError> {
+        let resource = self.handle.resource(subscription).map_err(from_shard)?;
+        Ok(resource.and_then(|resource| banyan_codec::onem2m::rate_limit(&resource.representation)))
+    }
+
     fn collects(
         &self,
         aggregation: &Path,
@@ -188,6 +193,8 @@ impl Source for ShardSource {
     }
 
     async fn operate(&self, operation: Operation) -> Result<(), SourceError> {
+        // The shard may have fallen asleep while a slow receiver held the delivery.
+        self.handle.group().wake().await;
         let response = self.handle.operate(operation).await.map_err(from_shard)?;
         done(&response)
     }

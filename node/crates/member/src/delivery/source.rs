@@ -52,6 +52,11 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns how long the subscription's notifications must or may be delayed.
     fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError>;
 
+    /// Returns the rate limit of a oneM2M subscription, as the number of notifications in a time window.
+    fn rate_limit(&self, _subscription: &Path) -> Result<Option<(u64, Duration)>, SourceError> {
+        Ok(None)
+    }
+
     /// Returns how much longer an aggregation collects notifications: until delayTolerance if that is later than the
     /// oldest notification, otherwise until `window` after that notification. Returns zero once the aggregation is
     /// gone.

@@ -5,11 +5,16 @@
 //! rejected.
 
 use super::{RequestRouter, RoutedRequest, response_of};
+use crate::directory::View;
 use banyan_model::{
-    Method, RequestPrimitive, ResponsePrimitive, StatusCode,
+    Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode,
+    onem2m::generic,
     readings::{READINGS, ReadingsRequest},
 };
-use banyan_proto::{release::Feature, v1::answer::What};
+use banyan_proto::{
+    release::{Feature, LaterFeature},
+    v1::answer::What,
+};
 
 /// Retry-After for a request that must wait for an upgrade to finish.
 const RETRY_AFTER_MS: u32 = 5_000;
@@ -17,25 +22,42 @@ const RETRY_AFTER_MS: u32 = 5_000;
 impl RequestRouter {
     /// Returns the response to a request that its shard cannot execute yet; `None` if it can.
     pub(super) fn check_features(&self, routed: &RoutedRequest) -> Option<What> {
-        let RoutedRequest { request, shard, responsible, .. } = routed;
+        let RoutedRequest { request, shard, .. } = routed;
+        let group = shard.group();
+        if needs_onem2m_types(request) && !group.uses_later(LaterFeature::OneM2mTypes) {
+            let feature = LaterFeature::OneM2mTypes;
+            let is_enabled = |view: &View| feature.is_in(&view.state.features);
+            return Some(
+                self.await_feature(routed, is_enabled).unwrap_or_else(|| upgrade_pending(feature.name())),
+            );
+        }
         let required = required(request);
         // A log without `Placement`, the oldest feature, is new and is about to record all features. Some of them
         // affect every write, so writes wait for that.
         let awaited = required.or((request.method != Method::Retrieve).then_some(Feature::Placement))?;
-        let group = shard.group();
         if group.uses(awaited) {
             return None;
         }
-        if let Err(not_leader) = group.serves_reads() {
-            return Some(responsible.encode(Err(not_leader.into())));
-        }
-        if self.inner.views.borrow().as_ref().is_some_and(|view| view.knows(awaited)) {
-            // If this node is the leader, the redirect names this node. The client takes that as "elected but not
-            // ready" and waits.
-            return Some(responsible.not_leader(group.leadership().borrow().leader));
-        }
-        required.map(|feature| response_of(&upgrade_pending(feature)))
+        let waiting = self.await_feature(routed, |view| view.knows(awaited));
+        waiting.or_else(|| required.map(|feature| upgrade_pending(feature.name())))
     }
+
+    /// Returns the response that makes the client wait for the shard's leader; `None` if the cluster lacks the feature.
+    fn await_feature(&self, routed: &RoutedRequest, is_enabled: impl Fn(&View) -> bool) -> Option<What> {
+        let group = routed.shard.group();
+        if let Err(not_leader) = group.serves_reads() {
+            return Some(routed.responsible.encode(Err(not_leader.into())));
+        }
+        // If this node is the leader, the redirect names this node. The client takes that as "elected but not ready"
+        // and waits.
+        let is_enabled = self.inner.views.borrow().as_ref().is_some_and(|view| is_enabled(view));
+        is_enabled.then(|| routed.responsible.not_leader(group.leadership().borrow().leader))
+    }
+}
+
+fn needs_onem2m_types(request: &RequestPrimitive) -> bool {
+    request.onem2m.is_some()
+        && matches!(&request.body, Body::Representation(resource) if generic::needs_feature(resource))
 }
 
 /// Returns the feature without which part of the request would be ignored.
@@ -50,14 +72,13 @@ fn required(request: &RequestPrimitive) -> Option<Feature> {
     is_required.then_some(Feature::Readings)
 }
 
-fn upgrade_pending(feature: Feature) -> ResponsePrimitive {
-    let name = feature.name();
-    ResponsePrimitive {
+fn upgrade_pending(name: &str) -> What {
+    response_of(&ResponsePrimitive {
         info: format!(
             "the request needs the feature {name}, which is not active until the upgrade of the cluster is finished: \
              upgrade all nodes, then wait or run `banyan ctl feature enable {name}`"
         ),
         retry_after_ms: Some(RETRY_AFTER_MS),
         ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
-    }
+    })
 }

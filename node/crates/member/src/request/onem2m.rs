@@ -5,10 +5,11 @@ use super::{Kind, RequestRouter, RoutedRequest, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
     Body, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
-    onem2m::{address, filter::Filter},
+    onem2m::{address, expiry::InheritedExpiry, filter::Filter},
     onem2m_request::{HIDDEN_TARGET, Purpose},
     query::{self, Search},
 };
+use banyan_proto::{convert, v1::answer::What};
 use std::time::Instant;
 
 impl RequestRouter {
@@ -55,8 +56,22 @@ impl RequestRouter {
         match routed.request.purpose() {
             Some(Purpose::Location) => self.locate(routed),
             Some(Purpose::Search) if !address::is_fan_out_point(target) => self.search(routed),
+            Some(Purpose::Operation) if routed.request.method != Method::Delete => self.operate(routed),
             _ => self.dispatch(routed),
         }
+    }
+
+    /// Executes an operation, and limits the expiration time in its response by those of the ancestors.
+    fn operate(&self, mut routed: RoutedRequest) {
+        match routed.shard.inherited_expiry(&routed.request.target) {
+            Err(error) => return (routed.answer)(routed.responsible.encode(Err(error))),
+            Ok(Some(limits)) => {
+                let answer = routed.answer;
+                routed.answer = Box::new(move |what| answer(with_expiry(what, limits)));
+            }
+            Ok(None) => {}
+        }
+        self.dispatch(routed);
     }
 
     /// Returns the target's location if the originator is permitted, as [`Purpose::Location`] describes.
@@ -109,6 +124,15 @@ impl RequestRouter {
             ResponsePrimitive::status(StatusCode::PermissionDenied)
         })
     }
+}
+
+fn with_expiry(what: What, limits: InheritedExpiry) -> What {
+    let What::Response(bytes) = &what else { return what };
+    // The edge reports a response that cannot be decoded.
+    let Ok(mut response) = convert::response_from_bytes(bytes.clone()) else { return what };
+    let Body::Representation(view) = &mut response.body else { return what };
+    limits.apply_to(view);
+    response_of(&response)
 }
 
 async fn location(

@@ -3,7 +3,7 @@
 use super::{Answer, subscription::event, update, writer::CommandContext};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
-    onem2m::{self, extra, view},
+    onem2m::{self, extra, generic, view},
     record::Resource,
     tables::Category,
 };
@@ -22,7 +22,7 @@ pub(super) fn patch<V: TreeView>(
         )));
     }
     let mut after = before.clone();
-    after.representation.patch(changes);
+    generic::patch(&mut after.representation, changes);
     let validated = changes.get("memberTypeValidated").cloned();
     update::count_members(&mut after.representation, Some((&before.representation, validated)));
     let targets: Vec<&str> = onem2m::event::targets(&after.representation, extra::TARGETS).collect();
@@ -30,7 +30,8 @@ pub(super) fn patch<V: TreeView>(
     if changes.get(extra::POLICIES).is_some() {
         govern_collections(writer, &before, &after.representation)?;
     }
-    let named: Vec<&str> = changes.attributes.iter().map(|(name, _)| *name).collect();
+    let named = changes.attributes.iter().map(|(name, _)| *name);
+    let named: Vec<&str> = named.chain(generic::named(changes).map(|(name, _)| name)).collect();
     update::write_named(writer, &before, &mut after, &named)?;
     let body = Body::Representation(view::of_resource(&writer.tree(), after)?);
     Ok(Ok(ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }))

@@ -183,7 +183,11 @@ pub fn find<V: TreeView>(
         let method = Err(Refusal::new(StatusCode::BadRequest, info));
         return Ok(Ok(TargetAdmission { admission, method }));
     }
-    let method = match methods.allows(request.method) {
+    // Unlike an ETSI M2M channel, a pollingChannel can be updated.
+    let is_channel_update = request.onem2m.is_some()
+        && request.method == Method::Update
+        && matches!(target, Target::Resource { resource_type: ResourceType::NotificationChannel, .. });
+    let method = match is_channel_update || methods.allows(request.method) {
         true => Ok(()),
         // Not a 405, because its `Allow` header would list POST.
         false if request.method == Method::Create && methods.allows(Method::Execute) => {

@@ -23,7 +23,7 @@ use crate::{
     filter::FilterCriteria,
     index::{self, Term},
     key::{Key, Range},
-    onem2m::{filter::Filter, view},
+    onem2m::{filter::Filter, generic, view},
     record::{Instance, Record, Resource, instance_sequence},
     represent,
     tables::TYPES,
@@ -488,7 +488,8 @@ fn selects(criteria: &FilterCriteria, resource: &Resource) -> bool {
     let created = representation.datetime("creationTime");
     let modified = representation.datetime("lastModifiedTime");
     let strings = index::search_strings(representation);
-    criteria.search_string.iter().all(|wanted| strings.contains(wanted))
+    !generic::is_onem2m_only(representation)
+        && criteria.search_string.iter().all(|wanted| strings.contains(wanted))
         && criteria.created_after.is_none_or(|bound| created.is_some_and(|created| created > bound))
         && criteria.created_before.is_none_or(|bound| created.is_some_and(|created| created < bound))
         && criteria.if_modified_since.is_none_or(|bound| modified.is_some_and(|modified| modified > bound))

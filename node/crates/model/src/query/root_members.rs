@@ -3,6 +3,7 @@
 use crate::{
     Path, ResourceType, Scl, TreeView,
     key::{Key, Range, Term},
+    onem2m::generic,
     record::Record,
     tree::{Member, Tree},
     value::NamedReference,
@@ -12,7 +13,8 @@ use std::ops::ControlFlow;
 /// Maximum number of subtrees examined in the type index to find the members of one type.
 const SUBTREES_VISITED_MAX: usize = 10_000;
 
-/// Lists the members of a root collection in this shard by name, from `after` (exclusive), at most `limit`.
+/// Lists the members of a root collection in this shard by name, from `after` (exclusive), at most `limit`. Resources
+/// that only oneM2M has are omitted.
 pub fn list_members<V: TreeView>(
     view: &V,
     scl: &Scl,
@@ -20,11 +22,41 @@ pub fn list_members<V: TreeView>(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Vec<Member>, V::Error> {
+    let tree = Tree::new(view, scl);
+    let mut members = Vec::new();
+    let mut after = after.map(str::to_owned);
+    // A short result means that the collection has ended, so hidden members must be replaced.
+    while members.len() < limit {
+        let wanted = limit - members.len();
+        let names = names(view, collection, after.as_deref(), wanted)?;
+        after = names.get(wanted - 1).cloned();
+        for name in names {
+            let path = Path::scl_base().child(collection).child(name.as_str());
+            // Every listed member exists, because both records are written by the same command.
+            let Some(resource) = tree.resource(&path)? else {
+                return Err(view.corrupt(&Key::listed(collection, &name).bytes));
+            };
+            if !generic::is_onem2m_only(&resource.representation) {
+                let reference = NamedReference { id: name, uri: scl.address(&path) };
+                members.push((resource.representation.resource_type, reference));
+            }
+        }
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok(members)
+}
+
+/// Returns up to `limit` names of a root collection's members, which must be at least one.
+fn names<V: TreeView>(
+    view: &V,
+    collection: &str,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<String>, V::Error> {
     let mut names = Vec::new();
     let mut corrupt = None;
-    if limit == 0 {
-        return Ok(Vec::new());
-    }
     view.scan(&Range::listed(collection, after), false, &mut |key, record| {
         match (Key::name(key), record) {
             (Some(name), Record::Listed { .. }) => names.push(name.to_owned()),
@@ -35,22 +67,7 @@ pub fn list_members<V: TreeView>(
         }
         if names.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    if let Some(corrupt) = corrupt {
-        return Err(corrupt);
-    }
-
-    let tree = Tree::new(view, scl);
-    let mut members = Vec::with_capacity(names.len());
-    for name in names {
-        let path = Path::scl_base().child(collection).child(name.as_str());
-        // Every listed member exists, because both records are written by the same command.
-        let Some(resource) = tree.resource(&path)? else {
-            return Err(view.corrupt(&Key::listed(collection, &name).bytes));
-        };
-        let reference = NamedReference { id: name, uri: scl.address(&path) };
-        members.push((resource.representation.resource_type, reference));
-    }
-    Ok(members)
+    corrupt.map_or(Ok(names), Err)
 }
 
 /// Like [`list_members`] starting at the first name, but uses the type index and omits other types if `member_type` is

@@ -7,8 +7,11 @@
 pub mod address;
 pub mod claim;
 pub mod event;
+pub mod expiry;
 pub mod extra;
 pub mod filter;
+pub mod generic;
+pub mod hidden;
 pub mod id;
 pub mod policy;
 pub mod shown;

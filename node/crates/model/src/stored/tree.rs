@@ -5,6 +5,7 @@ pub use crate::renamed::tree::*;
 use crate::{
     Path, Representation, ResourceType, Scl, TreeView, Value,
     key::{Key, Range},
+    onem2m::generic,
     primitive::NotifyMedia,
     record::{AnnouncementRecord, Instance, InstancesState, Record, Resource},
     value::NamedReference,
@@ -205,6 +206,10 @@ impl<'a, V: TreeView> Tree<'a, V> {
         let mut bytes = 0;
         let mut corrupt = None;
         self.view.scan(&range, false, &mut |key, record| match (Key::name(key), record) {
+            // Only oneM2M sees generic resources.
+            (_, Record::Resource(resource)) if resource.representation.get(generic::ELEMENT).is_some() => {
+                ControlFlow::Continue(())
+            }
             (Some(name), Record::Resource(resource)) => {
                 let uri = self.scl.address(&resource.path);
                 bytes += name.len() + uri.len();

@@ -55,6 +55,18 @@ fn types_and_attributes_match_the_standard() {
     }
 }
 
+/// `apply` reads these tables, so a change would make replicas of two releases diverge.
+#[test]
+fn the_storage_layout_is_frozen() {
+    let tables =
+        [include_str!("../../tables/onem2m_types.csv"), include_str!("../../tables/onem2m_attributes.csv")];
+    assert_eq!(
+        xxhash_rust::xxh3::xxh3_64(tables.concat().as_bytes()),
+        5_343_117_287_973_454_914,
+        "add types and attributes to the tables of banyan-codec instead (docs/adding-a-resource.md)"
+    );
+}
+
 proptest! {
     #[test]
     fn a_name_round_trips_through_its_path_and_its_id(

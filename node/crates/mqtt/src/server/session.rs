@@ -3,8 +3,9 @@
 //! One task polls all parts of a [`Session`] in turn. `start` resumes the session, `requests` executes the client's
 //! packets in order, `publish` stores its messages, `subscribe` changes its subscriptions, `deliver` sends it messages,
 //! `window` tracks those until they are acknowledged, `backlog` reads stored ones, `store` saves the session, and `finish`
-//! ends the connection.
+//! ends the connection. `api` passes the messages on some topics to another protocol instead.
 
+mod api;
 mod backlog;
 mod deliver;
 mod finish;
@@ -87,6 +88,7 @@ struct Session {
     subscriptions: subscribe::Subscriptions,
     outgoing: deliver::Outgoing,
     store: store::Store,
+    api: Option<Box<api::Api>>,
 }
 
 /// How a connection ends.
@@ -226,8 +228,10 @@ impl Session {
         match packet {
             Packet::Publish(message, id) => {
                 let share = std::mem::take(&mut self.share);
+                let execution = self.pass_to_api(&message);
                 self.requests.push(Request::Publish(publish::Incoming {
                     message,
+                    execution,
                     id,
                     arrived: now,
                     _share: share,

@@ -97,6 +97,11 @@ impl Filter {
         first_level(topic) == SYSTEM && self.levels.selects(topic)
     }
 
+    /// Returns true if the filter matches a topic that is not stored in any container.
+    pub(crate) fn matches_text(&self, topic: &str) -> bool {
+        self.levels().selects(topic)
+    }
+
     pub(super) fn levels(&self) -> &LevelFilter {
         &self.levels
     }

@@ -117,13 +117,18 @@ async fn read(stream: &mut Box<dyn Stream>, mut received: BytesMut) -> io::Resul
     }
 }
 
-/// Returns the response that opens a WebSocket, or `None` if the request is not a WebSocket upgrade.
-fn answer(headers: &HeaderMap, protocol: &str) -> Option<String> {
+/// Returns `Sec-WebSocket-Accept` for the headers of a request, or `None` if the request is not a WebSocket upgrade.
+pub fn accept_key(headers: &HeaderMap) -> Option<String> {
     let is_upgrade = names(headers, header::UPGRADE).any(|name| name.eq_ignore_ascii_case("websocket"));
     let is_known = headers.get(header::SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
     let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| is_upgrade && is_known)?;
     let secret = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
-    let proof = BASE64_STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &secret));
+    Some(BASE64_STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &secret)))
+}
+
+/// Returns the response that opens a WebSocket, or `None` if the request is not a WebSocket upgrade.
+fn answer(headers: &HeaderMap, protocol: &str) -> Option<String> {
+    let proof = accept_key(headers)?;
     // Browsers close the connection unless the response echoes a subprotocol that they offered. Old scripts offer
     // `mqttv3.1`.
     let named = names(headers, header::SEC_WEBSOCKET_PROTOCOL)

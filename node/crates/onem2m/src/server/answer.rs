@@ -1,6 +1,6 @@
 //! Responses with oneM2M response status codes, and their HTTP encoding.
 
-use super::head::{RELEASE, REQUEST_ID};
+use super::http_binding::{RELEASE, REQUEST_ID};
 use banyan_codec::onem2m::verbatim;
 use banyan_edge_core::metrics::OneM2mOutcome;
 use banyan_http::{Response, handler::SentCallback};
@@ -9,7 +9,7 @@ use banyan_model::{
     onem2m::{id::resource_id, types::TYPES},
 };
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, StatusCode as HttpStatus, header};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode as HttpStatus, header};
 use serde_json::{Value as Json, json};
 
 /// Short names for attributes that appear in the cluster's errors but not in the type tables.
@@ -43,7 +43,6 @@ impl Code {
     pub(super) const NOT_ALLOWED: Code = Code::new(4005, HttpStatus::METHOD_NOT_ALLOWED);
     pub(super) const TIMEOUT: Code = Code::new(4008, HttpStatus::GATEWAY_TIMEOUT);
     pub(super) const UNSUPPORTED_MEDIA_TYPE: Code = Code::new(4015, HttpStatus::UNSUPPORTED_MEDIA_TYPE);
-    pub(super) const SUBSCRIBER_HAS_NO_PRIVILEGE: Code = Code::new(4101, HttpStatus::FORBIDDEN);
     pub(super) const NO_PRIVILEGE: Code = Code::new(4103, HttpStatus::FORBIDDEN);
     pub(super) const GROUP_REQUEST_EXISTS: Code = Code::new(4104, HttpStatus::CONFLICT);
     pub(super) const CONFLICT: Code = Code::new(4105, HttpStatus::CONFLICT);
@@ -52,6 +51,7 @@ impl Code {
     pub(super) const NO_MEMBERS: Code = Code::new(4109, HttpStatus::FORBIDDEN);
     pub(super) const MEMBER_TYPE_INCONSISTENT: Code = Code::new(4110, HttpStatus::BAD_REQUEST);
     pub(super) const ALREADY_REGISTERED: Code = Code::new(4117, HttpStatus::FORBIDDEN);
+    const UNKNOWN_SPECIALIZATION: Code = Code::new(4125, HttpStatus::NOT_IMPLEMENTED);
     pub(super) const INTERNAL_ERROR: Code = Code::new(5000, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const NOT_IMPLEMENTED: Code = Code::new(5001, HttpStatus::NOT_IMPLEMENTED);
     pub(super) const NOT_REACHABLE: Code = Code::new(5103, HttpStatus::NOT_FOUND);
@@ -71,6 +71,11 @@ impl Code {
 
     pub(super) fn is_success(self) -> bool {
         self.number < 4000
+    }
+
+    /// Returns true if a request was rejected for its form, and not for its origin or because of a limit.
+    pub(super) fn is_invalid_request(self) -> bool {
+        matches!(self.number, 4000..=4099 | 5001 | 5207) && self != Code::TOO_LARGE
     }
 }
 
@@ -139,6 +144,10 @@ impl OneM2mResponse {
         self.details.as_ref()?.resource.as_ref()
     }
 
+    pub(super) fn next_offset(&self) -> Option<usize> {
+        self.details.as_ref()?.next_offset
+    }
+
     /// Returns the message of an error response.
     pub(super) fn reason(&self) -> &str {
         self.content["m2m:dbg"].as_str().unwrap_or_default()
@@ -164,8 +173,10 @@ impl OneM2mResponse {
             REQUEST_ID,
             request.get(REQUEST_ID).cloned().unwrap_or_else(|| rand::random::<u32>().into()),
         );
-        if let Some(release) = request.get(RELEASE) {
-            headers.insert(RELEASE, release.clone());
+        for name in [RELEASE, HeaderName::from_static("x-m2m-vsi")] {
+            if let Some(value) = request.get(&name) {
+                headers.insert(name, value.clone());
+            }
         }
         if has_content {
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -181,8 +192,9 @@ impl OneM2mResponse {
             headers.insert(header::RETRY_AFTER, millis.div_ceil(1_000).into());
         }
         let created = resource.as_ref().filter(|_| code == Code::CREATED);
-        if let Some(location) =
-            created.and_then(|path| HeaderValue::try_from(format!("/{}", resource_id(path))).ok())
+        let in_body = content["m2m:uri"].as_str().or(content["m2m:rce"]["uri"].as_str());
+        let location = created.map(|path| in_body.map_or_else(|| resource_id(path), str::to_owned));
+        if let Some(location) = location.and_then(|address| HeaderValue::try_from(format!("/{address}")).ok())
         {
             headers.insert(header::CONTENT_LOCATION, location);
         }
@@ -194,8 +206,12 @@ impl OneM2mResponse {
     }
 }
 
+/// Converts an error of the edge, which already names attributes as the client does.
 impl From<Refusal> for OneM2mResponse {
     fn from(refusal: Refusal) -> OneM2mResponse {
+        if refusal.status == StatusCode::BadRequest {
+            return OneM2mResponse::bad_request(refusal.info);
+        }
         ResponsePrimitive::from(refusal).into()
     }
 }
@@ -218,6 +234,7 @@ impl From<ResponsePrimitive> for OneM2mResponse {
             (StatusCode::RequestTimeout | StatusCode::GatewayTimeout, _) => Code::TIMEOUT,
             (StatusCode::Conflict, _) => Code::CONFLICT,
             (StatusCode::PayloadTooLarge, _) => Code::TOO_LARGE,
+            (StatusCode::NotImplemented, "cnd") => Code::UNKNOWN_SPECIALIZATION,
             (StatusCode::NotImplemented, _) => Code::NOT_IMPLEMENTED,
             (StatusCode::ServiceUnavailable, _) => Code::BUSY,
             _ => Code::INTERNAL_ERROR,

@@ -1,11 +1,12 @@
 //! Adds the oneM2M API to an edge. The API has no port of its own.
 
-use super::{Cse, notify::Notifier};
+use super::{Cse, mqtt::MqttBinding, notify::Notifier};
 use crate::{config::OneM2m, metrics::OneM2mCounters};
 use banyan_edge_core::{
     inbound::{ClusterContext, EdgeBinding, EdgeContext, Inbound, Port, StartError},
     metrics::Metrics,
     outbound::Outbound,
+    topics::TopicApi,
     web::HttpApi,
 };
 use banyan_http::{RequestBody, Response};
@@ -14,6 +15,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Request};
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 /// The oneM2M API, configured by `[onem2m]`.
 pub struct OneM2mApi {
@@ -21,6 +23,7 @@ pub struct OneM2mApi {
     counters: Arc<OneM2mCounters>,
     /// Set once the cluster is known, if oneM2M is enabled.
     cse: Option<Arc<Cse>>,
+    stop: CancellationToken,
 }
 
 struct CseApi(Arc<Cse>);
@@ -32,6 +35,7 @@ impl OneM2mApi {
             settings: settings.clone(),
             counters: metrics.register(OneM2mCounters::default()),
             cse: None,
+            stop: CancellationToken::new(),
         }
     }
 }
@@ -41,14 +45,20 @@ impl Inbound for OneM2mApi {
         Vec::new()
     }
 
-    fn serve(&mut self, _edge: &EdgeContext, _tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+    fn serve(&mut self, edge: &EdgeContext, _tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        self.stop = edge.stop.clone();
         Ok(())
     }
 
     fn http_api(&mut self, cluster: &ClusterContext) -> Option<Arc<dyn HttpApi>> {
-        let cse = || Arc::new(Cse::new(&self.settings, Arc::clone(&self.counters), cluster));
+        let cse =
+            || Arc::new(Cse::new(&self.settings, Arc::clone(&self.counters), cluster, self.stop.clone()));
         self.cse = self.settings.enabled.then(cse);
         Some(Arc::new(CseApi(self.cse.clone()?)))
+    }
+
+    fn topic_api(&self) -> Option<Arc<dyn TopicApi>> {
+        Some(Arc::new(MqttBinding(self.cse.clone()?)))
     }
 
     fn open(&mut self, _edge: &EdgeContext, _cluster: &ClusterContext) -> Vec<Box<dyn Outbound>> {

@@ -1,18 +1,18 @@
-//! The parameters in the request line and the headers (docs/standard/onem2m/requests.md 3).
+//! The parameters of a request in any binding, as they were sent (docs/standard/onem2m/requests.md 3).
 
 use super::{
     answer::{Code, OneM2mResponse},
     parameters::Operation,
 };
-use banyan_model::onem2m::{filter::parse_time, id::CseNames};
+use banyan_codec::onem2m::duration;
+use banyan_model::{
+    Timestamp,
+    onem2m::{filter::parse_time, id::CseNames},
+};
 use banyan_program::clock;
-use http::{HeaderMap, HeaderName, Method, header, request::Parts};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-pub(super) const ORIGINATOR: HeaderName = HeaderName::from_static("x-m2m-origin");
-pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-m2m-ri");
-pub(super) const RELEASE: HeaderName = HeaderName::from_static("x-m2m-rvi");
 /// Marker that follows the CSE-ID in the request identifier of a notification.
 const NOTIFICATION: &str = ".notify.";
 
@@ -22,6 +22,7 @@ pub(super) struct Head {
     pub(super) operation: Operation,
     /// The target, as a oneM2M address.
     pub(super) to: String,
+    /// The filter criteria and the other parameters that HTTP has in the query.
     pub(super) query: String,
     /// The origin. Replaced by the originator's id once that is known, so that no password is stored.
     pub(super) from: String,
@@ -34,78 +35,69 @@ pub(super) struct Head {
     pub(super) group_request: Option<String>,
     /// The notification targets for the result of a non-blocking request.
     pub(super) result_targets: Vec<String>,
-    /// The time until the request expires.
     #[serde(skip)]
+    pub(super) timing: Timing,
+}
+
+/// The parameters that apply only while a request is being handled.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Timing {
+    /// The time until the request or its result expires.
     pub(super) time_left: Option<Duration>,
+    /// True if the request limits the lifetime of its result.
+    pub(super) limits_result: bool,
 }
 
 impl Head {
-    pub(super) fn read(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
-        let headers = &parts.headers;
-        let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
-        if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
-            return Err(OneM2mResponse::refusal(
-                Code::NOT_ACCEPTABLE,
-                "Accept: only JSON responses are supported",
-            ));
-        }
-        if headers.contains_key("x-m2m-oet") {
-            return Err(OneM2mResponse::refusal(
-                Code::NOT_IMPLEMENTED,
-                "X-M2M-OET: delayed execution is not supported",
-            ));
-        }
-        if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
-            return Err(OneM2mResponse::bad_request(
-                "Via: notification loop detected: this CSE received its own notification",
-            ));
-        }
-        let number = match parts.method {
-            Method::POST | Method::PUT => type_number(text(headers, "content-type")?.unwrap_or_default())?,
-            _ => None,
-        };
-        let operation = match parts.method {
-            Method::GET | Method::HEAD => Operation::Retrieve,
-            Method::POST if number.is_some() => Operation::Create,
-            Method::POST => Operation::Notify,
-            Method::PUT => Operation::Update,
-            Method::DELETE => Operation::Delete,
-            _ => {
-                return Err(OneM2mResponse::refusal(
-                    Code::NOT_ALLOWED,
-                    "unsupported method; use GET, POST, PUT or DELETE",
-                ));
+    /// Returns true for a legacy client, which specifies no release or a release before 3.
+    pub(super) fn is_old(&self) -> bool {
+        matches!(self.release.as_deref(), None | Some("1" | "2" | "2a"))
+    }
+
+    /// Rejects a request that breaks a rule which all bindings share.
+    pub(super) fn check(&self, names: &CseNames) -> Result<(), OneM2mResponse> {
+        // Detect a notification loop by the request identifier, because only HTTP has a Via header.
+        let is_own = |id: &str| id.strip_prefix(&names.id).is_some_and(|rest| rest.starts_with(NOTIFICATION));
+        let why = match self.request_id.as_deref() {
+            Some(id) if self.operation == Operation::Notify && is_own(id) => {
+                "X-M2M-RI: notification loop detected: this CSE received its own notification"
             }
+            _ if !self.is_old() && self.number.is_some() && self.operation != Operation::Create => {
+                "ty: is allowed only in a CREATE"
+            }
+            _ => return Ok(()),
         };
-        let request_id = owned("x-m2m-ri")?;
-        // Detect a notification loop by the request identifier, because CoAP has no Via header.
-        if operation == Operation::Notify
-            && request_id.as_deref().is_some_and(|id| is_notification_id(id, names))
-        {
-            return Err(OneM2mResponse::bad_request(
-                "X-M2M-RI: notification loop detected: this CSE received its own notification",
-            ));
-        }
-        let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
-        Ok(Head {
-            operation,
-            to: address(parts.uri.path()),
-            query: parts.uri.query().unwrap_or_default().to_owned(),
-            from: owned("x-m2m-origin")?.unwrap_or_default(),
-            request_id,
-            release: owned("x-m2m-rvi")?,
-            number: number.filter(|_| operation == Operation::Create),
-            name: owned("x-m2m-nm")?,
-            group_request: owned("x-m2m-gid")?,
-            result_targets: targets.map(str::to_owned).collect(),
-            time_left: text(headers, "x-m2m-ret")?.map(time_left).transpose()?,
-        })
+        Err(OneM2mResponse::bad_request(why))
     }
 }
 
-/// Returns the `Via` of this CSE's notifications.
-pub(super) fn via(names: &CseNames) -> String {
-    format!("1.1 {}", names.id)
+impl Timing {
+    /// Validates the parameters about time and priority. `sent` returns one by the name of its HTTP header.
+    pub(super) fn read<'a>(
+        sent: impl Fn(&'static str) -> Result<Option<&'a str>, OneM2mResponse>,
+    ) -> Result<Timing, OneM2mResponse> {
+        for (header, feature) in [("X-M2M-OET", "delayed execution"), ("X-M2M-AS", "dynamic authorization")] {
+            if sent(header)?.is_some() {
+                return Err(OneM2mResponse::refusal(
+                    Code::NOT_IMPLEMENTED,
+                    format!("{header}: {feature} is not supported"),
+                ));
+            }
+        }
+        if sent("X-M2M-OT")?.is_some_and(|time| parse_time(time).is_none()) {
+            return Err(OneM2mResponse::bad_request("X-M2M-OT: expected a time such as 20261223T130122"));
+        }
+        // Every request is executed immediately, which satisfies all categories.
+        if sent("X-M2M-EC")?.is_some_and(|category| !matches!(category.parse(), Ok(2..=4 | 100..=999_u16))) {
+            return Err(OneM2mResponse::bad_request(
+                "X-M2M-EC: expected 2, 3, 4, or a number from 100 to 999",
+            ));
+        }
+        let left = |header| sent(header)?.map(|expiry| time_left(header, expiry)).transpose();
+        let of_result = left("X-M2M-RST")?;
+        let time_left = left("X-M2M-RET")?.into_iter().chain(of_result).min();
+        Ok(Timing { time_left, limits_result: of_result.is_some() })
+    }
 }
 
 /// Returns a new request identifier for a notification of this CSE.
@@ -113,58 +105,19 @@ pub(super) fn notification_id(names: &CseNames) -> String {
     format!("{}{NOTIFICATION}{:016x}", names.id, rand::random::<u64>())
 }
 
-fn is_notification_id(id: &str, names: &CseNames) -> bool {
-    id.strip_prefix(&names.id).is_some_and(|rest| rest.starts_with(NOTIFICATION))
-}
-
-/// Returns the text of a header; `None` if it is missing or empty.
-fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, OneM2mResponse> {
-    let mut values = headers.get_all(name).iter();
-    let Some(value) = values.next() else { return Ok(None) };
-    if name != "accept" && values.any(|other| other != value) {
-        return Err(OneM2mResponse::bad_request(format!("{name}: sent more than once")));
+/// Parses an expiration into the remaining time. It is a timestamp, milliseconds from now, or a duration.
+fn time_left(header: &str, expiry: &str) -> Result<Duration, OneM2mResponse> {
+    let until = |Timestamp(at): Timestamp| at.saturating_sub(clock::now_ms());
+    let millis = expiry.parse().ok().or_else(|| parse_time(expiry).map(until));
+    let left = millis.map(|millis: i64| Duration::from_millis(millis.try_into().unwrap_or(0)));
+    match left.or_else(|| duration(expiry)) {
+        None => Err(OneM2mResponse::bad_request(format!(
+            "{header}: expected milliseconds or a time such as 20261223T130122"
+        ))),
+        Some(Duration::ZERO) => Err(OneM2mResponse::refusal(
+            Code::TIMEOUT,
+            format!("{header}: the request has already expired; times are in UTC"),
+        )),
+        Some(left) => Ok(left),
     }
-    let value = value
-        .to_str()
-        .map_err(|_| OneM2mResponse::bad_request(format!("{name}: contains non-ASCII characters")))?;
-    Ok(Some(value.trim()).filter(|value| !value.is_empty()))
-}
-
-/// Converts a URL path to a oneM2M address.
-fn address(path: &str) -> String {
-    let path = path.trim_start_matches('/');
-    match (path.strip_prefix("~/"), path.strip_prefix("_/")) {
-        (Some(rest), _) => format!("/{rest}"),
-        (_, Some(rest)) => format!("//{rest}"),
-        _ => path.to_owned(),
-    }
-}
-
-/// Returns the number in `application/json;ty=3`.
-fn type_number(content_type: &str) -> Result<Option<u32>, OneM2mResponse> {
-    if content_type.contains("xml") || content_type.contains("cbor") {
-        return Err(OneM2mResponse::refusal(
-            Code::UNSUPPORTED_MEDIA_TYPE,
-            "Content-Type: only JSON bodies are supported",
-        ));
-    }
-    let mut parameters = content_type.split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
-    let number = parameters
-        .find(|(name, _)| name.trim().eq_ignore_ascii_case("ty"))
-        .map(|(_, number)| number.trim().parse());
-    number
-        .transpose()
-        .map_err(|_| OneM2mResponse::bad_request("Content-Type: ty is not a valid resource type number"))
-}
-
-/// Parses an expiration, given as a timestamp or as milliseconds from now, into the remaining time.
-fn time_left(expiry: &str) -> Result<Duration, OneM2mResponse> {
-    let millis = expiry.parse().ok().or_else(|| Some(parse_time(expiry)?.0.saturating_sub(clock::now_ms())));
-    let millis: i64 = millis.ok_or_else(|| {
-        OneM2mResponse::bad_request("X-M2M-RET: expected milliseconds or a time such as 20261223T130122")
-    })?;
-    let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
-    millis.map(Duration::from_millis).ok_or_else(|| {
-        OneM2mResponse::refusal(Code::TIMEOUT, "X-M2M-RET: the request has already expired; times are in UTC")
-    })
 }

@@ -10,16 +10,11 @@ use super::{
 use banyan_codec::onem2m::set_member_type;
 use banyan_model::{
     Representation, Value,
-    onem2m::{
-        address::is_fan_out_point,
-        extra,
-        shown::MEMBER_TYPES,
-        types::{Type, number},
-    },
+    onem2m::{address::is_fan_out_point, extra, generic, shown::MEMBER_TYPES, types::number},
     value::NamedReference,
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// Number of members that are looked up concurrently.
 const CONCURRENT_LOOKUPS_MAX: usize = 32;
@@ -50,11 +45,28 @@ impl Call {
         let (wanted, strategy) = (member_type(terms), terms.text("consistencyStrategy"));
         let ids: Vec<String> =
             extra::references(group, extra::MEMBERS).iter().map(|member| member.id.clone()).collect();
-        let lookups = stream::iter(ids)
-            .map(|id| async move { Ok::<_, OneM2mResponse>((self.locate_reference("mid", &id).await?, id)) });
+        // A member may have been deleted since it was validated, which must not prevent other changes.
+        let before = stored.iter().flat_map(|stored| extra::references(&stored.view, extra::MEMBERS));
+        let before: &HashMap<&str, &str> =
+            &before.map(|member| (member.id.as_str(), member.uri.as_str())).collect();
+        let lookups = stream::iter(ids).map(|id| async move {
+            match self.locate_reference("mid", &id).await {
+                Err(refusal) if refusal.code == Code::BAD_REQUEST && before.contains_key(id.as_str()) => {
+                    Ok((None, id))
+                }
+                location => location.map(|location| (Some(location), id)),
+            }
+        });
         let locations: Vec<_> = lookups.buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;
         let (mut members, mut known, mut is_mixed) = (Vec::new(), HashSet::new(), false);
         for (location, id) in locations {
+            let Some(location) = location else {
+                let uri = before[id.as_str()].to_owned();
+                if known.insert(uri.clone()) {
+                    members.push(NamedReference { id, uri });
+                }
+                continue;
+            };
             match strategy {
                 _ if is_of_type(&location, wanted) => {}
                 Some("ABANDON_GROUP") => {
@@ -67,7 +79,7 @@ impl Call {
                 _ => continue,
             }
             let uri = self.cse.scl.address(&location.path);
-            if known.insert(location.path) {
+            if known.insert(uri.clone()) {
                 members.push(NamedReference { id, uri });
             }
         }
@@ -89,7 +101,7 @@ fn member_type(group: &Representation) -> i64 {
 
 /// Returns true if a member has the wanted type. Another group's fan-out point has the type of that group's members.
 fn is_of_type(member: &Location, wanted: i64) -> bool {
-    let own = Type::of(&member.view).map(|of| of.number);
+    let own = generic::type_number(&member.view);
     match (wanted, member.path.name()) {
         (MIXED, _) => true,
         _ if is_fan_out_point(&member.path) => member_type(&member.view) == wanted,

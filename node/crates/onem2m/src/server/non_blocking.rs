@@ -125,17 +125,23 @@ impl Call {
         }
         let named = if named.is_empty() { std::slice::from_ref(&self.originator.id) } else { named };
         let targets = try_join_all(named.iter().map(|target| self.target("X-M2M-RTU", target))).await?;
-        if targets.iter().all(|target| event::is_served(target)) {
+        if targets.iter().all(|target| event::is_served(target) && !event::is_mqtt_target(target)) {
             Ok(targets)
         } else {
             Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
-                "X-M2M-RTU: notifications are only sent as JSON over HTTP or coap://",
+                "X-M2M-RTU: results are only sent as JSON to an AE, or to an HTTP or coap:// URL",
             ))
         }
     }
 
     async fn stored_result(&self, encoded: Bytes) -> Result<OneM2mResponse, String> {
+        // The nodes check a permission for CSEBase, which oneM2M does not require.
+        if self.parameters.is_plain_retrieve()
+            && self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base())
+        {
+            return Ok(self.cse_base().unwrap_or_else(|refusal| refusal));
+        }
         let response = convert::response_from_bytes(encoded).map_err(|error| error.to_string())?;
         Ok(self.result(response).await.unwrap_or_else(|refusal| refusal))
     }
@@ -153,6 +159,10 @@ impl Cse {
         let primitive =
             call.primitive(call.stored_result(result.answer.clone()).await?, &format!("/{}", self.names.id));
         let notification = notification.with(json!({ "m2m:rsp": primitive }), call.parameters.is_old);
+        // Only one edge may send to the other targets, so a result with several targets cannot look for a connection.
+        if notification.is_for_holder && targets.len() > 1 {
+            return Ok(Delivery::elsewhere(notification.job));
+        }
         let deliveries = targets.iter().map(|target| {
             self.deliver(target, call.request(Method::Retrieve, Purpose::Contact), &notification)
         });

@@ -5,14 +5,16 @@ use super::{
     Call, Cse,
     address::Address,
     answer::{Code, OneM2mResponse},
-    head::{self, ORIGINATOR, RELEASE, REQUEST_ID},
+    head,
+    http_binding::{self, ORIGINATOR, RELEASE, REQUEST_ID},
+    mqtt,
     parameters::Operation,
 };
 use banyan_codec::{Format, NotifyContent, notify_body, onem2m::verbatim};
 use banyan_edge_core::outbound::{Delivery, Outbound, post};
 use banyan_http::Handler;
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, channel,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value, channel,
     onem2m::{
         address::{id_of, is_fan_out_point},
         event::{self, Event},
@@ -33,17 +35,27 @@ use tokio::time::Instant;
 /// of 5 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The event category of a notification that has replaced earlier ones.
+const LATEST: i64 = 4;
+/// The failure of an AE that receives over its own connection. It may be connected to another edge, or may connect later, so
+/// this does not fail a verification.
+const NOT_CONNECTED: &str = "is not connected over MQTT or WebSocket";
+
 /// A notification in flight.
 pub(super) struct Notification {
     /// The number of the delivery job, or 0 if there is none.
-    job: u64,
+    pub(super) job: u64,
+    /// True if only a connection at this edge may be used, because another edge has tried the other routes.
+    pub(super) is_for_holder: bool,
+    /// True if a client waits for the receiver's status code, so that a PUBACK is not enough.
+    pub(super) needs_response: bool,
     from: String,
     content: Json,
     is_old: bool,
     /// The notification event category (`nec`).
-    category: Option<i64>,
+    pub(super) category: Option<i64>,
     trace: Option<Trace>,
-    deadline: Instant,
+    pub(super) deadline: Instant,
 }
 
 /// Executes the oneM2M delivery jobs that nodes send to this edge.
@@ -58,6 +70,8 @@ impl Outbound for Notifier {
         Box::pin(async move {
             let notification = Notification {
                 job: job.job,
+                is_for_holder: job.is_for_holder,
+                needs_response: false,
                 trace: job.traceparent.parse().ok(),
                 ..self.0.notification(limit)
             };
@@ -78,6 +92,36 @@ impl Notification {
         Notification { content, is_old, ..self }
     }
 
+    /// Returns the request primitive that carries the notification.
+    pub(super) fn primitive(&self, to: &str, request_id: &str) -> Json {
+        let Notification { from, content, .. } = self;
+        json!({ "op": Operation::Notify as u8, "fr": from, "to": to, "rqi": request_id, "rvi": self.release(), "pc": content })
+    }
+
+    /// Returns true if the receiver may not respond: nCube Thyme responds only to the events of instances.
+    pub(super) fn may_be_ignored(&self) -> bool {
+        self.is_old && !self.needs_response && self.content["m2m:sgn"]["nev"]["rep"]["m2m:cin"].is_null()
+    }
+
+    /// Returns the result for a receiver that this edge cannot reach, but that may be connected to another one.
+    pub(super) fn elsewhere(&self, why: String) -> Delivery {
+        let mut delivery = if self.is_for_holder {
+            Delivery::elsewhere(self.job)
+        } else {
+            Delivery::failed(self.job, why, "unanswered")
+        };
+        delivery.result.is_elsewhere = true;
+        delivery
+    }
+
+    /// Returns the result for a connection at this edge that did not confirm the notification. The connection may be dead,
+    /// and the receiver may have connected to another edge.
+    pub(super) fn unanswered_here(&self, why: &str) -> Delivery {
+        let mut delivery = Delivery::failed(self.job, why.to_owned(), "unanswered");
+        delivery.result.is_elsewhere = !self.is_for_holder;
+        delivery
+    }
+
     fn release(&self) -> &'static str {
         if self.is_old { "2a" } else { "3" }
     }
@@ -90,6 +134,8 @@ impl Cse {
         let deadline = Instant::now() + limit;
         Notification {
             job: 0,
+            is_for_holder: false,
+            needs_response: true,
             from,
             content: Json::Null,
             is_old: false,
@@ -106,8 +152,9 @@ impl Cse {
             events.first().ok_or("the job contains no events")?;
         let is_old = extra::is_set(subscription, extra::IS_OLD);
         let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
-        let notification =
-            Notification { category: subscription.long("nec"), ..notification.with(content, is_old) };
+        let category =
+            if extra::is_set(subscription, "ln") { Some(LATEST) } else { subscription.long("nec") };
+        let notification = Notification { category, ..notification.with(content, is_old) };
         let contact = RequestPrimitive {
             requesting_entity: Entity(subscriber.clone()),
             ..self.question(Purpose::Contact)
@@ -123,9 +170,19 @@ impl Cse {
         contact: RequestPrimitive,
         notification: &Notification,
     ) -> Delivery {
+        if let Some(receiver) = target.strip_prefix(event::MQTT_TARGET) {
+            return Box::pin(self.publish(receiver, contact, notification)).await;
+        }
         let Some(application) = self.scl.local_path(target).filter(|_| target.starts_with('/')) else {
             return self.post(target, &[], notification).await;
         };
+        let entity = Entity(target.to_owned());
+        let subscriber = contact.requesting_entity.clone();
+        let miss = || self.connections.miss(&self.receiver_of(&entity), &subscriber);
+        if notification.is_for_holder && !self.may_hold(&entity) {
+            miss();
+            return Delivery::elsewhere(notification.job);
+        }
         let response = self.send(&application.clone().into(), contact).await;
         let unreached = |why: String| Delivery::failed(notification.job, why, "unanswered");
         let ways = match (response.body, response.status) {
@@ -136,34 +193,66 @@ impl Cse {
             (_, StatusCode::NotFound) => return Delivery::answered(notification.job, HttpStatus::NOT_FOUND),
             _ => return unreached(response.info),
         };
-        let points = extra::texts(&ways, "poa").iter().map(String::as_str);
-        let points: Vec<String> = points
+        let all_points = extra::texts(&ways, "poa");
+        // From release 3 on, an AE that declares itself unreachable is not called.
+        let may_call = notification.is_old || ways.get("rr") != Some(&Value::Bool(false));
+        let uses_mqtt = may_call && all_points.iter().any(|url| mqtt::is_url(url));
+        if let Some(delivery) = Box::pin(self.push_to_application(&entity, uses_mqtt, notification)).await {
+            if delivery.result.http_status == 0 {
+                miss();
+            }
+            return delivery;
+        }
+        if notification.is_for_holder {
+            miss();
+            return Delivery::elsewhere(notification.job);
+        }
+        let points: Vec<String> = (all_points.iter().map(String::as_str))
             .chain(ways.text("aPoC").filter(|_| ways.get("poa").is_none()))
-            .filter(|url| url.contains("://") && event::is_served(url) && url.parse::<Uri>().is_ok())
+            .filter(|url| {
+                may_call
+                    && url.contains("://")
+                    && event::is_served(url)
+                    && !event::is_mqtt_target(url)
+                    && url.parse::<Uri>().is_ok()
+            })
             .map(str::to_owned)
             .collect();
-        let is_reachable = extra::is_set(&ways, "rr") && !points.is_empty();
+        let is_reachable = extra::is_set(&ways, "rr") && (uses_mqtt || !points.is_empty());
+        let name = id::resource_id(&application);
         if let Some(channel) = ways
             .text(extra::CHANNEL)
             .and_then(|channel| self.scl.local_path(channel))
             .filter(|_| !is_reachable)
         {
-            return self.enqueue(&channel, &id::resource_id(&application), notification).await;
+            return self.enqueue(&channel, &name, notification).await;
         }
-        match points.split_first() {
-            Some((first, others)) => self.post(first, others, notification).await,
-            None => unreached(format!(
-                "{} has neither an HTTP or coap:// poa nor a pollingChannel",
-                id::resource_id(&application)
-            )),
-        }
+        let Some((first, others)) = points.split_first() else {
+            let has_websocket_point =
+                all_points.iter().any(|url| url.starts_with("ws:") || url.starts_with("wss:"));
+            let why = match all_points {
+                _ if uses_mqtt || has_websocket_point => format!("{name} {NOT_CONNECTED}"),
+                _ if !may_call => {
+                    format!("{name} has rr false, but neither a pollingChannel nor a WebSocket")
+                }
+                [] => format!("{name} has no poa, pollingChannel or WebSocket"),
+                points => format!(
+                    "the poa of {name} ({}) has no http, https, coap, mqtt or ws URL",
+                    points.join(" ")
+                ),
+            };
+            return notification.elsewhere(why);
+        };
+        let mut delivery = self.post(first, others, notification).await;
+        delivery.result.is_elsewhere = delivery.result.http_status == 0;
+        delivery
     }
 
     async fn post(&self, url: &str, alternatives: &[String], notification: &Notification) -> Delivery {
         let limit = notification.deadline.saturating_duration_since(Instant::now());
         let mut request = Request::post(url)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(header::VIA, head::via(&self.names))
+            .header(header::VIA, http_binding::via(&self.names))
             .header(ORIGINATOR, &notification.from)
             .header(REQUEST_ID, head::notification_id(&self.names))
             .header(RELEASE, notification.release());
@@ -180,9 +269,8 @@ impl Cse {
 
     /// Queues a notification in a polling channel, as the request primitive that the application will receive.
     async fn enqueue(&self, channel: &Path, to: &str, notification: &Notification) -> Delivery {
-        let Notification { job, from, content, .. } = notification;
-        let (operation, request_id) = (Operation::Notify as u8, rand::random::<u64>().to_string());
-        let primitive = json!({ "m2m:rqp": { "op": operation, "fr": from, "to": to, "rqi": request_id, "rvi": notification.release(), "pc": content } });
+        let job = &notification.job;
+        let primitive = json!({ "m2m:rqp": notification.primitive(to, &rand::random::<u64>().to_string()) });
         let document = NotifyContent::Document(verbatim::to_text(&primitive).into());
         let request = RequestPrimitive {
             body: Body::Message(notify_body(
@@ -210,8 +298,8 @@ impl Cse {
 }
 
 impl Call {
-    /// Sends a verification request to the targets of a new or updated subscription. Any response from a target counts
-    /// as success.
+    /// Sends a verification request to the targets of a new or updated subscription. Any response from a URL counts
+    /// as success, whereas an AE must accept the request.
     pub(super) async fn verify(
         &self,
         method: Method,
@@ -229,29 +317,29 @@ impl Call {
         let content =
             self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
         let notification = &self.cse.notification(RESPONSE_TIMEOUT).with(content, self.parameters.is_old);
-        let others = event::targets(subscription, extra::TARGETS)
-            .filter(|target| id::originator(&self.cse.scl, target) != self.originator.id);
+        // Devices start to listen on MQTT only after they have subscribed.
+        let others = event::targets(subscription, extra::TARGETS).filter(|target| {
+            !event::is_mqtt_target(target) && id::originator(&self.cse.scl, target) != self.originator.id
+        });
         let verifications = others.map(|target| async move {
-            let result = self
-                .cse
-                .deliver(target, self.request(Method::Retrieve, Purpose::Contact), notification)
-                .await
-                .result;
+            let contact = self.request(Method::Retrieve, Purpose::Contact);
+            let is_application = target.starts_with('/');
+            let Delivery { result, .. } = self.cse.deliver(target, contact, notification).await;
             let name = id::originator(&self.cse.scl, target);
-            match result.http_status {
-                0 => Err(OneM2mResponse::refusal(
-                    Code::VERIFICATION_FAILED,
-                    format!(
-                        "nu: {name} did not respond to the verification request: {}",
-                        result.transport_error
-                    ),
-                )),
-                403 if target.starts_with('/') => Err(OneM2mResponse::refusal(
-                    Code::SUBSCRIBER_HAS_NO_PRIVILEGE,
-                    format!("nu: {} has no permission to notify {name}", self.originator.id),
-                )),
-                _ => Ok(()),
-            }
+            let why = match result.http_status {
+                0 if result.transport_error.ends_with(NOT_CONNECTED) => return Ok(()),
+                0 => {
+                    format!("{name} did not respond to the verification request: {}", result.transport_error)
+                }
+                403 if is_application => {
+                    format!("{} has no permission to notify {name}, or {name} rejects it", self.originator.id)
+                }
+                status @ 300.. if is_application => {
+                    format!("{name} rejected the verification request with HTTP status {status}")
+                }
+                _ => return Ok(()),
+            };
+            Err(OneM2mResponse::refusal(Code::VERIFICATION_FAILED, format!("nu: {why}")))
         });
         try_join_all(verifications.collect::<Vec<_>>()).await.map(drop)
     }

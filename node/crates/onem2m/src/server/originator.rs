@@ -5,21 +5,42 @@ use super::{
     Cse,
     address::Address,
     answer::{Code, OneM2mResponse},
-    parameters::Parameters,
+    parameters::{Operation, Parameters},
 };
 use banyan_edge_core::inbound::EdgeBinding;
-use banyan_http::identity::{Claims, CredentialWatch, Field};
+use banyan_http::identity::{self, Claims, CredentialWatch, Field};
 use banyan_model::{
-    Entity, Path, StatusCode,
+    Entity, Path, Refusal, StatusCode,
     onem2m::{id, types::number},
 };
 use banyan_net::Peer;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::request::Parts;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The administrator's origin, as sent by clients of an older server. Accepted only in open mode.
 const OLD_ADMINISTRATOR: &str = "admin:admin";
+
+/// The way in which a request arrived.
+#[derive(Clone, Copy)]
+pub(super) enum Client<'a> {
+    Http {
+        binding: &'a EdgeBinding,
+        parts: &'a Parts,
+        peer: &'a Peer,
+    },
+    /// The broker has applied the rate limits.
+    Mqtt(&'a Connected),
+    WebSocket(&'a Connected),
+}
+
+/// A client that was authenticated when it connected.
+#[derive(Clone)]
+pub(super) struct Connected {
+    /// `None` in open mode, in which each request names its originator.
+    pub(super) entity: Option<Entity>,
+    pub(super) address: SocketAddr,
+}
 
 pub(super) struct Originator {
     /// The entity whose permissions apply.
@@ -33,17 +54,31 @@ pub(super) struct Originator {
     pub(super) credential: CredentialWatch,
 }
 
+impl Originator {
+    /// Returns the originator of a request that needs no permission.
+    pub(super) fn nobody() -> Originator {
+        let credential = CredentialWatch::default();
+        Originator {
+            entity: Entity(String::new()),
+            id: String::new(),
+            source: None,
+            application: None,
+            credential,
+        }
+    }
+}
+
 impl Cse {
+    /// Identifies the originator of a request, and counts the request against its rate limits.
     pub(super) async fn originator(
         &self,
-        binding: &EdgeBinding,
-        parts: &Parts,
-        peer: &Peer,
+        client: Client<'_>,
         parameters: &Parameters,
         address: &Address,
     ) -> Result<Originator, OneM2mResponse> {
         let origin = id::without_provider(&self.provider, &parameters.head.from);
-        let is_registration = parameters.head.number == Some(number::AE);
+        let is_registration =
+            parameters.head.operation == Operation::Create && parameters.head.number == Some(number::AE);
         let has_password = has_password(origin);
         let wants_id = is_registration && ["", "C", "S"].contains(&origin);
         let claimed = match origin {
@@ -67,30 +102,87 @@ impl Cse {
             })?),
         };
         let basic = has_password.then(|| format!("Basic {}", BASE64_STANDARD.encode(origin)));
-        let mut claims = Claims::from(&parts.headers);
+        let mut claims = match client {
+            Client::Http { parts, .. } => Claims::from(&parts.headers),
+            Client::Mqtt(_) | Client::WebSocket(_) => Claims::default(),
+        };
         claims.from = claimed.as_ref().map_or(Field::Absent, |entity| Field::Text(&entity.0));
         claims.authorization = basic.as_deref().map_or(claims.authorization, Field::Text);
-        let entity =
-            binding.requesting_entity(peer, &claims).await.map_err(|refusal| match refusal.status {
-                StatusCode::PermissionDenied
-                | StatusCode::Forbidden
-                | StatusCode::RequestingEntityMissing => OneM2mResponse::refusal(
-                    Code::NOT_AUTHENTICATED,
-                    refusal.info.replace("From: ", "X-M2M-Origin: "),
-                ),
-                _ => refusal.into(),
-            })?;
+        let mut credential = CredentialWatch::default();
+        let (entity, source) = match client {
+            Client::Http { binding, parts, peer } => {
+                let entity = binding.requesting_entity(peer, &claims).await.map_err(not_authenticated)?;
+                binding
+                    .count_entity(parts, peer, &entity)
+                    .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+                if address.polling_channel().is_some() {
+                    credential = binding.watch_credential(peer, &claims, &entity);
+                }
+                (entity, peer.address)
+            }
+            Client::Mqtt(connected) | Client::WebSocket(connected) => {
+                let entity = Box::pin(self.connected_entity(connected, &claims)).await?;
+                if let Client::WebSocket(_) = client {
+                    let counted = self.forwarder.guard.count_entity(&self.scl, &entity);
+                    counted.map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+                }
+                (entity, connected.address)
+            }
+        };
         let is_claimed = claimed.is_some();
         let application =
             is_registration.then(|| self.new_application(&entity, is_claimed, parameters)).transpose()?;
-        let credential = address.polling_channel().map(|_| binding.watch_credential(peer, &claims, &entity));
         Ok(Originator {
-            credential: credential.unwrap_or_default(),
+            credential,
             id: id::originator(&self.scl, &entity.0),
             entity: if self.is_without_rights { Entity(self.scl.base.clone()) } else { entity },
-            source: Some(peer.address.ip()),
+            source: Some(source.ip()),
             application,
         })
+    }
+
+    /// Returns the entity of a request on a connection.
+    async fn connected_entity(
+        &self,
+        client: &Connected,
+        claims: &Claims<'_>,
+    ) -> Result<Entity, OneM2mResponse> {
+        let Some(entity) = &client.entity else {
+            let peer =
+                Peer { address: client.address, certificates: Vec::new(), secure: false, session: None };
+            return identity::entity(&self.identity, &peer, claims).await.map_err(not_authenticated);
+        };
+        let is_own = [Field::Absent, Field::Text(&entity.0)].contains(&claims.from);
+        if is_own && claims.authorization == Field::Absent {
+            return Ok(entity.clone());
+        }
+        let why = format!(
+            "X-M2M-Origin: this connection was authenticated as {}",
+            id::originator(&self.scl, &entity.0)
+        );
+        Err(OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, why))
+    }
+
+    /// Returns the entity of a WebSocket and the watch on its credential. In open mode, the handshake need not name one.
+    pub(super) async fn authenticate_handshake(
+        &self,
+        binding: &EdgeBinding,
+        parts: &Parts,
+        peer: &Peer,
+        origin: &str,
+    ) -> Result<(Option<Entity>, CredentialWatch), OneM2mResponse> {
+        let origin = id::without_provider(&self.provider, origin);
+        let claimed =
+            id::entity(&self.scl, &self.names, origin).filter(|_| !["", "C", "S"].contains(&origin));
+        if !self.demands_proof {
+            return Ok((claimed, CredentialWatch::default()));
+        }
+        let mut claims = Claims::from(&parts.headers);
+        claims.from = claimed.as_ref().map_or(Field::Absent, |entity| Field::Text(&entity.0));
+        let entity = binding.requesting_entity(peer, &claims).await.map_err(not_authenticated)?;
+        binding.count_entity(parts, peer, &entity).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+        let credential = binding.watch_credential(peer, &claims, &entity);
+        Ok((Some(entity), credential))
     }
 
     /// Returns the id of the application that an entity registers. `is_claimed` is true if the origin named the entity.
@@ -119,6 +211,15 @@ impl Cse {
                 "X-M2M-Origin: an application must register itself, with its own AE-ID",
             )),
         }
+    }
+}
+
+fn not_authenticated(refusal: Refusal) -> OneM2mResponse {
+    match refusal.status {
+        StatusCode::PermissionDenied | StatusCode::Forbidden | StatusCode::RequestingEntityMissing => {
+            OneM2mResponse::refusal(Code::NOT_AUTHENTICATED, refusal.info.replace("From: ", "X-M2M-Origin: "))
+        }
+        _ => refusal.into(),
     }
 }
 

@@ -1,10 +1,14 @@
 //! Interprets the parameters of a request (docs/standard/onem2m/requests.md 5 and 6).
 
 use super::{
+    address::Address,
     answer::{Code, OneM2mResponse},
     head::Head,
 };
-use banyan_model::onem2m::filter::Filter;
+use banyan_model::{
+    StatusCode,
+    onem2m::{filter::Filter, generic::FILTER_PREFIX, id::CseNames},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
@@ -61,6 +65,8 @@ pub(super) struct Parameters {
     pub(super) wants_ids: bool,
     /// `arp`: names to append to each match.
     pub(super) suffix: Vec<String>,
+    /// The attributes in the filter that only a definition can tell from a misspelled parameter.
+    pub(super) named_conditions: Vec<String>,
 }
 
 impl Parameters {
@@ -85,10 +91,24 @@ impl Parameters {
                 ("rcn", _) => content = Some(value),
                 ("rt", "1") => response_type = ResponseType::Fetched,
                 ("rt", "2") => response_type = ResponseType::Notified,
-                ("rt", "3" | "4") | ("da", _) => {}
+                // Delivery aggregation applies only to forwarded requests.
+                ("rt", "3" | "4") | ("da", "true" | "false") => {}
+                ("rt", "5") | ("fu", "3") => {
+                    return Err(OneM2mResponse::refusal(
+                        Code::NOT_IMPLEMENTED,
+                        format!("{name}: {value} is not implemented"),
+                    ));
+                }
                 ("drt", "1" | "2") => wants_ids = value == "2",
-                ("rt" | "drt", _) => {
-                    return Err(OneM2mResponse::bad_request(format!("{name}: unsupported value {value}")));
+                ("rt" | "drt" | "da", _) => {
+                    let expected = match name.as_str() {
+                        "rt" => "1, 2, 3 or 4",
+                        "drt" => "1 or 2",
+                        _ => "true or false",
+                    };
+                    return Err(OneM2mResponse::bad_request(format!(
+                        "{name}: invalid value {value:?}; expected {expected}"
+                    )));
                 }
                 ("atrl", _) => attributes.push(value),
                 ("arp", _) => {
@@ -103,6 +123,7 @@ impl Parameters {
                 _ => criteria.push((name, value)),
             }
         }
+        let named_conditions = criteria.iter_mut().filter_map(mark_named).collect();
         let filter = Filter::new(criteria)?;
         let content = result_content(head.operation, content.as_deref(), &filter)?;
         let selects_descendants =
@@ -111,12 +132,64 @@ impl Parameters {
             && head.operation != Operation::Retrieve
             && !selects_descendants
         {
-            return Err(OneM2mResponse::refusal(
-                Code::NOT_IMPLEMENTED,
-                format!("{name}: filter criteria are supported for GET, not for conditional writes"),
-            ));
+            let name = name.replace(FILTER_PREFIX, "");
+            return Err(match head.operation {
+                Operation::Create | Operation::Notify => {
+                    OneM2mResponse::bad_request(format!("{name}: filter criteria are not allowed in a POST"))
+                }
+                _ => OneM2mResponse::refusal(
+                    Code::NOT_IMPLEMENTED,
+                    format!("{name}: filter criteria are supported for GET, not for conditional writes"),
+                ),
+            });
         }
-        Ok(Parameters { head, is_old, content, response_type, filter, attributes, wants_ids, suffix })
+        Ok(Parameters {
+            head,
+            is_old,
+            content,
+            response_type,
+            filter,
+            attributes,
+            wants_ids,
+            suffix,
+            named_conditions,
+        })
+    }
+
+    /// Rejects a new request with a parameter that would have no effect. Legacy clients send such parameters.
+    pub(super) fn check(&self, names: &CseNames) -> Result<(), OneM2mResponse> {
+        self.head.check(names)?;
+        if self.head.timing.limits_result && self.response_type != ResponseType::Blocking {
+            let why = "X-M2M-RST: not implemented for non-blocking requests, whose results are kept for a configured time";
+            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
+        }
+        if self.is_old || self.head.query.is_empty() {
+            return Ok(());
+        }
+        let is_search = self.content == Content::Addresses || self.content.has_descendants();
+        for (name, value) in pairs(&self.head.query) {
+            let why = match (name.as_str(), value.as_str()) {
+                ("rcn", "1") if self.filter.is_discovery => {
+                    "1 is not valid for a discovery; use 6 or 11, or omit rcn"
+                }
+                ("drt", _) if !is_search && self.head.operation != Operation::Retrieve => {
+                    "applies only to a response with references"
+                }
+                ("arp", _) if !is_search => "applies only to a discovery; send fu=1",
+                ("atrl", _) if !matches!(self.content, Content::Resource | Content::Changes) => {
+                    "applies only to rcn 1 and 9"
+                }
+                ("lvl" | "ofst" | "sts" | "szb", "0") => "must be 1 or more",
+                _ => continue,
+            };
+            return Err(OneM2mResponse::bad_request(format!("{name}: {why}")));
+        }
+        Ok(())
+    }
+
+    /// Returns true if the request waits for the attributes of CSEBase.
+    pub(super) fn reads_cse_base(&self, address: &Address) -> bool {
+        address.is_cse_base() && self.is_plain_retrieve() && self.response_type == ResponseType::Blocking
     }
 
     /// Returns true if the request retrieves a single resource.
@@ -143,6 +216,21 @@ impl Content {
                 | Content::Descendants
         )
     }
+}
+
+/// Marks a condition on an attribute that the storage layout does not have, and returns the attribute.
+fn mark_named((name, _): &mut (String, String)) -> Option<String> {
+    let probe = Filter::new(vec![(name.clone(), "1".to_owned())]);
+    let is_unknown = |refusal: banyan_model::Refusal| {
+        refusal.status == StatusCode::BadRequest && refusal.info.contains("not a known parameter")
+    };
+    if !probe.is_err_and(is_unknown) && !name.contains(FILTER_PREFIX) {
+        return None;
+    }
+    let at = if name.starts_with("c.") || name.starts_with("p.") { 2 } else { 0 };
+    let attribute = name[at..].to_owned();
+    name.insert(at, FILTER_PREFIX);
+    Some(attribute)
 }
 
 fn result_content(

@@ -54,7 +54,7 @@ impl Call {
         let credential = &self.originator.credential;
         let polled = tokio::select! {
             () = credential.ended() => None,
-            polled = timeout(self.parameters.head.time_left.unwrap_or(Duration::MAX), poll) => Some(polled),
+            polled = timeout(self.parameters.head.timing.time_left.unwrap_or(Duration::MAX), poll) => Some(polled),
         };
         // A request that was not delivered stays in the channel.
         let Some(polled) = polled.filter(|_| !credential.has_ended()) else {

@@ -7,8 +7,8 @@ use super::{
     parameters::Content,
 };
 use banyan_model::{
-    Method, Path, Refusal, Representation, StatusCode, Timestamp,
-    onem2m::{address, extra, id::resource_id, types::Type},
+    Method, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, Value,
+    onem2m::{address, extra, generic, id::resource_id, types::TYPES},
     onem2m_request::Purpose,
     query::Match,
 };
@@ -42,6 +42,37 @@ impl Cse {
 }
 
 impl Call {
+    /// Returns CSEBase, which every edge knows.
+    pub(super) fn cse_base(&self) -> Result<OneM2mResponse, OneM2mResponse> {
+        let mut view = Representation::new(ResourceType::SclBase);
+        view.set(extra::ADDRESS, Value::Text(self.cse.scl.base.clone()));
+        self.check_conditions(&view)?;
+        Ok(OneM2mResponse::ok(
+            self.parameters.selected("m2m:cb".to_owned(), self.cse.attributes(self.parameters.is_old)),
+        ))
+    }
+
+    /// Rejects a name in `atrl` or in the filter that no type has.
+    pub(super) async fn check_attribute_names(&self) -> Result<(), OneM2mResponse> {
+        for name in &self.parameters.named_conditions {
+            if !self.cse.has_definition(|of| of.has_scalar(name)).await? {
+                return Err(OneM2mResponse::bad_request(format!(
+                    "{name}: is not a known parameter or a filterable attribute"
+                )));
+            }
+        }
+        for name in self.parameters.attributes.iter().filter(|_| !self.parameters.is_old) {
+            let is_known = self.cse.attributes(false).contains_key(name)
+                || TYPES.iter().any(|of| of.attribute(name).is_some());
+            if !is_known && !self.cse.has_definition(|of| of.has_attribute(name)).await? {
+                return Err(OneM2mResponse::bad_request(format!(
+                    "atrl: {name} is not an attribute; use short names such as rn"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn retrieve(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         match self.parameters.content {
             Content::ResourceAndDescendants | Content::ResourceAndReferences | Content::Descendants => {
@@ -117,7 +148,7 @@ impl Call {
             .await?;
         Ok(view.and_then(|view| {
             Some(Match {
-                number: Type::of(&view)?.number,
+                number: generic::type_number(&view)?,
                 path: self.path_of(&view)?,
                 root_name: found.root_name,
             })

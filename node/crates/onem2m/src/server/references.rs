@@ -4,6 +4,7 @@ use super::{
     Call,
     address::Address,
     answer::{Code, OneM2mResponse},
+    mqtt,
 };
 use banyan_codec::onem2m::link;
 use banyan_model::{
@@ -54,11 +55,33 @@ impl Call {
         if url.contains(char::is_whitespace) {
             return Err(OneM2mResponse::bad_request(format!("{attribute}: {target} is not a valid URL")));
         }
-        if !event::is_served(url) || url.ends_with("ct=xml") || url.ends_with("ct=cbor") {
+        let is_json = !url.ends_with("ct=xml") && !url.ends_with("ct=cbor");
+        // Until the nodes notify MQTT targets, a legacy client's target is only stored, as in release 0.3.0.
+        if mqtt::is_url(url) && is_json && (!self.parameters.is_old || self.cse.has_types_feature()) {
+            match self.cse.mqtt_target(url, &self.originator.id) {
+                Some(target) => return Ok(target),
+                None if self.parameters.is_old => {}
+                None => {
+                    let topic = self.cse.notification_topic("NAME");
+                    let why = format!(
+                        "{attribute}: the path of an MQTT target must be a name, or the topic {topic}"
+                    );
+                    return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
+                }
+            }
+        }
+        if event::is_mqtt_target(url) {
+            return Err(OneM2mResponse::bad_request(format!(
+                "{attribute}: use the scheme mqtt for an MQTT target"
+            )));
+        }
+        if !event::is_served(url) || !is_json {
             if !self.parameters.is_old || event::is_served(url) {
                 return Err(OneM2mResponse::refusal(
                     Code::NOT_IMPLEMENTED,
-                    format!("{attribute}: notifications are only sent as JSON over HTTP or coap://"),
+                    format!(
+                        "{attribute}: notifications are only sent as JSON, to http, https, coap and mqtt URLs"
+                    ),
                 ));
             }
             // Accept the target, because devices that subscribe on every start send no data at all if the subscription
@@ -67,7 +90,7 @@ impl Call {
             warn!(
                 originator = self.originator.id,
                 scheme,
-                "notification target accepted but will not be notified: only HTTP and coap:// are supported"
+                "notification target accepted but will not be notified: its scheme, topic or format is not supported"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
             return Err(OneM2mResponse::bad_request(format!("{attribute}: {why}")));

@@ -77,13 +77,16 @@ impl Call {
         let is_unauthorized = response.info.is_empty();
         let is_bare = is_unauthorized || response.info == LACKS_OPERATION;
         let is_cse_base = || self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base());
+        let is_virtual = || ["/la", "/ol"].iter().any(|name| self.parameters.head.to.ends_with(name));
         let refusal = OneM2mResponse::from(response);
         match refusal.code {
             Code::NOT_FOUND if self.cse.hides_resources => self.missing_or_hidden(),
             Code::NO_PRIVILEGE if self.cse.hides_resources && is_unauthorized && !is_cse_base() => {
                 self.missing_or_hidden()
             }
-            Code::NOT_ALLOWED if self.parameters.head.operation == Operation::Create => self.wrong_parent(),
+            Code::NOT_ALLOWED if self.parameters.head.operation == Operation::Create && !is_virtual() => {
+                self.wrong_parent()
+            }
             // Legacy clients abort on any other code.
             Code::ALREADY_REGISTERED if self.parameters.is_old => refusal.with_code(Code::CONFLICT),
             Code::NO_PRIVILEGE if is_bare => {
@@ -143,7 +146,7 @@ impl Call {
                 let is_hidden =
                     operation == Operation::Update && self.readable(&path.clone().into()).await?.is_none();
                 if content == Content::Changes || is_hidden {
-                    self.keep_changes(&name, &mut attributes);
+                    self.keep_changes(&name, &mut attributes, content != Content::Changes);
                 }
                 self.parameters.selected(name, attributes)
             }
@@ -151,7 +154,7 @@ impl Call {
         Ok(OneM2mResponse::new(code, content).about(path))
     }
 
-    fn check_conditions(&self, view: &Representation) -> Result<(), OneM2mResponse> {
+    pub(super) fn check_conditions(&self, view: &Representation) -> Result<(), OneM2mResponse> {
         let filter = &self.parameters.filter;
         if filter.parameters().is_empty()
             || ShownResource::new(&self.cse.scl, &self.cse.names.id, view)
@@ -165,13 +168,14 @@ impl Call {
         ))
     }
 
-    /// Keeps only the attributes that the server assigned, or set to a different value than the client sent.
-    fn keep_changes(&self, name: &str, attributes: &mut Map<String, Json>) {
+    /// Keeps only the attributes that the server assigned, or set to a different value than the client sent. With
+    /// `keeps_sent`, all attributes that the client sent are kept.
+    fn keep_changes(&self, name: &str, attributes: &mut Map<String, Json>, keeps_sent: bool) {
         // The body of a non-blocking request is no longer available.
         let body: Json = serde_json::from_slice(&self.body).unwrap_or_default();
         let is_new = self.parameters.head.operation == Operation::Create;
         attributes.retain(|attribute, value| match body[name].get(attribute) {
-            Some(sent) => !verbatim::equals(value, sent),
+            Some(sent) => keeps_sent || !verbatim::equals(value, sent),
             None => is_new || attribute == "lt" || attribute == "st",
         });
     }

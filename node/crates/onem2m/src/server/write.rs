@@ -6,23 +6,33 @@ use super::{
     answer::{Code, OneM2mResponse},
     parameters::{Content, ResponseType},
 };
+use banyan_codec::onem2m::{Element, Specializations, check_creatable};
 use banyan_model::{
     Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     onem2m::{
-        address, extra,
-        id::ae_id,
-        types::{Type, number},
+        address, extra, generic,
+        id::{ae_id, is_name},
+        types::number,
     },
     onem2m_request::Purpose,
 };
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+static NONE_ADDED: LazyLock<Specializations> = LazyLock::new(Specializations::default);
 
 impl Call {
     pub(super) async fn create(self, mut address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let head = &self.parameters.head;
         let number = head.number.unwrap_or_default();
+        check_creatable(number)?;
+        let element = Element::parse(&self.body)?;
+        let added = self.added_for(&element).await?;
+        let added = added.as_deref().unwrap_or(&NONE_ADDED);
         let mut resource =
-            self.dialect().new_resource(number, &self.body, head.name.as_deref(), &self.originator.id)?;
+            self.dialect().create(number, element, head.name.as_deref(), &self.originator.id, added)?;
+        if number == number::AE && !address.is_cse_base() {
+            return Err(self.wrong_parent());
+        }
         if let Some(application) = &self.originator.application {
             resource
                 .attributes
@@ -31,7 +41,8 @@ impl Call {
             self.check_own_name(application, &resource)?;
         } else if resource.get("id").is_none() && (address.is_cse_base() || number == number::SUBSCRIPTION) {
             // Generate the name here, because it determines the shard and is part of the verification request.
-            let prefix = Type::of(&resource).map_or("", |of| of.name);
+            let element = generic::element(&resource).unwrap_or_default();
+            let prefix = element.rsplit(':').next().filter(|name| is_name(name)).unwrap_or("resource");
             resource.set("id", Value::Text(format!("{prefix}_{:016x}", banyan_client::number_for_name())));
         }
         if address.is_cse_base() {
@@ -41,8 +52,20 @@ impl Call {
     }
 
     pub(super) async fn update(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
-        let changes = self.dialect().changes(&self.body)?;
+        let element = Element::parse(&self.body)?;
+        let added = self.added_for(&element).await?;
+        let added = added.as_deref().unwrap_or(&NONE_ADDED);
+        // An UPDATE has no `cnd`, so only its target can select among several definitions of an element.
+        let is_ambiguous = element.is_specialization() && element.specializations(added).nth(1).is_some();
+        let target = if is_ambiguous { Some(Box::pin(self.locate(&address)).await?.view) } else { None };
+        let cnd = target.as_ref().and_then(|target| target.text(generic::SPECIALIZATION));
+        let changes = self.dialect().update(element, cnd, added)?;
         self.write(Method::Update, address, changes).await
+    }
+
+    /// Returns the operator's definitions, if the body may need them.
+    async fn added_for(&self, element: &Element<'_>) -> Result<Option<Arc<Specializations>>, OneM2mResponse> {
+        if element.is_specialization() { self.cse.added_specializations().await.map(Some) } else { Ok(None) }
     }
 
     /// Deletes the target. Any content for the response is retrieved first.
@@ -93,7 +116,7 @@ impl Call {
     /// Returns the target for a new child of CSEBase. The child's id must be final before the request is routed to its
     /// shard.
     async fn below_cse_base(&self, resource: &mut Representation) -> Result<Path, OneM2mResponse> {
-        let may_stand = Type::of(resource).is_some_and(|of| of.parents.contains(&number::CSE_BASE));
+        let may_stand = generic::may_contain(&Representation::new(ResourceType::SclBase), resource);
         let collection =
             address::collection_for(ResourceType::SclBase, resource.resource_type).filter(|_| may_stand);
         let collection = collection.ok_or_else(|| self.wrong_parent())?;
@@ -121,6 +144,17 @@ impl Call {
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         self.dialect().localize_rules(&self.cse.provider, &mut resource);
         self.resolve_references(&address, &mut resource).await?;
+        if resource.resource_type == ResourceType::Subscription
+            && ["ln", "bn"].iter().any(|name| resource.get(name).is_some())
+            && self.cse.has_types_feature()
+        {
+            resource.set(generic::COUNTS_BATCH, Value::Bool(true));
+        }
+        if generic::needs_feature(&resource) && !self.cse.has_types_feature() {
+            return Err(OneM2mResponse::busy(
+                "the request needs the feature onem2m-types, which is not active until the cluster upgrade is finished (docs/upgrade.md)",
+            ));
+        }
         if resource.get(extra::TARGETS).is_none() {
             return self.send_resource(method, &address, resource).await;
         }

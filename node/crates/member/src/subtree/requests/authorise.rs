@@ -17,7 +17,7 @@ use banyan_model::{
     admit::{self, Admission, Target, TargetAdmission},
     announce::SubtreeLookup,
     apoc::MatchDepth,
-    onem2m::policy::Circumstances,
+    onem2m::{hidden, policy::Circumstances},
     onem2m_request::LACKS_OPERATION,
     tree::Tree,
     validate,
@@ -70,6 +70,9 @@ pub(crate) fn authorise(
     request: &RequestPrimitive,
     leases: &Leases,
 ) -> Result<Verdict, ViewError> {
+    if hidden::is_target(&Tree::new(view, &shard.scl), request)? {
+        return Ok(Verdict::Refused(Refusal::not_found()));
+    }
     judge(shard, view, request, leases, |_| Ok(()))
 }
 

@@ -16,8 +16,8 @@ use banyan_broker::{
     records::{self, ClosedConnection},
 };
 use banyan_model::{
-    Entity, Method, Path, Refusal, RequestId, RequestPrimitive, Timestamp, TreeView, apply, key::Key,
-    validate,
+    Entity, Method, Path, Refusal, RequestId, RequestPrimitive, StatusCode, Timestamp, TreeView, apply,
+    key::Key, onem2m::hidden, tree::Tree, validate,
 };
 use banyan_proto::{
     convert,
@@ -99,9 +99,14 @@ pub(super) fn decide(
         let Some(Kind::Publish(publish)) = &operation.kind else { continue };
         let key = (publish.entity.as_str(), publish.address.as_str());
         if let Entry::Vacant(unknown) = refusals.entry(key) {
-            let target = address::path(&publish.address).child("contentInstances");
+            let container = address::path(&publish.address);
+            let target = container.child("contentInstances");
             let request = RequestPrimitive::new(Method::Create, target, Entity(publish.entity.clone()));
             match authorise::authorise(shard, view, &request, leases)? {
+                Verdict::Granted(_) if hidden::is_at(&Tree::new(view, &shard.scl), &container)? => {
+                    let why = "topic: names a oneM2M resource that is not a container; use another topic";
+                    unknown.insert(Some(Refusal::new(StatusCode::Conflict, why)))
+                }
                 Verdict::Granted(admission) if admission.retarget().is_none() => unknown.insert(None),
                 Verdict::Granted(_) => unknown.insert(Some(Refusal::not_found())),
                 Verdict::Refused(refusal) => unknown.insert(Some(refusal)),

@@ -8,7 +8,7 @@ use crate::{
 use banyan_model::{
     Path, Refusal, Representation, RequestPrimitive,
     access::{DefaultRight, GoverningRight},
-    onem2m::{address, claim, policy::Circumstances, view},
+    onem2m::{address, claim, expiry::InheritedExpiry, policy::Circumstances, view},
     onem2m_request::LACKS_OPERATION,
     record::NameClaim,
     tree::Tree,
@@ -23,6 +23,11 @@ impl ShardHandle {
     pub fn resolve(&self, request: &mut RequestPrimitive) -> Result<Result<(), Refusal>, ShardError> {
         let target = request.target.clone();
         self.inner.read_at(&target, |view| address::resolve(&Tree::new(view, &self.inner.scl), request))
+    }
+
+    /// Returns the expiration limits of the resources above a target.
+    pub(crate) fn inherited_expiry(&self, target: &Path) -> Result<Option<InheritedExpiry>, ShardError> {
+        self.inner.read_at(target, |view| InheritedExpiry::above(&Tree::new(view, &self.inner.scl), target))
     }
 
     /// Returns the location of a resource ([`view::location`]).

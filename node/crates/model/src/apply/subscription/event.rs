@@ -12,7 +12,7 @@ use crate::{
     onem2m::{
         address,
         event::{self, Event, EventKind, EventResource},
-        extra,
+        extra, generic,
         types::Type,
         view,
     },
@@ -33,7 +33,12 @@ pub(in crate::apply) fn updated<V: TreeView>(
     };
     let changed =
         of.attributes.iter().filter(|attribute| is_changed(attribute.stored) || is_changed(attribute.name));
-    let changed: Vec<String> = changed.map(|attribute| attribute.name.to_owned()).collect();
+    let mut changed: Vec<String> = changed.map(|attribute| attribute.name.to_owned()).collect();
+    let is_named_attribute = |name: &&&str| {
+        let mut stored = generic::named(&before.representation).chain(generic::named(&after.representation));
+        stored.any(|(stored, _)| stored == **name)
+    };
+    changed.extend(named.iter().filter(is_named_attribute).map(|name| (*name).to_owned()));
     let view = view::of_resource(&writer.tree(), after.clone())?;
     notify_all(writer, &after.path, EventKind::Updated, &view, &changed)
 }
@@ -145,7 +150,7 @@ fn notify_one<V: TreeView>(
     let mut has_room = true;
     for target in event::targets(representation, extra::TARGETS) {
         let queue = event::queue(path, representation, target);
-        if extra::is_set(representation, "ln") || representation.long("pn") == Some(1) {
+        if event::replaces_pending(representation) {
             queue::remove_until(writer, &queue, u64::MAX)?;
         }
         let is_long = waiting::has(&writer.staged, &queue, COPIES_MAX)?;

@@ -4,7 +4,7 @@
 use super::{Write, assigned, body, rules};
 use crate::{
     Body, Entity, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
-    onem2m::{extra, types::Type},
+    onem2m::{event::EventKind, extra, generic},
 };
 
 impl Write<'_> {
@@ -12,13 +12,16 @@ impl Write<'_> {
     pub(super) fn patch(&self, path: &Path, body: Body) -> Result<Operation, Refusal> {
         let mut after = self.stored.representation.clone().ok_or_else(Refusal::not_found)?;
         let mut changes = body::child(body)?;
-        let (own, sent) =
-            (Type::of(&after).map_or("", |of| of.name), Type::of(&changes).map_or("", |of| of.name));
+        let own = generic::element(&after).unwrap_or_default();
+        let sent = generic::element(&changes).unwrap_or_default();
         if own != sent {
-            return Err(Refusal::attribute(
-                &format!("m2m:{sent}"),
-                format_args!("the addressed resource is of type m2m:{own}"),
-            ));
+            return Err(Refusal::attribute(&sent, format_args!("the addressed resource is of type {own}")));
+        }
+        // Two definitions can have the same element name. The edge has validated the changes against this one.
+        let specialization = changes.remove(generic::SPECIALIZATION);
+        if specialization.is_some() && specialization.as_ref() != after.get(generic::SPECIALIZATION) {
+            let why = "the addressed resource was created with another definition of this element";
+            return Err(Refusal::attribute(generic::SPECIALIZATION, why));
         }
         if after.resource_type != changes.resource_type && !after.resource_type.is_container() {
             let why = "this resource represents a physical device and can be changed only through ETSI M2M";
@@ -34,7 +37,9 @@ impl Write<'_> {
             }
         }
         changes.resource_type = after.resource_type;
-        changes.attributes.retain(|(name, _)| ![extra::TYPE, extra::DEFINITION].contains(name));
+        changes
+            .attributes
+            .retain(|(name, _)| ![extra::TYPE, extra::DEFINITION, generic::ELEMENT].contains(name));
         for (name, value) in &mut changes.attributes {
             let Some(def) = after.resource_type.attribute(name) else { continue };
             let settled = match (*name, std::mem::replace(value, Value::Empty)) {
@@ -48,9 +53,24 @@ impl Write<'_> {
         if changes.get("members").is_some() {
             changes.set("memberTypeValidated", Value::Bool(true));
         }
-        after.patch(&changes);
+        generic::patch(&mut after, &changes);
         rules::check(self.scl, self.policy, &after)?;
+        self.check_named_size(&after)?;
+        if changes.get("nct").is_some() || changes.get(extra::EVENTS).is_some() {
+            check_content_type(&after)?;
+        }
         Ok(Operation::Patch { path: path.clone(), changes })
+    }
+
+    /// Limits the named attributes of a resource like the content of an instance.
+    fn check_named_size(&self, resource: &Representation) -> Result<(), Refusal> {
+        let size = generic::content_size(resource) as u64;
+        let max = self.policy.content_bytes_max;
+        if max > 0 && size > max {
+            let why = format_args!("the attributes have {size} bytes, but this CSE allows at most {max}");
+            return Err(Refusal::attribute("cs", why));
+        }
+        Ok(())
     }
 
     /// Adds the values that the server derives to a CREATE: an instance's state tag, a resource's owner, and a group's
@@ -67,6 +87,8 @@ impl Write<'_> {
                 }
             }
             Operation::Create { path, representation, .. } => {
+                representation.remove(generic::PARENTS);
+                self.check_named_size(representation)?;
                 if entity.0 != self.scl.base && entity.0 != self.scl.address(&path.subtree().path()) {
                     representation.set(extra::OWNER, Value::Text(entity.0.clone()));
                 }
@@ -97,4 +119,17 @@ impl Write<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// Rejects a subscription that asks for modified attributes in events that have none. Legacy clients send that
+/// combination, and get all attributes.
+fn check_content_type(subscription: &Representation) -> Result<(), Refusal> {
+    let is_of_updates = subscription.long(extra::EVENTS) == Some(1 << EventKind::Updated.number());
+    if subscription.long("nct") == Some(2) && !is_of_updates && !extra::is_set(subscription, extra::IS_OLD) {
+        return Err(Refusal::attribute(
+            "nct",
+            "2 (modified attributes) can only be used with net 1 (update)",
+        ));
+    }
+    Ok(())
 }

@@ -5,7 +5,7 @@ use crate::{
     Path, Refusal, Representation, ResourceType, Scl, Uri, Value, contact,
     entity::is_absolute,
     group,
-    onem2m::event,
+    onem2m::{event, generic},
     partial, route,
     tables::{FieldDef, struct_def},
     value::{Content, ContentForm, Struct},
@@ -137,6 +137,9 @@ pub(super) fn content(
     container: Option<&Representation>,
     instance: &mut Representation,
 ) -> Result<(), Refusal> {
+    if container.is_some_and(generic::is_onem2m_only) {
+        return Err(Refusal::not_found());
+    }
     let Some(Value::Content(Content { content_type, bytes, .. })) = instance.get("content") else {
         return Err(Refusal::attribute("content", "is missing"));
     };

@@ -9,6 +9,7 @@ use crate::{
     onem2m::{
         address, extra,
         filter::{Filter, Subject},
+        generic,
         shown::ShownResource,
         types::{Type, number},
         view,
@@ -16,6 +17,17 @@ use crate::{
     tables::TYPES,
 };
 use std::{fmt, ops::ControlFlow};
+
+/// The types that have their own kind of record.
+const NEVER_CONTAINERS: [u32; 7] = [
+    number::POLICY,
+    number::AE,
+    number::INSTANCE,
+    number::GROUP,
+    number::POLLING_CHANNEL,
+    number::REMOTE_CSE,
+    number::SUBSCRIPTION,
+];
 
 /// A search result, which a [`Candidate`] carries as text.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,10 +76,10 @@ pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
     }
     let all = || TYPES.iter().map(|def| def.resource_type);
     let may_match = |of: &ResourceType| match of {
-        // Nodes and their management objects are stored as containers.
-        ResourceType::Container => {
-            [number::CONTAINER, number::MGMT_OBJ, number::NODE].into_iter().any(is_wanted)
-        }
+        // The types that ETSI M2M does not have are stored as containers.
+        ResourceType::Container => types.is_none_or(|types| {
+            types.iter().any(|number| !number.parse().is_ok_and(|number| NEVER_CONTAINERS.contains(&number)))
+        }),
         of => index::is_indexed(*of) && Type::standing_for(*of).is_some_and(|of| is_wanted(of.number)),
     };
     let mut indexed: Vec<ResourceType> = all().filter(may_match).collect();
@@ -93,7 +105,8 @@ impl<V: TreeView> Step<'_, V> {
             return Ok(());
         }
         let root_name = view::root_name(&self.tree, &shown.path)?;
-        let uri = Match { number: shown.of.number, path: shown.path, root_name }.to_string();
+        let number = generic::type_number(view).unwrap_or_default();
+        let uri = Match { number, path: shown.path, root_name }.to_string();
         self.candidates.push(Candidate { uri, governing });
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! ETSI M2M puts a child into a collection by its type, so a name is looked up in each collection, in a fixed order. A
 //! name that ETSI M2M reserves in a collection is stored with the prefix `_`, which cannot start a oneM2M name.
 
-use super::{extra, types::Type};
+use super::{extra, generic, types::Type};
 use crate::{
     Body, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode, TreeView, Value,
     group::MEMBERS_CONTENT,
@@ -282,11 +282,10 @@ fn instance_place<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<
 /// child, returns the parent, which does not accept CREATE, so that the request is rejected only after the permission
 /// check.
 fn for_child(path: Path, parent: &Representation, child: &mut Representation) -> Path {
-    let numbers = Type::of(parent).zip(Type::of(child));
     // Other children of CSEBase need their own subtree and a name reservation. A group fan-out to CSEBase provides
     // neither.
     let is_root = path.segments().is_empty() && child.resource_type != ResourceType::Subscription;
-    let may_stand = numbers.is_some_and(|(parent, child)| child.parents.contains(&parent.number)) && !is_root;
+    let may_stand = generic::may_contain(parent, child) && !is_root;
     let Some(collection) = collection_for(parent.resource_type, child.resource_type).filter(|_| may_stand)
     else {
         return path;

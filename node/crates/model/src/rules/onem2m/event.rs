@@ -6,12 +6,15 @@
 
 pub use crate::record::{Event, EventKind, EventResource};
 
-use super::{extra, filter::Filter, shown::ShownResource, view};
-use crate::{Path, Representation, Scl, Timestamp, Uri, outbox::OutboxEntry, record::Message};
+use super::{extra, filter::Filter, generic, shown::ShownResource, view};
+use crate::{Path, Representation, Scl, Timestamp, Uri, Value, outbox::OutboxEntry, record::Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Maximum number of characters of the subscription's name that prefix a queue's name.
 const NAME_CHARS_MAX: usize = 48;
+/// The prefix of a resolved target that listens at an edge's MQTT broker. A subscription of release 0.3.0 may have an
+/// unresolved `mqtt:` target, which is never notified.
+pub const MQTT_TARGET: &str = "mqtt+edge://";
 
 /// Returns true for a subscription that was created through oneM2M.
 pub fn is_subscription(resource: &Representation) -> bool {
@@ -31,8 +34,8 @@ pub fn queue(path: &Path, subscription: &Representation, target: &str) -> Path {
     path.parent().unwrap_or_default().child(format!("{name}/{digest:016x}"))
 }
 
-/// Returns the deliverable targets in the attribute `name`: HTTP and CoAP URLs, and applications. Other targets are
-/// only stored.
+/// Returns the deliverable targets in the attribute `name`: HTTP and CoAP URLs, MQTT listeners and applications.
+/// Other targets are only stored.
 pub fn targets<'a>(subscription: &'a Representation, name: &str) -> impl Iterator<Item = &'a str> {
     extra::references(subscription, name)
         .iter()
@@ -45,7 +48,19 @@ pub fn is_served(target: &str) -> bool {
     let is_called = |uri: Uri<'_>| {
         uri.scheme == "coap" || ["http", "https"].iter().any(|scheme| uri.scheme.eq_ignore_ascii_case(scheme))
     };
-    target.starts_with('/') || Uri::parse(target).is_some_and(is_called)
+    target.starts_with('/') || is_mqtt_target(target) || Uri::parse(target).is_some_and(is_called)
+}
+
+/// Returns true for a resolved target that listens at an edge's MQTT broker.
+pub fn is_mqtt_target(target: &str) -> bool {
+    target.starts_with(MQTT_TARGET)
+}
+
+/// Returns true if a new event replaces the events that wait in a subscription's queues.
+pub(crate) fn replaces_pending(subscription: &Representation) -> bool {
+    let fills_batch =
+        extra::is_set(subscription, generic::COUNTS_BATCH) && subscription.get(extra::BATCH_SIZE).is_some();
+    extra::is_set(subscription, "ln") && !fills_batch || subscription.long("pn") == Some(1)
 }
 
 /// Returns true if a subscription requests events of this kind.
@@ -81,10 +96,14 @@ pub fn selects(
 
 /// Returns the part of a subscription's view that each of its events carries, so that it outlives the subscription.
 pub fn terms(view: &Representation) -> Representation {
-    view::reduced(
+    let mut terms = view::reduced(
         view,
         &["nct", "cr", "nec", extra::IS_OLD, extra::BATCH_SIZE, extra::BATCH_DELAY, extra::PAUSE],
-    )
+    );
+    if extra::is_set(view, generic::COUNTS_BATCH) && extra::is_set(view, "ln") {
+        terms.set("ln", Value::Bool(true));
+    }
+    terms
 }
 
 /// The events at the head of a queue that are sent in one notification.

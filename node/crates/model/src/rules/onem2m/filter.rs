@@ -3,6 +3,7 @@
 mod labels;
 
 use super::{
+    generic,
     shown::ShownResource,
     types::{Shape, TYPES},
 };
@@ -230,7 +231,8 @@ fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
     };
     let mut attributes = TYPES.iter().filter_map(|of| of.attribute(attribute));
     let is_comparable = attributes.any(|attribute| !matches!(attribute.shape, Shape::Json | Shape::Time));
-    if is_comparable || UNIVERSAL.contains(&attribute) {
+    let is_generic = attribute == generic::SPECIALIZATION || attribute.starts_with(generic::FILTER_PREFIX);
+    if is_comparable || is_generic || UNIVERSAL.contains(&attribute) {
         Ok((subject, attribute))
     } else {
         Err(Refusal::attribute(name, "is not a known parameter or a filterable attribute"))
@@ -239,6 +241,9 @@ fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
 
 impl Condition {
     fn holds(&self, resource: &ShownResource) -> bool {
+        if let Some(name) = self.attribute.strip_prefix(generic::FILTER_PREFIX) {
+            return self.holds_for_named(name, resource);
+        }
         let is_media_type = self.attribute == "cty";
         let value = resource.get(if is_media_type { "con" } else { &self.attribute });
         match (&self.test, value) {
@@ -256,8 +261,22 @@ impl Condition {
                 types.iter().any(|media_type| bare(media_type) == own)
             }
             (Test::AnyOf(patterns), Some(own)) => patterns.iter().any(|pattern| is_like(pattern, own)),
+            // Another type may have an attribute of the same name.
+            (Test::AnyOf(_), None) => self.holds_for_named(&self.attribute, resource),
             _ => false,
         }
+    }
+
+    /// Compares the patterns with the JSON text of a named attribute, without the quotes of a string.
+    fn holds_for_named(&self, name: &str, resource: &ShownResource) -> bool {
+        let (Test::AnyOf(patterns), Some(Value::List(named))) = (&self.test, resource.get(generic::NAMED))
+        else {
+            return false;
+        };
+        generic::entries(named).filter(|(own, _)| *own == name).any(|(_, json)| {
+            let text = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(json);
+            patterns.iter().any(|pattern| fits(pattern, text))
+        })
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
     extra,
     filter::fits,
     id::{self, ADMINISTRATOR},
-    types::{Type, number},
+    types::number,
 };
 use crate::{
     Body, Method, Path, Representation, RequestPrimitive, Scl, Timestamp, Value,
@@ -65,10 +65,10 @@ impl Circumstances {
         let creation = match (&request.body, request.target.segments()) {
             _ if request.method != Method::Create => None,
             (Body::Representation(child), segments) => {
-                Type::of(child).map(|child| match (child.number, segments) {
-                    (number::MGMT_OBJ, _) => (number::NODE, child.number),
-                    (_, [.., collection, _, _]) => (number_in(collection), child.number),
-                    _ => (number::CSE_BASE, child.number),
+                super::generic::type_number(child).map(|child| match (child, segments) {
+                    (number::MGMT_OBJ, _) => (number::NODE, child),
+                    (_, [.., collection, _, _]) => (number_in(collection), child),
+                    _ => (number::CSE_BASE, child),
                 })
             }
             (_, [.., collection]) if collection == "contentInstances" => {

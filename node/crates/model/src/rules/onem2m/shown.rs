@@ -2,7 +2,7 @@
 //! gets defaults for the attributes that oneM2M requires.
 
 use super::{
-    address, extra,
+    address, extra, generic,
     id::{reference, resource_id},
     types::{Attribute, Shape, Type},
 };
@@ -27,7 +27,8 @@ pub struct ShownResource {
     pub of: &'static Type,
     /// The resource's path.
     pub path: Path,
-    /// The attributes by short name. A structured attribute is JSON text, or ETSI M2M permissions.
+    /// The attributes by short name. A structured attribute is JSON text, or ETSI M2M permissions. The named
+    /// attributes are one entry, [`generic::NAMED`].
     pub attributes: Vec<(&'static str, Value)>,
 }
 
@@ -41,7 +42,7 @@ impl ShownResource {
         attributes.push(("rn", Value::Text(address::name(&path, view).to_owned())));
         attributes.push(("ri", Value::Text(id_of(&path))));
         attributes.push(("pi", Value::Text(id_of(&address::parent(&path)))));
-        attributes.push(("ty", Value::Long(of.number.into())));
+        attributes.push(("ty", Value::Long(generic::type_number(view)?.into())));
         let creation_time = view.datetime("creationTime").unwrap_or(scl.founded_at);
         attributes.push(("ct", Value::Datetime(creation_time)));
         attributes.push(("lt", Value::Datetime(view.datetime("lastModifiedTime").unwrap_or(creation_time))));
@@ -52,6 +53,12 @@ impl ShownResource {
         attributes.extend(
             of.attributes.iter().filter_map(|attribute| Some((attribute.name, source.value(attribute)?))),
         );
+        if extra::is_set(view, generic::HAS_STATE) {
+            let size = i64::try_from(generic::content_size(view)).unwrap_or(i64::MAX);
+            attributes.push(("cs", Value::Long(size)));
+            attributes.push((extra::STATE_TAG, Value::Long(view.long(extra::STATE_TAG).unwrap_or(0))));
+        }
+        attributes.extend(view.get(generic::NAMED).map(|named| (generic::NAMED, named.clone())));
         Some(ShownResource { of, path, attributes })
     }
 

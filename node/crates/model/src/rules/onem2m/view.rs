@@ -1,7 +1,7 @@
 //! Views: a stored resource with its oneM2M-only attributes, its address, and values from related records. A view is
 //! all that an edge needs to build the oneM2M representation (`shown`).
 
-use super::{address, extra};
+use super::{address, extra, generic};
 use crate::{
     Path, Representation, ResourceType, Scl, TreeView, Value,
     record::{Instance, Resource},
@@ -69,6 +69,7 @@ pub fn root_name<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<
 pub fn reduced(view: &Representation, further: &[&str]) -> Representation {
     let is_kept = |name: &str| {
         [extra::ADDRESS, extra::ROOT_NAME, extra::NAME, extra::TYPE, extra::DEFINITION].contains(&name)
+            || [generic::ELEMENT, generic::SPECIALIZATION].contains(&name)
             || further.contains(&name)
     };
     let attributes = view.attributes.iter().filter(|(name, _)| is_kept(name)).cloned().collect();
@@ -85,8 +86,8 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     let view =
         if is_end { Some(Representation::new(ResourceType::ContentInstance)) } else { at(tree, path)? };
     let Some(view) = view else { return Ok(None) };
-    // A change of a group's members is validated against the group's member type and consistency strategy.
-    let mut location = reduced(&view, &["mt", "csy", "memberType", "consistencyStrategy"]);
+    // A change of a group's members is validated against the group's members, member type and consistency strategy.
+    let mut location = reduced(&view, &[extra::MEMBERS, "mt", "csy", "memberType", "consistencyStrategy"]);
     location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
     if let Some(name) = root_name(tree, path)? {
         location.set(extra::ROOT_NAME, Value::Text(name));

@@ -17,6 +17,7 @@ use crate::{
     },
 };
 use banyan_broker::Slots;
+use banyan_edge_core::topics::Receipt;
 use banyan_model::envelope;
 use banyan_proto::v1;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -27,6 +28,7 @@ use std::{
     task::{Context, Poll},
     time::Instant,
 };
+use tokio::sync::oneshot;
 
 /// Size of the unsent messages at which no more are taken from the inbox.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
@@ -114,7 +116,9 @@ impl Session {
         while self.link.wire.has_room() && self.outgoing.unsent_bytes < UNSENT_BYTES_MAX {
             self.give_up_overtaken();
             let is_full = self.outgoing.window.is_full();
-            if self.outgoing.reader.is_some() {
+            if !is_full && self.deliver_from_api(context) {
+                // The API's messages come first, because a sender waits for each of them.
+            } else if self.outgoing.reader.is_some() {
                 if is_full || self.read_backlog(context).is_pending() {
                     break;
                 }
@@ -169,6 +173,32 @@ impl Session {
         }
     }
 
+    /// Queues a message that is lost if the connection ends. `receipt` is dropped unless the client has received it.
+    pub(super) fn start_unstored_delivery(
+        &mut self,
+        delivery: Delivery,
+        receipt: Option<oneshot::Sender<Receipt>>,
+    ) {
+        if !self.topics.may_receive(&delivery.topic) {
+            return self.report(&delivery.topic, "the ACL does not allow reading this topic");
+        }
+        if !self.link.wire.fits(&packet(&delivery, None, false)) {
+            self.service.metrics.deliveries.too_long.inc();
+            return self.report(&delivery.topic, "the message exceeds the subscriber's maximum packet size");
+        }
+        let id = (delivery.qos > QoS::AtMostOnce).then(|| self.outgoing.window.next_id());
+        match id {
+            Some(id) => {
+                let mut entry = InFlight::new(id, delivery.qos, Arc::clone(&delivery.topic));
+                entry.receipt = receipt;
+                self.outgoing.window.add(entry);
+            }
+            None => confirm(receipt, Receipt::Sent),
+        }
+        self.outgoing.queue(Unsent { delivery, id, is_duplicate: false, save: 0 });
+        self.send_unsent();
+    }
+
     fn send_unsent(&mut self) -> bool {
         let mut has_sent = false;
         while self.link.wire.has_room() {
@@ -212,7 +242,8 @@ impl Session {
 
     pub(super) fn acknowledged(&mut self, id: NonZeroU16, ack: Ack) {
         if ack != Ack::Received {
-            let entry = self.outgoing.window.complete(id, ack);
+            let mut entry = self.outgoing.window.complete(id, ack);
+            confirm(entry.as_mut().and_then(|entry| entry.receipt.take()), Receipt::Acknowledged);
             return entry.into_iter().for_each(|entry| self.settle(entry));
         }
         let Outgoing { window, releases, .. } = &mut self.outgoing;
@@ -345,6 +376,11 @@ impl Session {
             self.outgoing.queue(Unsent { delivery, id: None, is_duplicate: false, save: 0 });
         }
     }
+}
+
+fn confirm(waiting: Option<oneshot::Sender<Receipt>>, receipt: Receipt) {
+    // The sender may have timed out, or may have received a response first.
+    let _ = waiting.map(|waiting| waiting.send(receipt));
 }
 
 fn stored_form(delivery: &Delivery, id: NonZeroU16) -> v1::MqttInFlight {

@@ -19,6 +19,7 @@ impl Session {
     pub(super) async fn finish(mut self: Box<Self>, mut ending: Ending) {
         tracing::debug!(client = self.origin.client_id, ?ending, "MQTT connection closed");
         self.client.leave();
+        self.close_api();
         // A client whose edge cannot reach the cluster should move to another edge without delay.
         let is_urgent = matches!(ending, Ending::Fenced(_) | Ending::Revoked(_))
             || ending == Dismissal::Unconfirmed.into();

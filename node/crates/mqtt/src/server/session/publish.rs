@@ -3,7 +3,7 @@
 //! For a persistent session, the packet ID of a QoS 2 message is stored with the message and removed before PUBCOMP. A
 //! message that the client resends at any edge is therefore recognized (MQTT 5, 4.3.3).
 
-use super::{Ending, Session, Step, requests::Continuation};
+use super::{Ending, Session, Step, api::Execution, requests::Continuation};
 use crate::{
     protocol::{DisconnectReason, MessageRefusal, Publication, QoS, RefusalCause, Version},
     server::{
@@ -43,6 +43,8 @@ pub(super) struct Incoming {
     pub(super) message: Publication,
     pub(super) id: Option<NonZeroU16>,
     pub(super) arrived: Instant,
+    /// Set for a message that an API executes.
+    pub(super) execution: Option<Execution>,
     /// The part of the memory budget that the message uses.
     pub(super) _share: Share,
 }
@@ -68,6 +70,8 @@ enum Outcome {
     Repeated,
     /// A message to `$SYS`.
     Ignored,
+    /// A message to an API, which counts it.
+    Executed,
     Rejected(MessageRefusal),
 }
 
@@ -145,7 +149,7 @@ pub(super) fn refusal(result: v1::BrokerResult) -> MessageRefusal {
 }
 
 impl Session {
-    pub(super) fn publish(&mut self, incoming: Incoming) -> Result<(), Ending> {
+    pub(super) fn publish(&mut self, mut incoming: Incoming) -> Result<(), Ending> {
         self.cluster.unreached.report_request(&self.entity.0);
         let exactly_once = incoming.id.filter(|_| incoming.message.qos == QoS::ExactlyOnce);
         let mut is_own = false;
@@ -161,6 +165,10 @@ impl Session {
                 return Err(Ending::Closed(DisconnectReason::ReceiveMaximumExceeded, why));
             }
             self.publisher.unreleased.extend(exactly_once.map(|id| (id, None)));
+            if let Some(execution) = incoming.execution.take() {
+                self.execute_in_api(incoming, execution);
+                return Ok(());
+            }
             let destination = self.topics.place(&incoming.message.topic);
             is_own = matches!(&destination, Ok(Some(destination)) if destination.may_create);
             let written = destination.and_then(|destination| {
@@ -175,6 +183,13 @@ impl Session {
             .responses
             .push_back(Response { write, then: Then::Acknowledge { incoming, is_own, outcome } });
         Ok(())
+    }
+
+    /// Queues the acknowledgement of a message that an API has executed or rejected.
+    pub(super) fn executed(&mut self, incoming: Incoming, outcome: Result<(), MessageRefusal>) {
+        let outcome = outcome.map_or_else(Outcome::Rejected, |()| Outcome::Executed);
+        let then = Then::Acknowledge { incoming, is_own: false, outcome };
+        self.requests.responses.push_back(Response { write: None, then });
     }
 
     fn write(
@@ -338,12 +353,13 @@ impl Session {
         let metrics = &self.service.metrics;
         metrics.times.took(arrived.elapsed());
         let (counter, refusal) = match &outcome {
-            Outcome::Stored => (&metrics.messages.stored, None),
-            Outcome::Repeated => (&metrics.messages.repeated, None),
-            Outcome::Ignored => (&metrics.messages.ignored, None),
-            Outcome::Rejected(refusal) => (&metrics.messages.refused, Some(refusal)),
+            Outcome::Stored => (Some(&metrics.messages.stored), None),
+            Outcome::Repeated => (Some(&metrics.messages.repeated), None),
+            Outcome::Ignored => (Some(&metrics.messages.ignored), None),
+            Outcome::Executed => (None, None),
+            Outcome::Rejected(refusal) => (Some(&metrics.messages.refused), Some(refusal)),
         };
-        counter.inc();
+        counter.into_iter().for_each(|counter| _ = counter.inc());
         self.publisher.is_registered |= is_own && matches!(outcome, Outcome::Stored);
         if let Some(refusal) = refusal {
             self.report(&message.topic, &refusal.why);

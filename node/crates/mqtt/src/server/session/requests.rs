@@ -9,7 +9,7 @@ use super::{
     store::Form,
     subscribe::Subscribing,
 };
-use crate::protocol::Subscription;
+use crate::protocol::{MessageRefusal, Subscription};
 use banyan_broker::Position;
 use banyan_net::Share;
 use bytes::Bytes;
@@ -48,6 +48,8 @@ impl Request {
 pub(super) enum Continuation {
     /// The rate limits allow the next request.
     Admitted,
+    /// An API has executed or rejected a message.
+    Executed(Box<Incoming>, Result<(), MessageRefusal>),
     /// The payload of a Sparkplug birth message, by its topic.
     Birth(String, Option<Bytes>),
     /// The number of the connection, unless the cluster cannot record it.
@@ -145,6 +147,7 @@ impl Session {
                 self.store.form = Form::Record;
                 self.feed.confirm(number, false);
             }
+            Continuation::Executed(incoming, outcome) => self.executed(*incoming, outcome),
             Continuation::Birth(topic, payload) => {
                 self.publisher.classifier.learn_birth(&topic, payload.as_deref())
             }

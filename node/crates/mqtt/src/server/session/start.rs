@@ -101,6 +101,7 @@ pub(super) async fn start(
         subscriptions: Subscriptions::default(),
         outgoing: Outgoing::new(window),
         store: Store::new(connect.session_expiry),
+        api: None,
     });
     let accepted = session.resume(&mut connect).await.and_then(|is_session_present| {
         let accept = Accept {
@@ -157,6 +158,10 @@ impl Session {
 
     /// Returns the stored form of a will. One that cannot be published is reported now, because it may never be due.
     fn will(&self, LastWill { message, delay }: LastWill, client: &Bytes) -> Option<v1::MqttWill> {
+        if self.is_api_topic(&message.topic) {
+            self.report(&message.topic, "will: messages on this topic are requests, which cannot be stored");
+            return None;
+        }
         let publish = self.topics.place(&message.topic).and_then(|destination| {
             let sender = self.subscriptions.sender;
             let operation =

@@ -231,6 +231,7 @@ impl Session {
         }
         self.link.wire.suback(subscribing.id, &subscribing.results, &subscribing.why);
         self.subscriptions.is_subscribing = false;
+        self.update_api_filters();
     }
 
     /// Joins the group with this number, if the subscription is shared.
@@ -258,6 +259,7 @@ impl Session {
                 stored.push(filter);
             }
         }
+        self.update_api_filters();
         if stored.is_empty() {
             return self.link.wire.unsuback(id, &existed);
         }
@@ -306,6 +308,7 @@ impl Session {
                 }
             }
         }
+        self.update_api_filters();
         if groups.is_empty() {
             return Ok(forbidden);
         }

@@ -4,8 +4,10 @@
 //! acknowledges messages in order (MQTT 3.1.1, 4.6), so a message that was overtaken can be dropped when the window is full.
 
 use crate::{protocol::QoS, server::message::SharedTicket};
+use banyan_edge_core::topics::Receipt;
 use banyan_proto::v1;
 use std::{collections::VecDeque, num::NonZeroU16, sync::Arc};
+use tokio::sync::oneshot;
 
 /// The most QoS 2 messages in flight to a client that has not stated a Receive Maximum. A Mosquitto bridge with default
 /// settings acknowledges further ones and discards them.
@@ -31,6 +33,8 @@ pub(super) struct InFlight {
     pub(super) stored: Option<Box<v1::MqttInFlight>>,
     /// True once the client has sent PUBREC.
     pub(super) is_received: bool,
+    /// Waits for the PUBACK of a message from an API.
+    pub(super) receipt: Option<oneshot::Sender<Receipt>>,
     is_sent: bool,
     is_overtaken: bool,
 }
@@ -57,6 +61,7 @@ impl InFlight {
             shared: None,
             stored: None,
             is_received: false,
+            receipt: None,
             is_sent: false,
             is_overtaken: false,
         }

@@ -1,0 +1,308 @@
+//! The MQTT and WebSocket bindings: requests, and notifications that find their receiver at any edge.
+
+use std::time::Duration;
+
+use banyan_testkit::mqtt::{PUBLISH, clients::read_packet, publish_packet, split_publish, subscribe_packet};
+use cluster_tests::cluster::{Cluster, Config};
+use cluster_tests::mqtt::{Connection, Login, QoS};
+use cluster_tests::onem2m::Application;
+use futures_util::{SinkExt, StreamExt};
+use serde_json::{Value as Json, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::{Message, protocol::Role};
+
+use crate::support::{beside, cluster};
+
+const LIMIT: Duration = Duration::from_secs(180);
+const QUIET: Duration = Duration::from_secs(1);
+
+fn config() -> Config {
+    Config { onem2m: true, mqtt: true, ..Config::default() }
+}
+
+fn ae(name: &str) -> Json {
+    json!({ "m2m:ae": { "rn": name, "api": "Ntest", "rr": true, "srv": ["3"], "poa": ["mqtt://broker"] } })
+}
+
+/// Returns a request primitive of release 3.
+fn create(from: &str, to: &str, number: u32, content: Json) -> Json {
+    json!({ "op": 1, "fr": from, "to": to, "ty": number, "rqi": "r", "rvi": "3", "pc": content })
+}
+
+async fn store(client: &mut Application, container: &str, value: &str) {
+    let instance = json!({ "m2m:cin": { "con": value } });
+    client.create(container, 4, &instance).await.expect("a response").expect(2001);
+}
+
+fn value_in(notification: &Json) -> &str {
+    notification["pc"]["m2m:sgn"]["nev"]["rep"]["m2m:cin"]["con"].as_str().unwrap_or_default()
+}
+
+async fn connect(cluster: &Cluster, edge: usize, client_id: &str) -> Connection {
+    let stream = TcpStream::connect(cluster.mqtt(edge)).await.expect("the edge listens");
+    Connection::open(stream, Login { client_id, is_persistent: true, keep_alive_s: 0 })
+        .await
+        .expect("a CONNACK")
+}
+
+async fn receive(connection: &mut Connection) -> (String, Json) {
+    let message = connection.receive().await.expect("a message");
+    connection.acknowledge(&message).await.expect("the connection is open");
+    (message.topic, serde_json::from_str(&message.payload).expect("JSON"))
+}
+
+async fn request(connection: &mut Connection, topic: &str, request: &Json) -> (String, Json) {
+    connection.publish(topic, &request.to_string(), QoS::AtLeastOnce).await.expect("a PUBACK");
+    receive(connection).await
+}
+
+#[test]
+fn mqtt_requests_get_responses_and_are_not_stored() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { edges: 1, ..config() }).await;
+        let mut client = connect(&cluster, 0, "device").await;
+        client.subscribe("/oneM2M/#", QoS::AtLeastOnce).await.expect("a SUBACK");
+        let (topic, response) =
+            request(&mut client, "/oneM2M/reg_req/any/id-in/json", &create("Cm", "cse-in", 2, ae("m"))).await;
+        assert_eq!(
+            (topic.as_str(), &response["rsc"]),
+            ("/oneM2M/reg_resp/any/id-in/json", &json!(2001)),
+            "{response}"
+        );
+        let legacy = json!({ "op": "1", "fr": "Cm", "to": "/cse-in/m", "ty": "3", "rqi": "r", "pc": { "m2m:cnt": { "rn": "d", "mni": "5" } } });
+        let search =
+            json!({ "op": 2, "fr": "Cm", "to": "Cm", "rqi": 7, "rvi": "3", "fc": { "fu": 1, "ty": [3] } });
+        for (receiver, primitive, code, text) in [
+            ("id-in", json!({ "m2m:rqp": legacy }), 2001, r#""mni":5"#),
+            ("id-in", search.clone(), 2000, r#"{"m2m:uril":["cse-in/m/d"]}"#),
+            // Many devices send a constant request identifier.
+            ("id-in", create("Cm", "cse-in/m/d", 4, json!({ "m2m:cin": { "con": "1" } })), 2001, r#""st":1"#),
+            ("id-in", create("Cm", "cse-in/m/d", 4, json!({ "m2m:cin": { "con": "1" } })), 2001, r#""st":2"#),
+            ("id-in", json!({ "op": 2, "to": "Cm", "rqi": "r", "rvi": "3" }), 4000, "fr: missing"),
+            ("id-in", json!({ "op": 2, "fr": "Cm", "to": "Cm", "rqet": "20200101T000000" }), 4008, "rqet: "),
+            ("id-in", json!({ "op": 9, "fr": "Cm", "to": "Cm" }), 4000, "op: expected"),
+            ("id-in", json!([1]), 4000, "primitive: expected JSON"),
+            ("id-mn", search, 4004, "another CSE"),
+        ] {
+            let (topic, response) =
+                request(&mut client, &format!("/oneM2M/req/Cm/{receiver}/json"), &primitive).await;
+            assert_eq!(topic, format!("/oneM2M/resp/Cm/{receiver}/json"));
+            assert!(
+                response["rsc"] == code && response.to_string().contains(text),
+                "{primitive}: {response}"
+            );
+        }
+        // A client that cannot receive the reason for a failure gets no acknowledgement.
+        let mut deaf = connect(&cluster, 0, "deaf").await;
+        assert!(deaf.publish("/oneM2M/value", "21.5", QoS::AtLeastOnce).await.is_err());
+        let mut administrator = Application::new(&cluster.edges()[0], "CAdmin");
+        assert_eq!(administrator.retrieve("cse-in/oneM2M").await.expect("a response").code, 4004);
+    });
+}
+
+#[test]
+fn mqtt_notifications_wait_for_their_receiver_across_edges_and_a_leader_kill() {
+    beside(LIMIT, || async {
+        let mut cluster = cluster(config()).await;
+        let mut owner = Application::new(&cluster.edges()[0], "Cled");
+        owner.create("cse-in", 2, &ae("led")).await.expect("a response").expect(2001);
+        owner.create("Cled", 3, &json!({ "m2m:cnt": { "rn": "c" } })).await.expect("a response").expect(2001);
+        let targets = json!(["mqtt://localhost/made-up?ct=json", "Cled"]);
+        let subscription = json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": targets } });
+        owner.create("cse-in/led/c", 23, &subscription).await.expect("a response").expect(2001);
+        store(&mut owner, "cse-in/led/c", "before anyone listens").await;
+        let next = async |connection: &mut Connection, value: &str| {
+            let mut topics = Vec::new();
+            while topics.len() < 2 {
+                let (topic, notification) = receive(connection).await;
+                // Delivery is at least once.
+                if value_in(&notification) == value && !topics.contains(&topic) {
+                    topics.push(topic);
+                }
+            }
+            topics.sort();
+            assert_eq!(topics, ["/oneM2M/req/id-in/Cled/json", "/oneM2M/req/id-in/made-up/json"]);
+        };
+        let mut device = connect(&cluster, 1, "device").await;
+        device.subscribe("/oneM2M/req/+/+/json", QoS::AtLeastOnce).await.expect("a SUBACK");
+        next(&mut device, "before anyone listens").await;
+
+        store(&mut owner, "cse-in/led/c", "unacknowledged").await;
+        while !device.receive().await.expect("a message").payload.contains("unacknowledged") {}
+        drop(device);
+        let leader = cluster.leader("/m2m/applications/Cled").await;
+        cluster.kill_node(leader);
+        // The session keeps the filter, so the device does not subscribe again.
+        let mut device = connect(&cluster, 0, "device").await;
+        assert!(device.has_session);
+        next(&mut device, "unacknowledged").await;
+    });
+}
+
+#[test]
+fn with_qos_0_a_notification_is_repeated_until_the_receiver_responds() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { edges: 1, ..config() }).await;
+        let mut owner = Application::with_headers(&cluster.edges()[0], "X-M2M-Origin: Sthyme\r\n".to_owned());
+        owner.create("cse-in", 2, &ae("thyme")).await.expect("a response").expect(2001);
+        owner
+            .create("Sthyme", 3, &json!({ "m2m:cnt": { "rn": "c" } }))
+            .await
+            .expect("a response")
+            .expect(2001);
+        let subscription = json!({ "m2m:sub": { "nu": ["mqtt://localhost/Sthyme?ct=json"] } });
+        owner.create("cse-in/thyme/c", 23, &subscription).await.expect("a response").expect(2001);
+        let listen = async || {
+            let mut stream = TcpStream::connect(cluster.mqtt(0)).await.expect("the edge listens");
+            let login = Login { client_id: "", is_persistent: false, keep_alive_s: 0 }.to_packet();
+            let subscribe = subscribe_packet(&[0, 1], "/oneM2M/req/+/Sthyme/#", 0);
+            stream.write_all(&[login, subscribe].concat()).await.expect("the connection is open");
+            (stream, Vec::new())
+        };
+        let next = async |(stream, input): &mut (TcpStream, Vec<u8>)| loop {
+            let (first, body) = read_packet(stream, input).await.expect("a packet");
+            if let Some([_, _, payload]) = split_publish(first, &body).filter(|_| first == PUBLISH) {
+                return serde_json::from_slice::<Json>(payload).expect("JSON");
+            }
+        };
+        // nCube Thyme responds only to instances, so the update must not block them.
+        owner
+            .send("PUT", "cse-in/thyme/c", "", r#"{"m2m:cnt":{"lbl":["a"]}}"#)
+            .await
+            .expect("a response")
+            .expect(2004);
+        store(&mut owner, "cse-in/thyme/c", "on").await;
+        store(&mut owner, "cse-in/thyme/c", "off").await;
+        let mut device = listen().await;
+        assert_eq!(next(&mut device).await["pc"]["m2m:sgn"]["nev"]["net"], 1);
+        assert_eq!(value_in(&next(&mut device).await), "on");
+        device = listen().await;
+        let repeated = next(&mut device).await;
+        assert_eq!(value_in(&repeated), "on");
+        let response = json!({ "m2m:rsp": { "rsc": 2001, "rqi": repeated["rqi"] } }).to_string();
+        let response = publish_packet(0, "/oneM2M/resp/id-in/Sthyme/json", &[], response.as_bytes());
+        device.0.write_all(&response).await.expect("the connection is open");
+        assert_eq!(value_in(&next(&mut device).await), "off");
+    });
+}
+
+#[test]
+fn an_mqtt_client_speaks_and_listens_only_for_itself() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { tokens: true, edges: 1, ..config() }).await;
+        let log_in = async |id: &str| {
+            let output =
+                cluster.ctl(&["token", "create", "--for", id, "--label", id], 0).await.expect("a token");
+            let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");
+            let mut client = Connection::log_in(cluster.mqtt(0), id, token).await.expect("a CONNACK");
+            client.subscribe("/oneM2M/#", QoS::AtLeastOnce).await.expect("a SUBACK");
+            let own = format!("/oneM2M/req/{id}/id-in/json");
+            assert_eq!(request(&mut client, &own, &create(id, "cse-in", 2, ae(id))).await.1["rsc"], 2001);
+            client
+        };
+        let mut sender = log_in("Ca").await;
+        let mut other = log_in("Cb").await;
+        let container = |from| create(from, "Cb", 3, json!({ "m2m:cnt": {} }));
+        for (originator, from) in [("Ca", "Cb"), ("Cb", "Ca"), ("Cb", "Cb"), ("Ca", "CAdmin")] {
+            let (_, response) =
+                request(&mut sender, &format!("/oneM2M/req/{originator}/id-in/json"), &container(from)).await;
+            assert_eq!(response["rsc"], 4106, "{originator} {from}: {response}");
+        }
+        // The name in a target does not entitle the subscriber to notify that AE.
+        let mut own = async |request_primitive: Json| {
+            let (_, response) = request(&mut sender, "/oneM2M/req/Ca/id-in/json", &request_primitive).await;
+            assert_eq!(response["rsc"], 2001, "{response}");
+        };
+        own(create("Ca", "Ca", 3, json!({ "m2m:cnt": { "rn": "c" } }))).await;
+        own(create("Ca", "Ca/c", 4, json!({ "m2m:cin": { "con": "first" } }))).await;
+        own(create(
+            "Ca",
+            "Ca/c",
+            23,
+            json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": ["mqtt://broker/Cb"] } }),
+        ))
+        .await;
+        let instance = create("Ca", "Ca/c", 4, json!({ "m2m:cin": { "con": "private" } })).to_string();
+        sender.publish("/oneM2M/req/Ca/id-in/json", &instance, QoS::AtLeastOnce).await.expect("a PUBACK");
+        while value_in(&receive(&mut sender).await.1) != "private" {}
+        assert!(timeout(QUIET, other.receive()).await.is_err(), "Cb has received a message of Ca");
+    });
+}
+
+struct WebSocket(WebSocketStream<TcpStream>);
+
+impl WebSocket {
+    async fn connect(edge: &str, headers: &str) -> WebSocket {
+        let mut stream = TcpStream::connect(edge).await.expect("the edge listens");
+        let handshake = format!(
+            "GET / HTTP/1.1\r\nHost: {edge}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+             Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: chat, oneM2M.json\r\n{headers}\r\n"
+        );
+        stream.write_all(handshake.as_bytes()).await.expect("the connection is open");
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head.push(stream.read_u8().await.expect("a response").into());
+        }
+        assert!(head.starts_with("HTTP/1.1 101 ") && head.contains(": oneM2M.json\r\n"), "{head}");
+        assert!(head.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="), "{head}");
+        WebSocket(WebSocketStream::from_raw_socket(stream, Role::Client, None).await)
+    }
+
+    async fn send(&mut self, primitive: &Json) {
+        self.0.send(Message::text(primitive.to_string())).await.expect("the connection is open");
+    }
+
+    async fn receive(&mut self) -> Json {
+        loop {
+            if let Message::Text(text) = self.0.next().await.expect("a message").expect("a valid frame") {
+                return serde_json::from_str(&text).expect("JSON");
+            }
+        }
+    }
+
+    /// Receives a notification and responds to it.
+    async fn respond(&mut self, code: u16) -> Json {
+        let request = self.receive().await;
+        self.send(&json!({ "rsc": code, "rqi": request["rqi"] })).await;
+        request
+    }
+}
+
+#[test]
+fn a_websocket_is_the_route_to_its_application_at_any_edge() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config()).await;
+        let edges = cluster.edges();
+        let mut device = WebSocket::connect(&edges[0], "").await;
+        let registration = json!({ "m2m:ae": { "rn": "w", "api": "Ntest", "rr": false, "srv": ["3"] } });
+        device.send(&create("C", "cse-in", 2, registration)).await;
+        let id = device.receive().await["pc"]["m2m:ae"]["aei"].as_str().expect("an AE-ID").to_owned();
+        let mut owner = Application::new(&edges[0], &id);
+        // The receiver's status code reaches the sender of a NOTIFY.
+        for (code, expected) in [(2000, 2000), (5000, 5103)] {
+            let notify =
+                owner.send("POST", &id, "Content-Type: application/json\r\n", r#"{"m2m:sgn":{"sur":"x"}}"#);
+            assert_eq!(tokio::join!(notify, device.respond(code)).0.expect("a response").code, expected);
+        }
+        // Requests that are sent together are executed in order.
+        device.send(&create(&id, &id, 3, json!({ "m2m:cnt": { "rn": "c" } }))).await;
+        device
+            .send(&create(&id, "cse-in/w/c", 23, json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": [id] } })))
+            .await;
+        for _ in 0..2 {
+            assert_eq!(device.receive().await["rsc"], 2001);
+        }
+        for value in ["1", "2", "3", "4"] {
+            store(&mut owner, "cse-in/w/c", value).await;
+            assert_eq!(value_in(&device.respond(2000).await), value);
+        }
+        // The request that precedes the close is still executed.
+        device.send(&create(&id, "cse-in/w/c", 4, json!({ "m2m:cin": { "con": "last" } }))).await;
+        device.0.close(None).await.expect("the connection is open");
+        let mut device = WebSocket::connect(&edges[1], &format!("X-M2M-Origin: {id}\r\n")).await;
+        while value_in(&device.respond(2000).await) != "last" {}
+    });
+}

@@ -1,0 +1,179 @@
+//! Finds the definition that the body of a CREATE or UPDATE names.
+
+use super::{
+    definitions::{Definition, FLEX_CONTAINER, Specializations},
+    values::not_implemented,
+};
+use banyan_model::{
+    Refusal, StatusCode,
+    onem2m::{
+        generic::SPECIALIZATION,
+        types::{Type, number},
+    },
+};
+use serde_json::value::RawValue;
+use std::{borrow::Cow, collections::BTreeMap};
+
+/// The unparsed attributes of a body.
+pub(super) type Attributes<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
+
+/// The single member of a body, which is named after the resource type.
+#[derive(Debug)]
+pub struct Element<'a> {
+    name: Cow<'a, str>,
+    pub(super) attributes: Attributes<'a>,
+}
+
+impl<'a> Element<'a> {
+    /// Parses a body.
+    ///
+    /// # Errors
+    /// The body is not a JSON object with one member.
+    pub fn parse(body: &'a [u8]) -> Result<Element<'a>, Refusal> {
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        let mut members: BTreeMap<Cow<'_, str>, Attributes<'_>> =
+            serde_json::from_slice(body).map_err(|error| {
+                let why = match body.trim_ascii_start() {
+                    [] => "is missing".to_owned(),
+                    [b'<', ..] => "is XML, but only JSON is supported".to_owned(),
+                    _ if error.is_eof() => {
+                        "truncated JSON; Content-Length must count bytes, not characters".to_owned()
+                    }
+                    _ => format!(r#"expected JSON such as {{"m2m:cnt": {{}}}}: {error}"#),
+                };
+                Refusal::attribute("body", why)
+            })?;
+        match (members.pop_first(), members.is_empty()) {
+            (Some((name, attributes)), true) => Ok(Element { name, attributes }),
+            _ => Err(Refusal::attribute("body", "must have a single member named after the resource type")),
+        }
+    }
+
+    /// Returns the element name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns true if only a specialization of flexContainer can have this name.
+    pub fn is_specialization(&self) -> bool {
+        self.name.split_once(':').is_some_and(|(prefix, _)| prefix != "m2m" && prefix != "dcfg")
+    }
+
+    /// Returns the definitions with this element name, the operator's first.
+    pub fn specializations<'d>(&self, added: &'d Specializations) -> impl Iterator<Item = &'d Definition> {
+        added.with_element(&self.name).chain(Specializations::built_in().with_element(&self.name))
+    }
+
+    /// Returns the definition for a CREATE of type `number`.
+    pub(super) fn for_create<'d>(
+        &self,
+        number: u32,
+        added: &'d Specializations,
+    ) -> Result<&'d Definition, Refusal> {
+        let definition = if self.is_specialization() && number == FLEX_CONTAINER {
+            let sent = self
+                .attributes
+                .get(SPECIALIZATION)
+                .ok_or_else(|| Refusal::attribute(SPECIALIZATION, "is missing"))?;
+            let sent: String = serde_json::from_str(sent.get())
+                .map_err(|_| Refusal::attribute(SPECIALIZATION, "must be a string"))?;
+            self.specialization(Some(&sent), added)?
+        } else {
+            self.definition(None, added)?
+        };
+        if definition.number != number {
+            let why = format_args!(
+                "is {number}, but the body is an {}, whose type is {}",
+                self.name, definition.number
+            );
+            return Err(Refusal::attribute("ty", why));
+        }
+        Ok(definition)
+    }
+
+    /// Returns the definition for an UPDATE of a resource with this `cnd`, if that is known.
+    pub(super) fn for_update<'d>(
+        &self,
+        cnd: Option<&str>,
+        added: &'d Specializations,
+    ) -> Result<&'d Definition, Refusal> {
+        match self.name.strip_prefix("m2m:").and_then(Type::named) {
+            Some(of) if [number::INSTANCE, number::CSE_BASE].contains(&of.number) => {
+                Err(Refusal::new(StatusCode::MethodNotAllowed, format!("an {} cannot be updated", self.name)))
+            }
+            Some(of) if of.stored.is_none() => {
+                Err(not_implemented(&format!("{}: updating this resource type through oneM2M", self.name)))
+            }
+            _ => self.definition(cnd, added),
+        }
+    }
+
+    fn definition<'d>(
+        &self,
+        cnd: Option<&str>,
+        added: &'d Specializations,
+    ) -> Result<&'d Definition, Refusal> {
+        if self.is_specialization() && self.specializations(added).next().is_some() {
+            return self.specialization(cnd, added);
+        }
+        Definition::built_in().iter().find(|of| of.element == self.name).ok_or_else(|| {
+            let prefixed =
+                Definition::built_in().iter().find(|of| of.element.strip_prefix("m2m:") == Some(&self.name));
+            match prefixed {
+                Some(of) => Refusal::attribute(
+                    "body",
+                    format_args!("{} needs its prefix; send {}", self.name, of.element),
+                ),
+                None if self.name == "dcfg:wific" => not_implemented(&self.name),
+                None => Refusal::attribute("body", format_args!("unknown resource type {}", self.name)),
+            }
+        })
+    }
+
+    fn specialization<'d>(
+        &self,
+        cnd: Option<&str>,
+        added: &'d Specializations,
+    ) -> Result<&'d Definition, Refusal> {
+        let is_wanted = |of: &&Definition| cnd.is_none_or(|cnd| of.specialization() == Some(cnd));
+        self.specializations(added).find(is_wanted).ok_or_else(|| {
+            let known: Vec<&str> =
+                self.specializations(added).filter_map(Definition::specialization).collect();
+            let hint =
+                if known.is_empty() { String::new() } else { format!("use {}, or ", known.join(" or ")) };
+            let why = format!(
+                "{SPECIALIZATION}: {} has no definition {}; {hint}add one with `banyan ctl flex add`",
+                self.name,
+                cnd.unwrap_or_default()
+            );
+            Refusal::new(StatusCode::NotImplemented, why)
+        })
+    }
+}
+
+/// Rejects a CREATE of a type that clients cannot create here.
+///
+/// # Errors
+/// The type does not exist, is not implemented, or is created only by the CSE.
+pub fn check_creatable(number: u32) -> Result<(), Refusal> {
+    match number {
+        FLEX_CONTAINER => Ok(()),
+        _ if Definition::built_in().iter().any(|of| of.number == number) => Ok(()),
+        number::CSE_BASE | number::REQUEST => Err(Refusal::new(
+            StatusCode::MethodNotAllowed,
+            format!("ty: only the CSE creates resources of type {number}"),
+        )),
+        _ if is_resource_type(number.into()) => {
+            Err(not_implemented(&format!("ty={number}: creating this resource type")))
+        }
+        _ => Err(Refusal::attribute(
+            "ty",
+            format_args!("{number} is not a resource type; for example, 3 is a container"),
+        )),
+    }
+}
+
+/// Returns true for a type number of the standard, up to release 5.
+pub(super) fn is_resource_type(number: i64) -> bool {
+    matches!(number, 1..=32 | 34..=70 | 10_001..=10_070)
+}

@@ -1,0 +1,205 @@
+//! The HTTP binding (docs/standard/onem2m/requests.md 3). The CoAP listeners translate their requests to it.
+
+use super::{
+    Cse,
+    answer::{Code, OneM2mResponse},
+    head::{Head, Timing},
+    originator::Client,
+    parameters::Operation,
+    websocket,
+};
+use banyan_edge_core::inbound::EdgeBinding;
+use banyan_http::{RequestBody, Response};
+use banyan_model::onem2m::id::CseNames;
+use banyan_net::Peer;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, Method, Request, header, request::Parts};
+use std::sync::Arc;
+
+pub(super) const ORIGINATOR: HeaderName = HeaderName::from_static("x-m2m-origin");
+pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-m2m-ri");
+pub(super) const RELEASE: HeaderName = HeaderName::from_static("x-m2m-rvi");
+/// Size up to which the body of a rejected request is read, so that its connection stays open.
+const DISCARDED_BYTES_MAX: usize = 16 << 10;
+
+impl Cse {
+    /// Returns true for a oneM2M request, which is recognized by its headers or by an address that ETSI M2M does not
+    /// have.
+    pub(super) fn is_onem2m_request<B>(&self, request: &Request<B>) -> bool {
+        let path = request.uri().path();
+        let is_below_scl_base =
+            path.strip_prefix(&self.scl.base).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
+        let headers = request.headers();
+        !is_below_scl_base
+            && (headers.contains_key(ORIGINATOR)
+                || headers.contains_key(REQUEST_ID)
+                || ["~", "_", "-", self.names.name.as_str()].contains(&first)
+                || websocket::is_handshake(headers))
+    }
+
+    /// Handles a request, subject to the same limits as the ETSI M2M binding.
+    pub(super) async fn respond(
+        self: &Arc<Cse>,
+        binding: &EdgeBinding,
+        request: Request<RequestBody>,
+        peer: &Peer,
+    ) -> Response {
+        let (mut parts, body) = request.into_parts();
+        let mut body = Some(body);
+        let response = if websocket::is_handshake(&parts.headers) {
+            match Box::pin(self.accept_websocket(binding, &mut parts, peer)).await {
+                Ok(switch) => return switch,
+                Err(refusal) => refusal,
+            }
+        } else {
+            self.execute_http(binding, &parts, &mut body, peer).await.unwrap_or_else(|refusal| refusal)
+        };
+        if let Some(body) = body.filter(|_| response.code.is_invalid_request() && is_short(&parts.headers)) {
+            // If this fails, the server closes the connection after the response.
+            drop(Box::pin(binding.read_body(&parts, body)).await);
+        }
+        self.counters.count(response.code.number);
+        response.into_response(&parts.headers)
+    }
+
+    async fn execute_http(
+        self: &Arc<Cse>,
+        binding: &EdgeBinding,
+        parts: &Parts,
+        body: &mut Option<RequestBody>,
+        peer: &Peer,
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
+        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+        let head = read_head(parts, &self.names)?;
+        let has_content = !matches!(head.operation, Operation::Retrieve | Operation::Delete);
+        if !has_content && !head.is_old() && content_length(&parts.headers).is_some_and(|length| length > 0) {
+            return Err(OneM2mResponse::bad_request(
+                "body: is not allowed in a GET or DELETE; use the query",
+            ));
+        }
+        let (mut call, address) = self.admit(head, Client::Http { binding, parts, peer }).await?;
+        // The body counts toward the limit on all request bodies until the response is ready.
+        let body = match body.take_if(|_| has_content) {
+            Some(body) => {
+                Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?)
+            }
+            None => None,
+        };
+        call.body = body.as_ref().map_or_else(Bytes::new, |body| body.bytes.clone());
+        call.answer(address).await
+    }
+}
+
+/// Returns the `Via` of this CSE's notifications.
+pub(super) fn via(names: &CseNames) -> String {
+    format!("1.1 {}", names.id)
+}
+
+fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
+    let headers = &parts.headers;
+    let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
+    if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
+        return Err(OneM2mResponse::refusal(
+            Code::NOT_ACCEPTABLE,
+            "Accept: only JSON responses are supported",
+        ));
+    }
+    if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
+        return Err(OneM2mResponse::bad_request(
+            "Via: notification loop detected: this CSE received its own notification",
+        ));
+    }
+    let content_type = text(headers, "content-type")?.unwrap_or_default();
+    let has_content = parts.method == Method::POST || parts.method == Method::PUT;
+    let number = match type_number(content_type) {
+        Err(_) if !has_content => None,
+        number => number?,
+    };
+    let operation = match parts.method {
+        Method::GET | Method::HEAD => Operation::Retrieve,
+        Method::POST if number.is_some() => Operation::Create,
+        Method::POST => Operation::Notify,
+        Method::PUT => Operation::Update,
+        Method::DELETE => Operation::Delete,
+        _ => {
+            return Err(OneM2mResponse::refusal(
+                Code::NOT_ALLOWED,
+                "unsupported method; use GET, POST, PUT or DELETE",
+            ));
+        }
+    };
+    let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
+    let head = Head {
+        operation,
+        to: address(parts.uri.path()),
+        query: parts.uri.query().unwrap_or_default().to_owned(),
+        from: owned("x-m2m-origin")?.unwrap_or_default(),
+        request_id: owned("x-m2m-ri")?,
+        release: owned("x-m2m-rvi")?,
+        number,
+        name: owned("x-m2m-nm")?,
+        group_request: owned("x-m2m-gid")?,
+        result_targets: targets.map(str::to_owned).collect(),
+        timing: Timing::read(|name| text(headers, name))?,
+    };
+    let is_other_format = content_type.contains("xml") || content_type.contains("cbor");
+    let is_text = !head.is_old()
+        && number.is_some()
+        && content_type.starts_with("text/")
+        && !content_type.contains("json");
+    if has_content && (is_other_format || is_text) {
+        return Err(OneM2mResponse::refusal(
+            Code::UNSUPPORTED_MEDIA_TYPE,
+            "Content-Type: only JSON bodies are supported, not XML or CBOR; send application/json",
+        ));
+    }
+    Ok(head)
+}
+
+/// Returns the text of a header; `None` if it is missing or empty.
+pub(super) fn text<'a>(
+    headers: &'a HeaderMap,
+    name: &'static str,
+) -> Result<Option<&'a str>, OneM2mResponse> {
+    let mut values = headers.get_all(name).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    if name != "accept" && values.any(|other| other != value) {
+        return Err(OneM2mResponse::bad_request(format!("{name}: sent more than once")));
+    }
+    let value = value
+        .to_str()
+        .map_err(|_| OneM2mResponse::bad_request(format!("{name}: contains non-ASCII characters")))?;
+    Ok(Some(value.trim()).filter(|value| !value.is_empty()))
+}
+
+fn content_length(headers: &HeaderMap) -> Option<usize> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// Returns true if a short body follows the head without a further exchange.
+fn is_short(headers: &HeaderMap) -> bool {
+    content_length(headers).is_some_and(|length| (1..=DISCARDED_BYTES_MAX).contains(&length))
+        && !headers.contains_key(header::EXPECT)
+}
+
+/// Converts a URL path to a oneM2M address.
+fn address(path: &str) -> String {
+    let path = path.trim_start_matches('/');
+    match (path.strip_prefix("~/"), path.strip_prefix("_/")) {
+        (Some(rest), _) => format!("/{rest}"),
+        (_, Some(rest)) => format!("//{rest}"),
+        _ => path.to_owned(),
+    }
+}
+
+/// Returns the number in `application/json;ty=3`.
+fn type_number(content_type: &str) -> Result<Option<u32>, OneM2mResponse> {
+    let mut parameters = content_type.split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
+    let number = parameters
+        .find(|(name, _)| name.trim().eq_ignore_ascii_case("ty"))
+        .map(|(_, number)| number.trim().parse());
+    number
+        .transpose()
+        .map_err(|_| OneM2mResponse::bad_request("Content-Type: ty is not a valid resource type number"))
+}

@@ -1,0 +1,142 @@
+//! Requests and responses as single JSON objects, which MQTT and WebSocket carry (docs/decisions/0104).
+
+use super::{
+    Cse,
+    answer::OneM2mResponse,
+    head::{Head, Timing},
+    originator::Client,
+    parameters::Operation,
+};
+use banyan_codec::onem2m::{Primitive, verbatim};
+use banyan_model::Entity;
+use bytes::Bytes;
+use serde_json::{Value as Json, json};
+use std::sync::Arc;
+
+/// The HTTP headers that validation and error messages refer to, and the parameters with the same meaning.
+const HEADERS: [(&str, &str); 11] = [
+    ("X-M2M-Origin", "fr"),
+    ("X-M2M-RI", "rqi"),
+    ("X-M2M-RVI", "rvi"),
+    ("X-M2M-RET", "rqet"),
+    ("X-M2M-RST", "rset"),
+    ("X-M2M-RTU", "rt"),
+    ("X-M2M-OET", "oet"),
+    ("X-M2M-OT", "ot"),
+    ("X-M2M-EC", "ec"),
+    ("X-M2M-AS", "aus"),
+    ("X-M2M-GID", "gid"),
+];
+
+/// The outcome of a request on a connection.
+pub(super) struct Reply {
+    /// The response primitive.
+    pub(super) text: String,
+    /// The application that has registered or has made the request, if the request succeeded.
+    pub(super) application: Option<Entity>,
+    /// The reason, if the request failed.
+    pub(super) failure: Option<String>,
+}
+
+impl Cse {
+    /// Executes a request that arrived on a connection.
+    pub(super) async fn execute_primitive(self: &Arc<Cse>, request: &Primitive, client: Client<'_>) -> Reply {
+        let mut application = None;
+        let outcome = async {
+            if let Client::WebSocket(connected) = client {
+                self.forwarder
+                    .guard
+                    .count_source(connected.address)
+                    .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+            }
+            let (mut call, address) = self.admit(head(request)?, client).await?;
+            application = call.application();
+            call.body = request
+                .content()
+                .map_or_else(Bytes::new, |content| Bytes::copy_from_slice(content.as_bytes()));
+            call.answer(address).await
+        };
+        let response = outcome.await.unwrap_or_else(|refusal| refusal);
+        let failure = (!response.code.is_success()).then(|| response.reason().to_owned());
+        let application = application.filter(|_| failure.is_none());
+        Reply { text: self.response_primitive(Some(request), response), application, failure }
+    }
+
+    /// Counts and encodes a response. `request` is `None` if the message was not a primitive.
+    pub(super) fn response_primitive(
+        &self,
+        request: Option<&Primitive>,
+        mut response: OneM2mResponse,
+    ) -> String {
+        self.counters.count(response.code.number);
+        let mut primitive =
+            json!({ "rsc": response.code.number, "rqi": "", "fr": format!("/{}", self.names.id) });
+        for (name, sent) in [("rqi", "rqi"), ("rvi", "rvi"), ("vsi", "vsi"), ("to", "fr")] {
+            if let Some(value) = request.and_then(|request| request.text(sent)) {
+                primitive[name] = value.into();
+            }
+        }
+        if let Some(offset) = response.next_offset() {
+            primitive["cnst"] = 1.into();
+            primitive["cnot"] = offset.into();
+        }
+        if let Some(Json::String(why)) = response.content.get_mut("m2m:dbg") {
+            *why = HEADERS.iter().fold(std::mem::take(why), |why, (header, name)| why.replace(header, name));
+        }
+        if !response.content.is_null() {
+            primitive["pc"] = response.content;
+        }
+        verbatim::to_text(&primitive)
+    }
+}
+
+fn head(request: &Primitive) -> Result<Head, OneM2mResponse> {
+    request.check_names()?;
+    let operation = match request.text("op") {
+        Some("1") => Operation::Create,
+        Some("2") => Operation::Retrieve,
+        Some("3") => Operation::Update,
+        Some("4") => Operation::Delete,
+        Some("5") => Operation::Notify,
+        _ => {
+            return Err(OneM2mResponse::bad_request(
+                "op: expected 1 (create), 2 (retrieve), 3 (update), 4 (delete) or 5 (notify)",
+            ));
+        }
+    };
+    let number = request.text("ty").map(str::parse).transpose();
+    let number = number.ok().filter(|number| number.is_some() || operation != Operation::Create);
+    let number = number.ok_or_else(|| {
+        OneM2mResponse::bad_request("ty: expected a resource type number, such as 3 for a container")
+    })?;
+    let to = request
+        .text("to")
+        .ok_or_else(|| OneM2mResponse::bad_request("to: missing; send the address of the target"))?;
+    // Clients of Mobius put the query into the address.
+    let (to, own_query) = to.split_once('?').unwrap_or((to, ""));
+    let (to, attributes) = to.split_once('#').map_or((to, None), |(to, attributes)| (to, Some(attributes)));
+    let pairs = request
+        .query(operation == Operation::Retrieve)?
+        .into_iter()
+        .chain(attributes.map(|names| ("atrl".to_owned(), names.to_owned())));
+    let fields = pairs.map(|(name, value)| {
+        [banyan_net::percent::encode(&name), banyan_net::percent::encode(&value)].join("=")
+    });
+    let parameter = |header: &str| {
+        HEADERS.iter().find(|(known, _)| *known == header).and_then(|(_, name)| request.text(name))
+    };
+    let owned = |name| request.text(name).map(str::to_owned);
+    Ok(Head {
+        operation,
+        to: to.to_owned(),
+        query: fields.chain([own_query.to_owned()]).collect::<Vec<_>>().join("&"),
+        from: owned("fr").unwrap_or_default(),
+        request_id: owned("rqi"),
+        release: owned("rvi"),
+        number,
+        name: owned("nm"),
+        group_request: owned("gid"),
+        result_targets: request.result_targets()?,
+        timing: Timing::read(|header| Ok(parameter(header)))?,
+    })
+}

@@ -1,0 +1,273 @@
+//! The WebSocket binding, on the HTTP listeners (docs/decisions/0104).
+//!
+//! Each message is one primitive. A connection executes its requests in order, and meanwhile receives notifications and
+//! responds to them.
+
+mod metered;
+
+use super::{
+    Cse,
+    answer::{Code, OneM2mResponse},
+    connections::{Listener, Registration},
+    http_binding,
+    originator::{Client, Connected},
+    primitive::Reply,
+};
+use banyan_codec::onem2m::Primitive;
+use banyan_edge_core::{
+    inbound::EdgeBinding,
+    topics::{Receipt, TopicMessage},
+};
+use banyan_http::{Response, identity::CredentialWatch};
+use banyan_model::Entity;
+use banyan_net::{Peer, Share, Stream};
+use futures_util::{
+    FutureExt, SinkExt, StreamExt,
+    future::{BoxFuture, OptionFuture},
+};
+use http::{HeaderMap, StatusCode, header, request::Parts};
+use metered::Metered;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval_at, timeout},
+};
+use tokio_tungstenite::{
+    WebSocketStream,
+    tungstenite::{
+        Error, Message,
+        protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
+    },
+};
+
+/// Number of requests that may wait for an earlier one before reading pauses, and of notifications that may wait.
+const QUEUED_MAX: usize = 8;
+/// Interval between pings. A client that sends nothing for two intervals is disconnected.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a client may take to read a message.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the edge tries to send its close frame.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const READ_BUFFER_BYTES: usize = 2 << 10;
+
+/// Why the edge closes a connection. `None` if the client has closed it, or it is broken.
+type Ending = Option<(CloseCode, &'static str)>;
+
+struct Connection {
+    cse: Arc<Cse>,
+    client: Connected,
+    credential: CredentialWatch,
+    socket: WebSocketStream<Metered>,
+    /// The requests that wait, each with the memory that it uses.
+    requests: VecDeque<(Primitive, Share)>,
+    notifications: (mpsc::Sender<TopicMessage>, mpsc::Receiver<TopicMessage>),
+    /// Makes the connection a route to its application.
+    route: Option<Registration>,
+    heard_at: Instant,
+}
+
+/// Returns true for a WebSocket handshake that offers a subprotocol of oneM2M.
+pub(super) fn is_handshake(headers: &HeaderMap) -> bool {
+    headers.contains_key(header::UPGRADE) && subprotocols(headers).next().is_some()
+}
+
+/// Returns the offered subprotocols of oneM2M. Clients of Mobius have names such as `onem2m.r2.0.json`.
+fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lists =
+        headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|list| list.to_str().ok());
+    let names = lists.flat_map(|list| list.split(',')).map(str::trim);
+    names.filter(|name| name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("onem2m.")))
+}
+
+impl Cse {
+    /// Authenticates a handshake, and returns the response after which the connection is a WebSocket.
+    pub(super) async fn accept_websocket(
+        self: &Arc<Cse>,
+        binding: &EdgeBinding,
+        parts: &mut Parts,
+        peer: &Peer,
+    ) -> Result<Response, OneM2mResponse> {
+        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+        // Browsers apply no CORS rules to a WebSocket.
+        self.forwarder.guard.check_page(None, peer, &parts.headers)?;
+        let key = banyan_net::websocket::accept_key(&parts.headers).ok_or_else(|| {
+            OneM2mResponse::bad_request("Upgrade: expected a WebSocket handshake of version 13")
+        })?;
+        let subprotocol =
+            subprotocols(&parts.headers).find(|name| name.to_ascii_lowercase().ends_with(".json"));
+        let subprotocol = subprotocol.ok_or_else(|| {
+            OneM2mResponse::refusal(
+                Code::UNSUPPORTED_MEDIA_TYPE,
+                "Sec-WebSocket-Protocol: only JSON is supported; offer oneM2M.json",
+            )
+        })?;
+        let switch = http::Response::builder()
+            .status(StatusCode::SWITCHING_PROTOCOLS)
+            .header(header::CONNECTION, "Upgrade")
+            .header(header::UPGRADE, "websocket")
+            .header(header::SEC_WEBSOCKET_ACCEPT, key)
+            .header(header::SEC_WEBSOCKET_PROTOCOL, subprotocol)
+            .body(Default::default())
+            .map_err(|error| OneM2mResponse::bad_request(error.to_string()))?;
+        let origin = http_binding::text(&parts.headers, "x-m2m-origin")?.unwrap_or_default();
+        let (entity, credential) = self.authenticate_handshake(binding, parts, peer, origin).await?;
+        let client =
+            Connected { entity: entity.clone().filter(|_| self.demands_proof), address: peer.address };
+        let cse = Arc::clone(self);
+        let serve = move |stream| Connection::serve(cse, stream, client, credential, entity).boxed();
+        if !banyan_http::upgrade(parts, serve) {
+            return Err(OneM2mResponse::bad_request("Upgrade: a WebSocket needs HTTP/1.1"));
+        }
+        Ok(switch)
+    }
+}
+
+impl Connection {
+    async fn serve(
+        cse: Arc<Cse>,
+        stream: Box<dyn Stream>,
+        client: Connected,
+        credential: CredentialWatch,
+        application: Option<Entity>,
+    ) {
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BUFFER_BYTES)
+            .write_buffer_size(0)
+            .max_frame_size(Some(cse.message_bytes_max))
+            .max_message_size(Some(cse.message_bytes_max));
+        let socket = WebSocketStream::from_raw_socket(
+            Metered::new(stream, cse.budget.clone()),
+            Role::Server,
+            Some(config),
+        )
+        .await;
+        let mut connection = Connection {
+            cse,
+            client,
+            credential,
+            socket,
+            requests: VecDeque::new(),
+            notifications: mpsc::channel(QUEUED_MAX),
+            route: None,
+            heard_at: Instant::now(),
+        };
+        connection.route_to(application);
+        let Err(ending) = connection.run().await;
+        connection.route = None;
+        let frame = ending.map(|(code, reason)| CloseFrame { code, reason: reason.into() });
+        // The connection closes in any case.
+        let _ = timeout(CLOSE_TIMEOUT, connection.socket.close(frame)).await;
+    }
+
+    async fn run(&mut self) -> Result<std::convert::Infallible, Ending> {
+        let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let stop = self.cse.stop.clone();
+        let mut current = None;
+        loop {
+            if current.is_none() {
+                current = self.next_request();
+            }
+            let is_reading = self.requests.len() < QUEUED_MAX;
+            tokio::select! {
+                biased;
+                // Nothing is executed or delivered after the credential has become invalid.
+                () = self.credential.ended() => return Err(Some((CloseCode::Policy, "the credential is no longer valid"))),
+                () = stop.cancelled(), if current.is_none() => return Err(Some((CloseCode::Restart, "the edge is stopping"))),
+                Some(Reply { text, application, .. }) = OptionFuture::from(current.as_mut()) => {
+                    current = None;
+                    self.route_to(application.filter(|_| self.client.entity.is_none()));
+                    self.send(Message::text(text)).await?;
+                }
+                Some(notification) = self.notifications.1.recv() => self.notify(notification).await?,
+                _ = pings.tick() => self.ping(is_reading).await?,
+                message = self.socket.next(), if is_reading => {
+                    if let Err(ending) = self.receive(message).await {
+                        // Devices send a value and disconnect without waiting for the response.
+                        self.route = None;
+                        OptionFuture::from(current).await;
+                        while let Some(request) = self.next_request().filter(|_| !self.credential.has_ended()) {
+                            request.await;
+                        }
+                        return Err(ending);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the execution of the next request, unless the edge is stopping.
+    fn next_request(&mut self) -> Option<BoxFuture<'static, Reply>> {
+        let (request, memory) = self.requests.pop_front().filter(|_| !self.cse.stop.is_cancelled())?;
+        let cse = Arc::clone(&self.cse);
+        let client = self.client.clone();
+        Some(Box::pin(async move {
+            let reply = cse.execute_primitive(&request, Client::WebSocket(&client)).await;
+            drop(memory);
+            reply
+        }))
+    }
+
+    async fn receive(&mut self, message: Option<Result<Message, Error>>) -> Result<(), Ending> {
+        self.heard_at = Instant::now();
+        let message = match message {
+            Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => message.into_data(),
+            Some(Ok(Message::Ping(payload) | Message::Pong(payload))) => {
+                self.socket.get_mut().discount_control_frame(payload.len());
+                return Ok(());
+            }
+            Some(Ok(Message::Close(_) | Message::Frame(_))) | None => return Err(None),
+            Some(Err(Error::Capacity(_))) => {
+                return Err(Some((CloseCode::Size, "the message exceeds limits.body_bytes_max")));
+            }
+            Some(Err(Error::Io(error))) if error.kind() == std::io::ErrorKind::OutOfMemory => {
+                return Err(Some((
+                    CloseCode::Again,
+                    "too many large messages at this edge (limits.bodies_bytes_max)",
+                )));
+            }
+            Some(Err(Error::Io(_))) => return Err(None),
+            Some(Err(_)) => return Err(Some((CloseCode::Protocol, "invalid WebSocket frame"))),
+        };
+        let memory = self.socket.get_mut().end_message();
+        match Primitive::parse(&message) {
+            Ok(response) if response.is_response() => self.cse.connections.settle(&response),
+            Ok(request) => self.requests.push_back((request, memory)),
+            Err(refusal) => {
+                self.send(Message::text(self.cse.response_primitive(None, refusal.into()))).await?
+            }
+        }
+        Ok(())
+    }
+
+    async fn notify(&mut self, TopicMessage { payload, receipt, .. }: TopicMessage) -> Result<(), Ending> {
+        self.send(Message::text(String::from_utf8_lossy(&payload).into_owned())).await?;
+        // The sender may have timed out.
+        let _ = receipt.map(|receipt| receipt.send(Receipt::Sent));
+        Ok(())
+    }
+
+    async fn ping(&mut self, is_reading: bool) -> Result<(), Ending> {
+        let limit = 2 * PING_INTERVAL;
+        if is_reading && (self.heard_at.elapsed() > limit || self.socket.get_ref().is_incomplete_for(limit)) {
+            return Err(Some((
+                CloseCode::Policy,
+                "timed out waiting for a pong, or for the rest of a message",
+            )));
+        }
+        self.send(Message::Ping(bytes::Bytes::new())).await
+    }
+
+    async fn send(&mut self, message: Message) -> Result<(), Ending> {
+        timeout(WRITE_TIMEOUT, self.socket.send(message)).await.ok().and_then(Result::ok).ok_or(None)
+    }
+
+    /// Makes this connection the route to an application.
+    fn route_to(&mut self, application: Option<Entity>) {
+        let is_new = |entity: &Entity| self.route.as_ref().is_none_or(|route| route.entity() != entity);
+        let Some(application) = application.filter(is_new) else { return };
+        let route = self.route.insert(self.cse.connections.register(application));
+        route.listen(Some(Listener::WebSocket { outgoing: self.notifications.0.clone() }));
+        self.cse.resume_notifications(&self.cse.receiver_of(route.entity()));
+    }
+}
