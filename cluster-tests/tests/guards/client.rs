@@ -9,6 +9,7 @@ mod etsi;
 mod http;
 mod mqtt;
 mod onem2m;
+mod primitives;
 mod web;
 mod websocket;
 
@@ -72,6 +73,7 @@ pub(crate) struct Client {
 enum Protocol {
     Web(Box<web::Web>),
     Mqtt(Box<mqtt::Mqtt>),
+    Primitives(Box<primitives::Primitives>),
     Coap(Box<coap::Coap>),
     Device(Box<devices::Device>),
 }
@@ -83,6 +85,8 @@ impl Client {
         let endpoint = endpoint.clone();
         let protocol = if column.is_mqtt() {
             Protocol::Mqtt(within(mqtt::Mqtt::connect(endpoint)).await?.into())
+        } else if column.has_primitives() {
+            Protocol::Primitives(within(primitives::Primitives::connect(endpoint)).await?.into())
         } else if column.is_coap() {
             Protocol::Coap(within(coap::Coap::connect(endpoint)).await?.into())
         } else if column.is_managed_device() {
@@ -120,6 +124,7 @@ impl Client {
         match &mut self.protocol {
             Protocol::Web(web) => within(web.write(target, value)).await,
             Protocol::Mqtt(mqtt) => within(mqtt.publish(target, value)).await,
+            Protocol::Primitives(client) => within(client.write(target, value)).await,
             Protocol::Coap(coap) => within(coap.write(target, value)).await,
             Protocol::Device(device) => within(device.start_session(value)).await,
         }
@@ -137,6 +142,7 @@ impl Client {
     pub(crate) async fn read(&mut self, target: &Target) -> Result<Vec<u8>, Failure> {
         match &mut self.protocol {
             Protocol::Web(web) => within(web.read(target)).await,
+            Protocol::Primitives(client) => within(client.read(target)).await,
             Protocol::Coap(coap) => within(coap.read(target)).await,
             _ => unreachable!("{} does not read", self.column),
         }
@@ -164,6 +170,7 @@ impl Client {
         match &mut self.protocol {
             Protocol::Web(web) => within(web.subscribe(target)).await,
             Protocol::Mqtt(mqtt) => within(mqtt.subscribe(target)).await,
+            Protocol::Primitives(client) => within(client.subscribe(target)).await,
             Protocol::Coap(coap) => within(coap.observe(target)).await,
             Protocol::Device(_) => unreachable!("{} does not subscribe", self.column),
         }
@@ -174,6 +181,7 @@ impl Client {
         match &mut self.protocol {
             Protocol::Web(web) => web.next().await,
             Protocol::Mqtt(mqtt) => mqtt.next().await,
+            Protocol::Primitives(client) => client.next().await,
             Protocol::Coap(coap) => coap.next().await,
             Protocol::Device(_) => unreachable!("{} has no persistent connection", self.column),
         }
@@ -205,8 +213,9 @@ impl Client {
         match &self.protocol {
             Protocol::Web(web) => web.is_readable_by_page,
             Protocol::Device(device) => device.is_readable_by_page,
-            Protocol::Mqtt(_) => self.column.is_websocket(),
-            Protocol::Coap(_) => false,
+            Protocol::Mqtt(_) | Protocol::Primitives(_) | Protocol::Coap(_) => {
+                !self.column.is_closed_to_browsers()
+            }
         }
     }
 }

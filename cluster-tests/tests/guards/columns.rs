@@ -35,6 +35,12 @@ pub(crate) enum AccessMethod {
     LongPoll,
     OneM2m,
     OneM2mPoll,
+    OneM2mMqtt,
+    /// A subscription with an `mqtt:` target.
+    OneM2mMqttNotify,
+    OneM2mWebSocket,
+    /// A subscription whose target is the application of a WebSocket.
+    OneM2mWebSocketNotify,
     MqttPublish,
     MqttSubscribe,
     MqttShare,
@@ -53,12 +59,35 @@ pub(crate) enum AccessMethod {
     Admin,
 }
 
-const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll];
+const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll, OneM2mWebSocket];
 /// The further routes of readings share the code of the other listeners, so only one listener has columns for them.
-const PLAIN_WEB: &[AccessMethod] =
-    &[Http, Readings, InfluxWrite, Deletion, Fleet, FleetEvents, Events, LongPoll, OneM2m, OneM2mPoll];
+const PLAIN_WEB: &[AccessMethod] = &[
+    Http,
+    Readings,
+    InfluxWrite,
+    Deletion,
+    Fleet,
+    FleetEvents,
+    Events,
+    LongPoll,
+    OneM2m,
+    OneM2mPoll,
+    OneM2mWebSocket,
+    OneM2mWebSocketNotify,
+];
 const ETSI: &[AccessMethod] = &[Http, Readings, Events, LongPoll];
 const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe];
+const PLAIN_MQTT: &[AccessMethod] = &[
+    MqttPublish,
+    MqttSubscribe,
+    MqttShare,
+    WebSocketPublish,
+    WebSocketSubscribe,
+    OneM2mMqtt,
+    OneM2mMqttNotify,
+];
+const TLS_MQTT: &[AccessMethod] =
+    &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe, OneM2mMqtt];
 const COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
 const PLAIN_COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m, LwM2mKeyless];
 const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
@@ -67,8 +96,8 @@ const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
 pub(crate) const LISTENERS: &[(Role, &str, Transport, &[AccessMethod])] = &[
     (Role::Edge, "listen", Tcp, PLAIN_WEB),
     (Role::Edge, "listen_tls", Tls, WEB),
-    (Role::Edge, "mqtt.listen", Tcp, MQTT),
-    (Role::Edge, "mqtt.listen_tls", Tls, MQTT),
+    (Role::Edge, "mqtt.listen", Tcp, PLAIN_MQTT),
+    (Role::Edge, "mqtt.listen_tls", Tls, TLS_MQTT),
     (Role::Edge, "coap.listen", Udp, PLAIN_COAP),
     (Role::Edge, "coap.listen_tcp", Tcp, PLAIN_COAP),
     (Role::Edge, "coap.listen_dtls", Dtls, COAP),
@@ -110,10 +139,22 @@ impl Column {
         self.listener.starts_with("mid.")
     }
 
+    /// Returns true if a client uses the broker itself, as opposed to oneM2M's topics.
     pub(crate) fn is_mqtt(self) -> bool {
         MQTT.contains(&self.way)
     }
 
+    /// Returns true if a client exchanges oneM2M primitives over one connection.
+    pub(crate) fn has_primitives(self) -> bool {
+        matches!(self.way, OneM2mMqtt | OneM2mMqttNotify | OneM2mWebSocket | OneM2mWebSocketNotify)
+    }
+
+    /// Returns true if a browser cannot act as the client.
+    pub(crate) fn is_closed_to_browsers(self) -> bool {
+        self.is_coap() || self.listener.starts_with("mqtt.") && !self.is_websocket()
+    }
+
+    /// Returns true for MQTT over a WebSocket.
     pub(crate) fn is_websocket(self) -> bool {
         matches!(self.way, WebSocketPublish | WebSocketSubscribe)
     }
@@ -127,7 +168,7 @@ impl Column {
     }
 
     pub(crate) fn is_onem2m(self) -> bool {
-        matches!(self.way, OneM2m | OneM2mPoll | CoapOneM2m)
+        self.has_primitives() || matches!(self.way, OneM2m | OneM2mPoll | CoapOneM2m)
     }
 
     pub(crate) fn is_managed_device(self) -> bool {
@@ -142,13 +183,20 @@ impl Column {
         self.is_poll()
             || matches!(
                 self.way,
-                Events | FleetEvents | MqttSubscribe | MqttShare | WebSocketSubscribe | CoapObserve
+                Events
+                    | FleetEvents
+                    | MqttSubscribe
+                    | MqttShare
+                    | WebSocketSubscribe
+                    | CoapObserve
+                    | OneM2mMqttNotify
+                    | OneM2mWebSocketNotify
             )
     }
 
     /// Returns true if a client can request the latest value of a container.
     pub(crate) fn reads(self) -> bool {
-        matches!(self.way, Http | Readings | OneM2m | Coap | CoapOneM2m)
+        matches!(self.way, Http | Readings | OneM2m | OneM2mMqtt | OneM2mWebSocket | Coap | CoapOneM2m)
     }
 
     /// Returns true if a client stores values in containers.

@@ -121,8 +121,8 @@ impl Client {
     }
 
     /// Creates a oneM2M subscription that sends each new instance of the feed to this URL.
-    pub(super) async fn subscribe_onem2m(&mut self, feed: &Feed, url: &str) -> Answer {
-        let subscription = json!({ "m2m:sub": { "rn": "all", "enc": { "net": [3] }, "nu": [url] } });
+    pub(super) async fn subscribe_onem2m(&mut self, feed: &Feed, name: &str, url: &str) -> Answer {
+        let subscription = json!({ "m2m:sub": { "rn": name, "enc": { "net": [3] }, "nu": [url] } });
         let response = timeout(RESPONSE_TIMEOUT, self.onem2m(feed, "", Some((23, subscription)))).await;
         self.judge(response.ok()).err().unwrap_or(Answer::Acknowledged)
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use banyan_coap::protocol::{Code, Kind as MessageKind, Message, option};
+use banyan_model::{Path, onem2m::id::resource_id};
 use bytes::Bytes;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
@@ -38,6 +39,8 @@ pub(super) enum Kind {
     Events,
     /// A subscription with an HTTP target for each feed.
     Onem2m,
+    /// A subscription with an MQTT target for each feed. The receiver often disconnects and resumes at the other edge.
+    Onem2mMqtt,
     /// An observation over UDP for each feed.
     CoapObserve,
 }
@@ -45,10 +48,11 @@ pub(super) enum Kind {
 impl Kind {
     /// All kinds, in start order. The persistent sessions are last, so that the writers often start while those clients
     /// are offline.
-    pub(super) const ALL: [Kind; 6] = [
+    pub(super) const ALL: [Kind; 7] = [
         Kind::Events,
         Kind::CoapObserve,
         Kind::Onem2m,
+        Kind::Onem2mMqtt,
         Kind::MqttClean,
         Kind::MqttPersistent(QoS::AtLeastOnce),
         Kind::MqttPersistent(QoS::ExactlyOnce),
@@ -61,6 +65,7 @@ impl Kind {
             Kind::MqttPersistent(QoS::ExactlyOnce) => "mqtt-persistent-qos2",
             Kind::Events => "sse",
             Kind::Onem2m => "onem2m",
+            Kind::Onem2mMqtt => "onem2m-mqtt",
             Kind::CoapObserve => "coap-observe",
         }
     }
@@ -103,7 +108,7 @@ impl Subscribers {
         };
         for kind in Kind::ALL {
             let followed = match kind {
-                Kind::MqttClean | Kind::MqttPersistent(_) => vec![None],
+                Kind::MqttClean | Kind::MqttPersistent(_) | Kind::Onem2mMqtt => vec![None],
                 _ => feeds.iter().map(Some).collect(),
             };
             for feed in followed {
@@ -120,19 +125,34 @@ impl Subscribers {
                     }
                     (_, Some(feed)) => {
                         let target = routes.tcp(server.address(), Corruption::SkipsDelivery);
-                        subscribe_onem2m(&feed, edges, target).await;
+                        subscribe_onem2m(&feed, edges, "all", &format!("http://{target}/{}", feed.topic()))
+                            .await;
                         log.open();
                     }
                     (_, None) => {
                         let client_id = format!("r{}-{}", context.round, kind.name());
                         let (session, qos) = match kind {
                             Kind::MqttPersistent(qos) => (Session::persistent(&client_id), qos),
+                            Kind::Onem2mMqtt => (Session::persistent(&client_id), QoS::AtLeastOnce),
                             _ => (Session::clean(&client_id), QoS::AtLeastOnce),
                         };
+                        let mut filter = format!("+/{}", feeds[0].container);
+                        if kind == Kind::Onem2mMqtt {
+                            filter = format!("/oneM2M/req/+/{client_id}/json");
+                            for feed in feeds {
+                                subscribe_onem2m(
+                                    feed,
+                                    edges.clone(),
+                                    "mqtt",
+                                    &format!("mqtt://{HOST}/{client_id}"),
+                                )
+                                .await;
+                            }
+                        }
                         all.persistent_ids.extend(session.is_persistent().then_some(client_id));
                         let subscriber = MqttSubscriber {
                             session,
-                            filter: format!("+/{}", feeds[0].container),
+                            filter,
                             qos,
                             log,
                             errors: context.mqtt_errors.clone(),
@@ -173,6 +193,7 @@ impl Subscribers {
                 is_exactly_once: kind.is_exactly_once(feed.protocol),
                 received: match kind {
                     Kind::Onem2m => notified(server, feed),
+                    Kind::Onem2mMqtt => published(logged, feed),
                     _ => of_feed.map(|(_, value)| value.clone()).collect(),
                 },
             }
@@ -246,10 +267,9 @@ async fn read_events(
     Ok(())
 }
 
-async fn subscribe_onem2m(feed: &Feed, edges: Vec<Edge>, target: SocketAddr) {
+async fn subscribe_onem2m(feed: &Feed, edges: Vec<Edge>, name: &str, url: &str) {
     let mut client = Client::new(Protocol::Onem2m, edges);
-    let url = format!("http://{target}/{}", feed.topic());
-    until_success("a oneM2M subscription", async || match client.subscribe_onem2m(feed, &url).await {
+    until_success("a oneM2M subscription", async || match client.subscribe_onem2m(feed, name, url).await {
         // 409 means that an earlier attempt succeeded but its response was lost.
         Answer::Acknowledged | Answer::Refused(409) => Ok(()),
         answer => Err(format!("{answer:?}")),
@@ -262,6 +282,16 @@ fn notified(server: &Subscriber, feed: &Feed) -> Vec<String> {
     let notifications = server.received(&format!("/{}", feed.topic()));
     let events = notifications.iter().filter(|notification| notification.body.contains("\"m2m:cin\""));
     events.map(|notification| value_at(&notification.body, "/m2m:sgn/nev/rep/m2m:cin/con")).collect()
+}
+
+/// Returns the values of a feed in the oneM2M notifications that an MQTT client has received.
+fn published(logged: &LoggedSubscription, feed: &Feed) -> Vec<String> {
+    let container = Path::parse(feed.path().trim_start_matches("/m2m/")).expect("a feed has a valid path");
+    let attribute =
+        |payload: &str, name: &str| value_at(payload, &format!("/pc/m2m:sgn/nev/rep/m2m:cin/{name}"));
+    let payloads = logged.received.iter().map(|(_, payload)| payload);
+    let of_feed = payloads.filter(|payload| attribute(payload, "pi") == resource_id(&container));
+    of_feed.map(|payload| attribute(payload, "con")).collect()
 }
 
 async fn observe(feed: Feed, edge: SocketAddr, log: DeliveryLog) {

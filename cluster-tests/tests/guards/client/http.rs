@@ -1,11 +1,10 @@
 //! HTTP requests with the credential of an endpoint, over any transport.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::http::Connection;
 use cluster_tests::sse::EventStream;
 
 use super::transport::Stream;
-use super::{Endpoint, Failure, Login, Reason, onem2m};
+use super::{Endpoint, Failure, Reason, onem2m};
 use crate::columns::AccessMethod;
 
 const ALLOW_ORIGIN: &str = "access-control-allow-origin";
@@ -118,14 +117,7 @@ impl Http {
         match &endpoint.login {
             // OMA DM authenticates in the body, and a TR-069 session uses a cookie after the first request.
             _ if endpoint.column.way == AccessMethod::OmaDm || headers.contains("Cookie: ") => {}
-            Login::Token(token) => head += &format!("Authorization: Bearer {token}\r\n"),
-            Login::Password { user, password } => {
-                head += &format!(
-                    "Authorization: Basic {}\r\n",
-                    BASE64_STANDARD.encode(format!("{user}:{password}"))
-                );
-            }
-            Login::Key { .. } | Login::Certificate { .. } | Login::Address => {}
+            login => head += &login.header(),
         }
         if endpoint.column.is_onem2m() {
             head += &format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n", endpoint.name());

@@ -32,7 +32,7 @@ impl Mqtt {
     pub(super) async fn connect(endpoint: Endpoint) -> Result<Mqtt, Failure> {
         let mut stream = endpoint.open_stream().await?;
         if endpoint.column.is_websocket() {
-            websocket::handshake(&mut stream, &endpoint).await?;
+            websocket::handshake(&mut stream, &endpoint, "mqtt", "").await?;
         }
         let client_id = format!("{:x}", rand::random::<u64>());
         // The flags request a clean start, and announce the user and the password.
@@ -63,8 +63,17 @@ impl Mqtt {
         if value.media_type.len() <= u16::MAX.into() && is_valid_text(&value.media_type) {
             properties = [vec![CONTENT_TYPE], text(&value.media_type)].concat();
         }
+        self.publish_to(&self.topic(target), properties, &value.bytes).await
+    }
+
+    pub(super) async fn publish_to(
+        &mut self,
+        topic: &str,
+        properties: Vec<u8>,
+        payload: &[u8],
+    ) -> Result<(), Failure> {
         let header = [self.next_id(), variable_integer(properties.len()), properties].concat();
-        let publish = publish_packet(1, &self.topic(target), &header, &value.bytes);
+        let publish = publish_packet(1, topic, &header, payload);
         let response = self.exchange(publish, PUBACK).await?;
         check("PUBACK", response.get(2).or(Some(&0)), &response[2..])
     }
@@ -75,7 +84,11 @@ impl Mqtt {
             // The client is the only member of its group, so it receives every message.
             filter = format!("$share/{}/{filter}", self.client_id);
         }
-        let subscribe = subscribe_packet(&[self.next_id(), vec![0]].concat(), &filter, 1);
+        self.subscribe_to(&filter).await
+    }
+
+    pub(super) async fn subscribe_to(&mut self, filter: &str) -> Result<(), Failure> {
+        let subscribe = subscribe_packet(&[self.next_id(), vec![0]].concat(), filter, 1);
         let response = self.exchange(subscribe, SUBACK).await?;
         check("SUBACK", response.last(), &response[2..])
     }

@@ -9,6 +9,7 @@ use banyan_net::{
     tls::ClientConfig,
 };
 use banyan_testkit::certificates::Factory;
+use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::certificates::tls_client;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
@@ -32,6 +33,17 @@ pub(crate) enum Login {
 }
 
 impl Login {
+    /// Returns the line with the Authorization header, which is empty if the transport has the credential.
+    pub(super) fn header(&self) -> String {
+        match self {
+            Login::Token(token) => format!("Authorization: Bearer {token}\r\n"),
+            Login::Password { user, password } => {
+                format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{user}:{password}")))
+            }
+            Login::Key { .. } | Login::Certificate { .. } | Login::Address => String::new(),
+        }
+    }
+
     /// Reads a certificate that `issuer` has issued. Over TLS, the client trusts the CA of `server`.
     pub(crate) fn certificate(issuer: &Factory, name: &str, server: &Factory) -> Login {
         let files = issuer.pair(name).map(|file| std::fs::read(file).expect("the file is readable"));

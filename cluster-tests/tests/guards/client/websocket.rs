@@ -1,14 +1,25 @@
-//! The client side of a WebSocket (RFC 6455), with binary messages only.
+//! The client side of a WebSocket (RFC 6455). It sends binary messages only.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::transport::Stream;
 use super::{Endpoint, Failure, Reason};
 
-pub(super) async fn handshake(stream: &mut Box<dyn Stream>, endpoint: &Endpoint) -> Result<(), Failure> {
+const PING: u8 = 9;
+const TOO_LARGE: u16 = 1_009;
+/// A pong without a payload.
+pub(super) const PONG: [u8; 6] = [0x8a, 0x80, 0, 0, 0, 0];
+
+/// `headers` are further lines of the request.
+pub(super) async fn handshake(
+    stream: &mut Box<dyn Stream>,
+    endpoint: &Endpoint,
+    protocol: &str,
+    headers: &str,
+) -> Result<(), Failure> {
     let request = format!(
-        "GET /mqtt HTTP/1.1\r\n{}Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n",
+        "GET / HTTP/1.1\r\n{}{headers}Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n\r\n",
         endpoint.page_headers()
     );
     stream.write_all(request.as_bytes()).await?;
@@ -34,7 +45,8 @@ pub(super) fn frame(payload: &[u8]) -> Vec<u8> {
     [&[0x82], &length[..], &[0; 4], payload].concat()
 }
 
-/// Removes the first frame from the input and returns its payload, or `None` if the frame is incomplete.
+/// Removes the first frame from the input and returns its payload, or `None` if the frame is incomplete. A ping has
+/// an empty payload.
 pub(super) fn take_payload(input: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Failure> {
     let [first, second, ..] = input[..] else { return Ok(None) };
     let start = match second {
@@ -50,7 +62,14 @@ pub(super) fn take_payload(input: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Failu
         return Ok(None);
     }
     match first & 0x7f {
-        0 | 2 => Ok(Some(input.drain(..end).skip(start).collect())),
+        0..=2 => Ok(Some(input.drain(..end).skip(start).collect())),
+        PING => {
+            input.drain(..end);
+            Ok(Some(Vec::new()))
+        }
+        8 if input[start..end].starts_with(&TOO_LARGE.to_be_bytes()) => {
+            Err(Failure::new(Reason::TooLarge, "close code 1009"))
+        }
         8 => Err(Failure::new(Reason::Closed, "the WebSocket was closed")),
         _ => Err(Failure::malformed("an unexpected frame", input)),
     }

@@ -53,20 +53,23 @@ impl<'a> Trial<'a> {
 
     /// Checks that the invalidated credential no longer grants access.
     pub(super) async fn verify(mut self) -> Cell {
-        self.rejects_new_requests().await?;
         let column = self.account.column;
+        // A Register that arrives before the credential becomes invalid replaces the open registration.
+        if let Some(client) = last_registration(self.edge, &self.account).await? {
+            self.client = client;
+        }
         if column.way == AccessMethod::CoapObserve && !column.authenticates_in_handshake() {
             self.ends_at_next_value().await
-        } else if column.subscribes() || column.is_mqtt() || column.authenticates_in_handshake() {
+        } else if column.subscribes()
+            || column.is_mqtt()
+            || column.has_primitives()
+            || column.authenticates_in_handshake()
+        {
             self.closes().await
         } else {
             sleep(GRACE).await;
             let result = self.client.resume(&self.account.container).await;
-            // If a new request arrived before the credential became invalid, it has replaced this registration.
-            let is_replaced = |failure: &Failure| {
-                column.way == AccessMethod::LwM2mKeyless && failure.text.contains("is not registered")
-            };
-            let is_rejected = result.as_ref().is_err_and(|failure| is_end(failure) || is_replaced(failure));
+            let is_rejected = result.as_ref().is_err_and(is_end);
             require(is_rejected, || format!("the open connection or session continues: {result:?}"))
         }
     }
@@ -125,13 +128,28 @@ impl<'a> Trial<'a> {
 
 /// Waits until an edge rejects new requests with the credential of an account.
 pub(super) async fn require_rejection(edge: &Server, account: &Account) -> Cell {
+    last_registration(edge, account).await.map(drop)
+}
+
+/// Like [`require_rejection`], and returns the last keyless LwM2M device that registered during the wait.
+async fn last_registration(edge: &Server, account: &Account) -> Result<Option<Client>, Verdict> {
     let endpoint = edge.endpoint(account);
-    eventually(async || match Client::attempt(&endpoint, &account.container).await {
-        Err(Failure { reason: Reason::Denied, .. }) => Ok(()),
-        Err(failure) => Err(format!("a new request gets {failure}").into()),
-        Ok(_) => Err("a new request is still accepted".to_owned().into()),
+    let mut accepted = None;
+    let rejection: Cell = eventually(async || {
+        let attempt = async {
+            let mut client = Client::connect(&endpoint).await?;
+            let result = client.request(&account.container).await;
+            accepted = (account.column.way == AccessMethod::LwM2mKeyless).then_some(client);
+            result
+        };
+        match attempt.await {
+            Err(Failure { reason: Reason::Denied, .. }) => Ok(()),
+            Err(failure) => Err(format!("a new request gets {failure}").into()),
+            Ok(()) => Err("a new request is still accepted".to_owned().into()),
+        }
     })
-    .await
+    .await;
+    rejection.map(|()| accepted)
 }
 
 fn is_end(failure: &Failure) -> bool {

@@ -9,10 +9,7 @@ use crate::site::Site;
 use crate::wait::eventually;
 
 pub(super) async fn check(site: &Site, column: Column) -> Cell {
-    exempt(
-        column.is_coap() || column.is_mqtt() && !column.is_websocket(),
-        "a browser cannot speak this protocol",
-    )?;
+    exempt(column.is_closed_to_browsers(), "a browser cannot speak this protocol")?;
     exempt(column.transport != Transport::Tcp, "a browser checks the host name against the TLS certificate")?;
     exempt(column.is_mid(), "on mId, Host names the SCL that a request is forwarded to")?;
     let server = site.server(column);

@@ -15,10 +15,7 @@ pub(super) async fn start_edge(site: &Site) -> Server {
 }
 
 pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
-    exempt(
-        column.is_coap() || column.is_mqtt() && !column.is_websocket(),
-        "a browser cannot speak this protocol",
-    )?;
+    exempt(column.is_closed_to_browsers(), "a browser cannot speak this protocol")?;
     let server = if column.is_gateway() { site.server(column) } else { edge };
     let account = site.account(column).await?;
     let container = &account.container;

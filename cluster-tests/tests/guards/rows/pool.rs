@@ -29,6 +29,10 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
             !is_session && column.way == AccessMethod::CoapObserve,
             "an observation is a subscription in the tree",
         )?;
+        exempt(
+            column.way == AccessMethod::OneM2mWebSocketNotify,
+            "the subscription is in the tree, and the WebSocket counts as a connection",
+        )?;
         exempt(!is_session && !column.subscribes(), "the client uses no pool with a configurable limit")?;
         let _permit = sites.acquire().await;
         // The node's pool is larger, so that a stream reaches the edge's limit first.
@@ -83,7 +87,17 @@ async fn fill(
             let container = json!({"container": {"id": account.container.name}});
             edge.create(&format!("{}/containers", account.container.owner), &container).await?;
         }
-        let mut client = eventually(async || Client::connect(&edge.endpoint(&account)).await).await?;
+        let connected = eventually(async || match Client::connect(&edge.endpoint(&account)).await {
+            // This client subscribes to its topics when it connects.
+            Err(full @ Failure { reason: Reason::Busy, .. }) if account.column.has_primitives() => {
+                Ok(Err(full))
+            }
+            other => other.map(Ok),
+        });
+        let mut client = match connected.await? {
+            Ok(client) => client,
+            Err(full) => return Ok(Some(full)),
+        };
         eventually(async || client.prepare(&account.container).await).await?;
         if let Err(failure) = client.subscribe(&account.container).await {
             return Ok(Some(failure));
