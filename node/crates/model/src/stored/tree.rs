@@ -5,12 +5,14 @@ pub use crate::renamed::tree::*;
 use crate::{
     Path, Representation, ResourceType, Scl, TreeView, Value,
     key::{Key, Range},
-    onem2m::generic,
     primitive::NotifyMedia,
     record::{AnnouncementRecord, Instance, InstancesState, Record, Resource},
     value::NamedReference,
 };
 use std::ops::ControlFlow;
+
+/// The attribute that marks a generic oneM2M resource (docs/decisions/0103).
+pub(crate) const GENERIC_ELEMENT: &str = "element";
 
 /// One shard's view of the tree.
 #[derive(Clone, Copy)]
@@ -207,7 +209,7 @@ impl<'a, V: TreeView> Tree<'a, V> {
         let mut corrupt = None;
         self.view.scan(&range, false, &mut |key, record| match (Key::name(key), record) {
             // Only oneM2M sees generic resources.
-            (_, Record::Resource(resource)) if resource.representation.get(generic::ELEMENT).is_some() => {
+            (_, Record::Resource(resource)) if resource.representation.get(GENERIC_ELEMENT).is_some() => {
                 ControlFlow::Continue(())
             }
             (Some(name), Record::Resource(resource)) => {

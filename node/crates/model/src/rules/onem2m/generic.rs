@@ -12,7 +12,7 @@ use crate::{Representation, ResourceType, Value};
 use std::collections::BTreeMap;
 
 /// The element name of a generic resource, such as `cod:binSh`.
-pub const ELEMENT: &str = "element";
+pub const ELEMENT: &str = crate::tree::GENERIC_ELEMENT;
 /// The named attributes, each as `name=JSON`, sorted by name. In an UPDATE, the value `null` removes an attribute.
 pub const NAMED: &str = "named";
 /// The containerDefinition of a flexContainer.
