@@ -218,6 +218,8 @@ fn after_a_failed_sync_every_call_fails_and_the_process_is_notified() {
     let store = open_double(dir.path(), &disk, small()).unwrap();
     let log = store.log(GroupId(1));
     append(&log, vec![(1, Bytes::new())]).unwrap();
+    // The state records the log's progress in the background, and that write must not be the first to fail.
+    store.state(GroupId(1)).make_durable().unwrap();
     disk.cut_after(0);
     let failed = append(&log, vec![(2, Bytes::new())]).unwrap_err();
     assert_eq!(failed.action(), "write and sync the log");
