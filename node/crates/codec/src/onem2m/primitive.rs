@@ -167,7 +167,7 @@ mod tests {
             Ok(pairs) => {
                 pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
             }
-            Err(refusal) => refusal.info,
+            Err(error) => error.info,
         }
     }
 

@@ -50,10 +50,10 @@ impl Cse {
         let response = if websocket::is_handshake(&parts.headers) {
             match Box::pin(self.accept_websocket(binding, &mut parts, peer)).await {
                 Ok(switch) => return switch,
-                Err(refusal) => refusal,
+                Err(error) => error,
             }
         } else {
-            self.execute_http(binding, &parts, &mut body, peer).await.unwrap_or_else(|refusal| refusal)
+            self.execute_http(binding, &parts, &mut body, peer).await.unwrap_or_else(|error| error)
         };
         if let Some(body) = body.filter(|_| response.code.is_invalid_request() && is_short(&parts.headers)) {
             // If this fails, the server closes the connection after the response.
@@ -70,7 +70,7 @@ impl Cse {
         body: &mut Option<RequestBody>,
         peer: &Peer,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
-        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+        binding.count_source(peer).map_err(|error| OneM2mResponse::over_rate(*error))?;
         let head = read_head(parts, &self.names)?;
         let has_content = !matches!(head.operation, Operation::Retrieve | Operation::Delete);
         if !has_content && !head.is_old() && content_length(&parts.headers).is_some_and(|length| length > 0) {
@@ -82,7 +82,7 @@ impl Cse {
         // The body counts toward the limit on all request bodies until the response is ready.
         let body = match body.take_if(|_| has_content) {
             Some(body) => {
-                Some(binding.read_body(parts, body).await.map_err(|refusal| OneM2mResponse::from(*refusal))?)
+                Some(binding.read_body(parts, body).await.map_err(|error| OneM2mResponse::from(*error))?)
             }
             None => None,
         };

@@ -93,16 +93,16 @@ impl State {
             return Err(Refusal::attribute("topic", "only JSON is supported; the last level must be json"));
         }
         let request = Primitive::parse(&payload);
-        let checked = request.as_ref().map_err(|refusal| refusal.clone().into());
+        let checked = request.as_ref().map_err(|error| error.clone().into());
         let (text, failure) = match checked.and_then(|request| self.check(&topic, request).map(|()| request))
         {
             Ok(request) => {
                 let reply = cse.execute_primitive(request, Client::Mqtt(&self.client)).await;
                 (reply.text, reply.failure)
             }
-            Err(refusal) => {
-                let why = refusal.reason().to_owned();
-                (cse.response_primitive(request.as_ref().ok(), refusal), Some(why))
+            Err(error) => {
+                let why = error.reason().to_owned();
+                (cse.response_primitive(request.as_ref().ok(), error), Some(why))
             }
         };
         let is_published = self.publish(&topic.of_response(), text.into()).await;

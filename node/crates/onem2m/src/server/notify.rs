@@ -116,7 +116,7 @@ impl Notification {
 
     /// Returns the result for a connection at this edge that did not confirm the notification. The connection may be dead,
     /// and the receiver may have connected to another edge.
-    pub(super) fn unanswered_here(&self, why: &str) -> Delivery {
+    pub(super) fn unconfirmed_here(&self, why: &str) -> Delivery {
         let mut delivery = Delivery::failed(self.job, why.to_owned(), "unanswered");
         delivery.result.is_elsewhere = !self.is_for_holder;
         delivery

@@ -21,7 +21,7 @@ use std::net::{IpAddr, SocketAddr};
 /// The administrator's origin, as sent by clients of an older server. Accepted only in open mode.
 const OLD_ADMINISTRATOR: &str = "admin:admin";
 
-/// The way in which a request arrived.
+/// The binding over which a request arrived.
 #[derive(Clone, Copy)]
 pub(super) enum Client<'a> {
     Http {

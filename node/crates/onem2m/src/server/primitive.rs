@@ -47,7 +47,7 @@ impl Cse {
                 self.forwarder
                     .guard
                     .count_source(connected.address)
-                    .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+                    .map_err(|error| OneM2mResponse::over_rate(*error))?;
             }
             let (mut call, address) = self.admit(head(request)?, client).await?;
             application = call.application();
@@ -56,7 +56,7 @@ impl Cse {
                 .map_or_else(Bytes::new, |content| Bytes::copy_from_slice(content.as_bytes()));
             call.answer(address).await
         };
-        let response = outcome.await.unwrap_or_else(|refusal| refusal);
+        let response = outcome.await.unwrap_or_else(|error| error);
         let failure = (!response.code.is_success()).then(|| response.reason().to_owned());
         let application = application.filter(|_| failure.is_none());
         Reply { text: self.response_primitive(Some(request), response), application, failure }

@@ -125,11 +125,11 @@ impl Cse {
                 }
             }
         };
-        let unanswered =
+        let unconfirmed =
             "the receiver sent neither a response nor a PUBACK; respond, or subscribe with QoS 1";
-        match timeout_at(notification.deadline, outcome).await.unwrap_or(Err(unanswered)) {
+        match timeout_at(notification.deadline, outcome).await.unwrap_or(Err(unconfirmed)) {
             Ok(code) => Delivery::answered(notification.job, http_status(code)),
-            Err(why) => notification.unanswered_here(why),
+            Err(why) => notification.unconfirmed_here(why),
         }
     }
 }

@@ -87,7 +87,7 @@ impl Cse {
         parts: &mut Parts,
         peer: &Peer,
     ) -> Result<Response, OneM2mResponse> {
-        binding.count_source(peer).map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
+        binding.count_source(peer).map_err(|error| OneM2mResponse::over_rate(*error))?;
         // Browsers apply no CORS rules to a WebSocket.
         self.forwarder.guard.check_page(None, peer, &parts.headers)?;
         let key = banyan_net::websocket::accept_key(&parts.headers).ok_or_else(|| {
@@ -233,9 +233,7 @@ impl Connection {
         match Primitive::parse(&message) {
             Ok(response) if response.is_response() => self.cse.connections.settle(&response),
             Ok(request) => self.requests.push_back((request, memory)),
-            Err(refusal) => {
-                self.send(Message::text(self.cse.response_primitive(None, refusal.into()))).await?
-            }
+            Err(error) => self.send(Message::text(self.cse.response_primitive(None, error.into()))).await?,
         }
         Ok(())
     }

@@ -103,7 +103,7 @@ fn unless_rejected(
     name: &str,
 ) -> Option<String> {
     match result {
-        Err(refusal) if refusal.status == status && refusal.info.contains(name) => None,
+        Err(error) if error.status == status && error.info.contains(name) => None,
         other => Some(format!("{other:?}")),
     }
 }
@@ -121,7 +121,7 @@ fn every_row_is_enforced() {
             let bad_request = |result| unless_rejected(result, StatusCode::BadRequest, name);
             let expected = |mode, result: Result<Representation, Refusal>| match mode {
                 Mode::NotPermitted => bad_request(result),
-                _ => result.err().map(|refusal| refusal.info),
+                _ => result.err().map(|error| error.info),
             };
             if let Some(value) = valid(of, attribute) {
                 check("CREATE", expected(attribute.create, create_with(of, name, value.clone())));

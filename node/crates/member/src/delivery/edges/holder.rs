@@ -1,5 +1,5 @@
-//! Jobs for CoAP peers, which only one edge (the holder) can reach. Nodes do not know the holder, so a job is offered
-//! to all edges. The next job for the same contact is offered first to the edge that succeeded.
+//! Jobs for CoAP peers and connected oneM2M applications, which only one edge (the holder) can reach. Nodes do not know
+//! the holder, so a job is offered to all edges. The next job for the same contact goes first to the edge that succeeded.
 
 use super::Edges;
 use banyan_proto::{

@@ -39,12 +39,12 @@ impl Session {
         if !self.is_api_topic(&message.topic) {
             return None;
         }
-        if let Err(refusal) = self.topics.check_api_topic(&message.topic) {
-            return Some(std::future::ready(Err(refusal)).boxed());
+        if let Err(error) = self.topics.check_api_topic(&message.topic) {
+            return Some(std::future::ready(Err(error)).boxed());
         }
         let execution = self.api()?.connection.receive(&message.topic, message.payload.clone());
-        let refused = |Refusal { info, .. }: Refusal| MessageRefusal::new(RefusalCause::Other, info);
-        Some(execution.map(move |outcome| outcome.map_err(refused)).boxed())
+        let rejected = |Refusal { info, .. }: Refusal| MessageRefusal::new(RefusalCause::Other, info);
+        Some(execution.map(move |outcome| outcome.map_err(rejected)).boxed())
     }
 
     /// Makes the client's later packets wait until the API has executed a message.

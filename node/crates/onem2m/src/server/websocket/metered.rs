@@ -65,7 +65,7 @@ impl AsyncRead for Metered {
         }
         this.unfinished += buffer.filled().len() - before;
         let reserved = this.budget.grow(&mut this.share, this.unfinished);
-        Poll::Ready(reserved.map_err(|refusal| io::Error::new(io::ErrorKind::OutOfMemory, refusal.info)))
+        Poll::Ready(reserved.map_err(|error| io::Error::new(io::ErrorKind::OutOfMemory, error.info)))
     }
 }
 
