@@ -1,6 +1,8 @@
 """Runs ACME and Banyan as processes on the loopback interface."""
 
+import configparser
 import contextlib
+import json
 import os
 import socket
 import subprocess
@@ -28,13 +30,25 @@ class Server:
     def __init__(self, name, port, directory):
         self.name, self.port, self.directory = name, port, directory
         self.log = directory / "output.log"
-        self.processes = []
+        self.commands, self.processes = [], []
 
     def start(self, *command, **variables):
         """Starts a process without the caller's proxy variables, so that notifications go directly to the receiver."""
+        self.commands.append((command, variables))
+        self.processes.append(self.spawn(command, variables))
+
+    def spawn(self, command, variables):
         environment = {"PATH": os.environ["PATH"], "HOME": self.directory, "TMPDIR": self.directory, **variables}
         with self.log.open("a") as log:
-            self.processes.append(subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+            return subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    @contextlib.contextmanager
+    def killed(self, index):
+        """Kills a process, and starts it again with its data afterwards."""
+        self.processes[index].kill()
+        self.processes[index].wait()
+        yield
+        self.processes[index] = self.spawn(*self.commands[index])
 
     def wait_until(self, is_ready):
         deadline = time.monotonic() + START_TIMEOUT
@@ -57,38 +71,45 @@ def temporary_server(name):
 
 
 @contextlib.contextmanager
-def acme():
+def acme(*overlays, **variables):
+    """Runs ACME with acme.ini, in which the files in `overlays` replace settings."""
+    settings = configparser.ConfigParser(interpolation=None)
+    settings.optionxform = str
+    settings.read(Path(__file__).with_name(name) for name in ("acme.ini", *overlays))
     with temporary_server("ACME") as server:
-        (server.directory / "acme.ini").write_text(Path(__file__).with_name("acme.ini").read_text())
-        server.start(sys.executable, "-c", START_ACME, "--headless", ACME_PORT=str(server.port))
+        with (server.directory / "acme.ini").open("w") as file:
+            settings.write(file)
+        server.start(sys.executable, "-c", START_ACME, "--headless", ACME_PORT=str(server.port), **variables)
         yield server
 
 
 @contextlib.contextmanager
-def banyan():
-    """Runs one node and one edge, which need about a third of the CPU time of the three nodes in `banyan dev`."""
+def banyan(node_count=1):
+    """Runs the nodes and then an edge. One node needs about a third of the CPU time of the three nodes in `banyan dev`."""
     binary = Path(os.environ["PROGRAMS"]) / "banyan"
     with temporary_server("Banyan") as server:
-        node, edge = f"127.0.0.1:{free_port()}", f"127.0.0.1:{server.port}"
+        nodes, edge = [f"127.0.0.1:{free_port()}" for _ in range(node_count)], f"127.0.0.1:{server.port}"
         (server.directory / "kek").write_text("5a" * 32)
-        settings = {
-            "node": f"""
-                data = "{server.directory}/data"
+        node_settings = [
+            f"""
+                data = "{server.directory}/data{index}"
                 listen = "{node}"
-                founders = ["{node}"]
+                founders = {json.dumps(nodes)}
                 authorities = ["{edge}"]
-                replication_factor = 1
+                replication_factor = {node_count}
                 shards = 2
                 keys.kek = "{server.directory}/kek"
-            """,
-            "edge": f"""
-                listen = "{edge}"
-                nodes = ["{node}"]
-                open = true
-                onem2m.enabled = true
-            """,
-        }
-        for role, text in settings.items():
-            (server.directory / f"{role}.toml").write_text(f'admin = "127.0.0.1:{free_port()}"\nplaintext = true\n{text}')
-            server.start(binary, role, "--config", f"{role}.toml", RUST_LOG="warn")
+                request.rights_elsewhere_lease_ms = 1000
+            """
+            for index, node in enumerate(nodes)
+        ]
+        edge_settings = f"""
+            listen = "{edge}"
+            nodes = {json.dumps(nodes)}
+            open = true
+            onem2m.enabled = true
+        """
+        for index, (role, text) in enumerate([*(("node", text) for text in node_settings), ("edge", edge_settings)]):
+            (server.directory / f"{index}.toml").write_text(f'admin = "127.0.0.1:{free_port()}"\nplaintext = true\n{text}')
+            server.start(binary, role, "--config", f"{index}.toml", RUST_LOG="warn")
         yield server

@@ -1,6 +1,7 @@
 //! The oneM2M JSON serialization (docs/standard/onem2m/requests.md 4): CREATE and UPDATE bodies, representations, and
 //! notifications. `definitions` has the resource types, and the model crate has their storage layout.
 
+mod announcement;
 mod body;
 mod conform;
 mod content;
@@ -15,6 +16,7 @@ mod value_type;
 mod values;
 pub mod verbatim;
 
+pub use announcement::CopyBody;
 pub use body::{link, set_member_type};
 pub use definitions::{Definition, DefinitionError, FLEX_CONTAINER, Specializations};
 pub use element::{Element, check_creatable};

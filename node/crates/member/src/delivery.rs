@@ -29,6 +29,7 @@ pub use crate::renamed::delivery::*;
 
 mod announcement;
 mod attempt;
+mod copies;
 mod counters;
 mod deferred;
 mod dependent;

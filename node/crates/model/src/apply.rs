@@ -8,6 +8,7 @@ mod aggregation;
 mod announcement;
 mod channel;
 mod collection;
+mod copies;
 mod create;
 mod create_instance;
 mod creation_time;

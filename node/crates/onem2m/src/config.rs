@@ -24,6 +24,9 @@ pub struct OneM2m {
     /// Allow an authenticated application to register only with its own ID as `rn`, so that it cannot take the name of
     /// another application. Default false.
     pub own_names: bool,
+    /// Allow an authenticated CSE to list any unused CSE-ID in `dcse`, and thus to act for that CSE. Otherwise the ID of a
+    /// descendant must start with the CSE's own ID and a dot. `open` implies it. Default false.
+    pub any_descendants: bool,
     /// Disable access control, for scripts written for servers that have none. For evaluation only; requires `open`.
     /// Default false.
     pub without_rights: bool,
@@ -38,6 +41,7 @@ impl Default for OneM2m {
             provider: None,
             reveal_resources: false,
             own_names: false,
+            any_descendants: false,
             without_rights: false,
         }
     }

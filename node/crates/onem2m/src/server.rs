@@ -5,12 +5,16 @@
 //! oneM2M.
 
 mod address;
+mod announce;
 mod answer;
 mod api;
 mod connections;
+mod copies;
 mod descendants;
+mod forward;
 mod head;
 mod http_binding;
+mod mcc;
 mod members;
 mod mqtt;
 mod names;
@@ -23,6 +27,7 @@ mod primitive;
 mod push;
 mod read;
 mod references;
+mod registration;
 mod result;
 mod specializations;
 mod websocket;
@@ -84,6 +89,8 @@ struct Cse {
     hides_resources: bool,
     /// True if an application may register under its own ID only.
     demands_own_name: bool,
+    /// True if the ID of a CSE's descendant must start with the ID of that CSE.
+    demands_own_descendants: bool,
     /// The setting `onem2m.without_rights`.
     is_without_rights: bool,
 }
@@ -123,6 +130,7 @@ impl Cse {
             demands_proof,
             hides_resources: demands_proof && !settings.reveal_resources,
             demands_own_name: demands_proof && settings.own_names,
+            demands_own_descendants: demands_proof && !settings.any_descendants,
             is_without_rights: settings.without_rights,
         }
     }
@@ -133,12 +141,14 @@ impl Cse {
         head: Head,
         client: Client<'_>,
     ) -> Result<(Call, Address), OneM2mResponse> {
+        if self.remote_address(&head.to).is_some() && !self.is_legacy_resource_id(&head) {
+            return Box::pin(self.admit_forwarded(head, client)).await;
+        }
         let mut parameters = Parameters::new(head)?;
         parameters.check(&self.names)?;
         let address = match self.address(&parameters.head.to) {
-            // A published client library writes a resource-ID as if it were a CSE-ID.
-            Err(refusal) if parameters.is_old && !parameters.head.to.starts_with("//") => {
-                self.address(parameters.head.to.trim_start_matches('/')).map_err(|_| refusal)?
+            Err(_) if self.is_legacy_resource_id(&parameters.head) => {
+                self.address(parameters.head.to.trim_start_matches('/'))?
             }
             address => address?,
         };
@@ -156,6 +166,12 @@ impl Cse {
         };
         parameters.head.from.clone_from(&originator.id);
         Ok((Call { cse: Arc::clone(self), parameters, originator, body: Bytes::new() }, address))
+    }
+
+    /// Returns true if the target is a local address with a slash before it. A published client library writes a resource-ID
+    /// as if it were a CSE-ID.
+    fn is_legacy_resource_id(&self, head: &Head) -> bool {
+        head.is_old() && !head.to.starts_with("//") && self.address(head.to.trim_start_matches('/')).is_ok()
     }
 
     /// Rejects requests until every node supports oneM2M, because an older node would treat them as ETSI M2M requests.
@@ -187,6 +203,9 @@ impl Cse {
 impl Call {
     async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
+        if self.parameters.is_forwarded {
+            return Box::pin(self.forward(&self.parameters.head.to)).await;
+        }
         if self.parameters.reads_cse_base(&address) {
             return self.cse_base();
         }

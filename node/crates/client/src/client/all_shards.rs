@@ -125,7 +125,14 @@ impl Client {
 
     /// Returns the indexed SCLs with a `link` at, above or below this URI; some may have deregistered since. Returns
     /// `None` if the index may be incomplete.
-    async fn links(&self, uri: &str, deadline: Instant) -> Result<Option<Vec<NamedReference>>, RequestError> {
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn links(
+        &self,
+        uri: &str,
+        deadline: Instant,
+    ) -> Result<Option<Vec<NamedReference>>, RequestError> {
         let target = RequestTarget::Slot(links::place(uri).slot());
         match self.internal(target, Kind::Links(uri.to_owned()), deadline).await {
             Ok(answer::What::Links(v1::Links { members, is_complete: true })) => {

@@ -11,10 +11,10 @@ use super::{
     values::{not_implemented, text},
 };
 use banyan_model::{
-    Refusal, Representation, ResourceType, StatusCode, Value,
+    Refusal, Representation, StatusCode, Value,
     onem2m::id::{NAME_RULE, is_name},
     onem2m::{
-        event, extra,
+        copies, event, extra,
         filter::parse_time,
         generic,
         shown::{MEMBER_TYPES, NEVER, STRATEGIES},
@@ -30,7 +30,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 /// Names of virtual resources, which no child can have.
 const RESERVED: [&str; 4] = ["la", "ol", "fopt", "pcu"];
-/// Maximum number of policies of a resource, and of targets of a subscription.
+/// Maximum number of policies or copies of a resource, and of targets of a subscription.
 const REFERENCES_MAX: usize = 8;
 /// Maximum number of members that are looked up; the operator may allow fewer.
 const MEMBERS_MAX: usize = 10_000;
@@ -45,15 +45,15 @@ struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     fn new(of: &'a Definition) -> Draft<'a> {
-        let mut resource = Representation::new(of.layout.0.stored.unwrap_or(ResourceType::Container));
-        if of.layout.is_generic() {
+        let mut resource = Representation::new(of.layout.resource_type());
+        if of.layout.is_generic {
             resource.set(generic::ELEMENT, Value::Text(of.element.clone()));
         }
         Draft { of, resource, named: BTreeMap::new() }
     }
 
     fn remove(&mut self, name: &'a str) {
-        match self.of.layout.attribute(name) {
+        match self.of.place(name) {
             Some(place) => self.resource.set(place.key(self.resource.resource_type), Value::Empty),
             None => drop(self.named.insert(name, "null".into())),
         }
@@ -62,7 +62,12 @@ impl<'a> Draft<'a> {
     /// Adds what the nodes must know about the type of a new generic resource.
     fn describe(&mut self) {
         for (name, types) in [(generic::PARENTS, &self.of.parents), (generic::CHILDREN, &self.of.children)] {
-            self.resource.set(name, Value::List(types.clone()));
+            if !types.is_empty() {
+                self.resource.set(name, Value::List(types.clone()));
+            }
+        }
+        if self.of.has_instances {
+            self.resource.set(generic::HAS_INSTANCES, Value::Bool(true));
         }
         if self.of.number == FLEX_CONTAINER {
             self.resource.set(generic::HAS_STATE, Value::Bool(true));
@@ -108,7 +113,7 @@ impl Dialect<'_> {
         originator: &str,
         added: &Specializations,
     ) -> Result<Representation, Refusal> {
-        let of = element.for_create(number, added)?;
+        let of = &*element.for_create(number, added)?;
         let mut attributes = element.attributes;
         let mut draft = Draft::new(of);
         let sent_name = attributes.remove("rn").map(|name| parsed("rn", name)).transpose()?;
@@ -120,9 +125,10 @@ impl Dialect<'_> {
             .or(name);
         if let Some(name) = name {
             check_name(name)?;
-            draft
-                .resource
-                .set(if number == number::AE { extra::NAME } else { "id" }, Value::Text(name.to_owned()));
+            // The id of these types is the ID of their originator.
+            let is_id =
+                ![number::AE, number::REMOTE_CSE, number::ANNOUNCED + number::CSE_BASE].contains(&number);
+            draft.resource.set(if is_id { "id" } else { extra::NAME }, Value::Text(name.to_owned()));
         }
         if self.is_old && number == number::INSTANCE {
             // A published client library misspells `cnf` as `cnt`, and its server ignored the attribute.
@@ -153,7 +159,7 @@ impl Dialect<'_> {
             }
         }
         exclusions(of, &attributes)?;
-        if of.layout.is_generic() {
+        if of.layout.is_generic || number == number::REMOTE_CSE {
             draft.describe();
         }
         let mut resource = draft.finish();
@@ -181,9 +187,9 @@ impl Dialect<'_> {
         cnd: Option<&str>,
         added: &Specializations,
     ) -> Result<Representation, Refusal> {
-        let of = element.for_update(cnd, added)?;
+        let of = &*element.for_update(cnd, added)?;
         let attributes = element.attributes;
-        if attributes.contains_key(extra::POLICIES) && attributes.len() > 1 {
+        if attributes.contains_key(extra::POLICIES) && attributes.len() > 1 && of.number < number::ANNOUNCED {
             return Err(Refusal::attribute(extra::POLICIES, "must be the only attribute in the UPDATE"));
         }
         let mut draft = Draft::new(of);
@@ -241,7 +247,7 @@ impl Dialect<'_> {
         }
         // The text that was sent has all digits of its numbers.
         let json = if is_converted { Cow::Owned(value.to_string()) } else { Cow::Borrowed(json) };
-        match draft.of.layout.attribute(name) {
+        match draft.of.place(name) {
             Some(place) => {
                 let stored = self.value(place, &value, &json)?.unwrap_or(Value::Empty);
                 draft.resource.set(place.key(draft.resource.resource_type), stored);
@@ -294,7 +300,9 @@ impl Dialect<'_> {
                     Err(Refusal::attribute(name, "must not be an empty list; use null to remove it"))
                 }
             }
-            Shape::References if texts.len() > most => {
+            _ if texts.len() > most
+                && (attribute.shape == Shape::References || name == copies::ADDRESSES) =>
+            {
                 Err(Refusal::attribute(name, format_args!("has more than {most} entries")))
             }
             Shape::References => Ok(Some(Value::References(
@@ -312,8 +320,21 @@ impl Dialect<'_> {
         resource: &mut Representation,
         is_new: bool,
     ) -> Result<(), Refusal> {
+        if let Some(name) =
+            extra::texts(resource, copies::ATTRIBUTES).iter().find(|name| !of.may_announce(name))
+        {
+            let why = format_args!("{name} is not an attribute that the copy of an {} can have", of.element);
+            return Err(Refusal::attribute(copies::ATTRIBUTES, why));
+        }
         match of.number {
-            number::INSTANCE => self.content(attributes, resource),
+            _ if of.layout.is_instance() => self.content(attributes, resource),
+            number::REMOTE_CSE => {
+                // ETSI M2M must not send its requests to these addresses.
+                for (shared, own) in [("link", "cb"), ("pocs", "poa")] {
+                    resource.remove(shared).into_iter().for_each(|value| resource.set(own, value));
+                }
+                Ok(())
+            }
             number::POLICY => self.policy(attributes, resource),
             number::SUBSCRIPTION => self.subscription(attributes, resource, is_new),
             number::AE => self.application(resource),

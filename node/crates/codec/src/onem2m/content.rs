@@ -3,7 +3,7 @@
 use super::{Dialect, JsonReader, body::parsed, element::Attributes, values::is_writable};
 use banyan_model::{
     Refusal, Representation, Value,
-    onem2m::extra,
+    onem2m::{extra, generic},
     value::{Content, ContentForm},
 };
 use base64::{
@@ -26,7 +26,13 @@ impl Dialect<'_> {
         attributes: &Attributes<'_>,
         instance: &mut Representation,
     ) -> Result<(), Refusal> {
-        let raw = attributes.get("con").ok_or_else(|| Refusal::attribute("con", "is missing"))?;
+        let Some(raw) = attributes.get("con") else {
+            // Only the copy of an instance may lack `con`.
+            let content = Content { content_type: None, bytes: Default::default(), form: ContentForm::Text };
+            instance.set("content", Value::Content(content));
+            instance.set(generic::LACKS_CONTENT, Value::Bool(true));
+            return Ok(());
+        };
         let format = instance.text("cnf").unwrap_or_default();
         let media_type = format
             .split(':')

@@ -2,6 +2,7 @@
 //!
 //! Only edges read these definitions. The nodes store what an edge has validated, so a new row needs no cluster feature.
 
+mod announced;
 mod built_in;
 mod specializations;
 
@@ -9,7 +10,8 @@ pub use specializations::{DefinitionError, Specializations};
 
 use super::value_type::ValueType;
 use banyan_model::{
-    onem2m::types::{Attribute, Shape, Type},
+    ResourceType,
+    onem2m::types::{Attribute, Shape, Type, number},
     tables::Mode,
 };
 use std::sync::Arc;
@@ -33,11 +35,17 @@ pub struct Definition {
     pub(super) attributes: Vec<Arc<AttributeDefinition>>,
     /// Where the attributes are stored.
     pub(super) layout: Layout,
+    /// True if resources of this type have instances.
+    pub(super) has_instances: bool,
 }
 
 /// The storage layout of a type.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Layout(pub(super) &'static Type);
+pub(super) struct Layout {
+    of: &'static Type,
+    /// True if the record describes its own type.
+    pub(super) is_generic: bool,
+}
 
 /// An attribute of a type.
 #[derive(Clone, PartialEq, Debug)]
@@ -64,12 +72,26 @@ pub(super) struct Rules {
     pub(super) is_not_zero: bool,
     /// `excludes:NAME`: the two attributes cannot both be set. Setting one resets the other.
     pub(super) excludes: Option<String>,
+    /// `announced`: every copy of a resource has the attribute. Without this rule or `local`, `aa` decides.
+    pub(super) is_announced: bool,
+    /// `local`: no copy has the attribute.
+    pub(super) is_local: bool,
+    /// True for a custom attribute of a flexContainer, which may have the name of another type's attribute.
+    pub(super) is_custom: bool,
 }
 
 impl Definition {
     /// Returns the built-in types, except flexContainer.
     pub fn built_in() -> &'static [Definition] {
         &built_in::TABLES.types
+    }
+
+    /// Returns the built-in type with this element name. For a flexContainer, returns the part that all of them share.
+    pub(super) fn of_element(element: &str) -> &'static Definition {
+        Definition::built_in()
+            .iter()
+            .find(|of| of.element == element)
+            .unwrap_or(&built_in::TABLES.flex_container)
     }
 
     /// Returns the element name, such as `m2m:cnt`.
@@ -84,8 +106,7 @@ impl Definition {
 
     /// Returns the names of the custom attributes of a flexContainer.
     pub fn custom_attributes(&self) -> impl Iterator<Item = &str> {
-        let common = built_in::TABLES.flex_container.attributes.len();
-        let custom = self.attributes.iter().skip(common).filter(|_| self.specialization.is_some());
+        let custom = self.attributes.iter().filter(|attribute| attribute.rules.is_custom);
         custom.map(|attribute| attribute.name.as_str())
     }
 
@@ -99,7 +120,16 @@ impl Definition {
         use ValueType::{Boolean, Choice, Decimal, Integer, Text};
         let value = self.attribute(name).map(|attribute| &attribute.value);
         matches!(value, Some(Boolean | Integer(_) | Decimal | Text(_) | Choice(_)))
-            && self.layout.attribute(name).is_none_or(|place| place.shape != Shape::Time)
+            && self.place(name).is_none_or(|place| place.shape != Shape::Time)
+    }
+
+    /// Returns the place of an attribute in the record; `None` if it is stored as a named attribute.
+    pub(super) fn place(&self, name: &str) -> Option<&'static Attribute> {
+        let is_custom =
+            self.specialization.is_some() && self.attribute(name).is_some_and(|own| own.rules.is_custom);
+        let released =
+            self.layout.of.attribute(name).filter(|attribute| attribute.shape != Shape::Unsupported);
+        released.or_else(|| Type::added(name)).filter(|_| !is_custom)
     }
 
     pub(super) fn attribute(&self, name: &str) -> Option<&AttributeDefinition> {
@@ -109,25 +139,30 @@ impl Definition {
 
 impl Layout {
     /// Returns the layout of the type with this element name.
-    fn of(element: &str) -> Layout {
-        let released = element.strip_prefix("m2m:").and_then(Type::named).filter(|of| of.stored.is_some());
-        Layout(released.unwrap_or(Type::generic()))
+    fn of(element: &str, is_instance: bool) -> Layout {
+        let is_released = |of: &&Type| of.stored.is_some() || of.number == number::REMOTE_CSE;
+        match element.strip_prefix("m2m:").and_then(Type::named).filter(is_released) {
+            Some(of) => Layout { of, is_generic: false },
+            None => Layout {
+                of: Type::named("cin").filter(|_| is_instance).unwrap_or(Type::generic()),
+                is_generic: true,
+            },
+        }
     }
 
-    /// Returns true if the record describes its own type.
-    pub(super) fn is_generic(self) -> bool {
-        std::ptr::eq(self.0, Type::generic())
+    /// Returns the kind of record.
+    pub(super) fn resource_type(self) -> ResourceType {
+        self.of.stored.unwrap_or(ResourceType::Scl)
     }
 
-    /// Returns the place of an attribute; `None` if it is stored as a named attribute.
-    pub(super) fn attribute(self, name: &str) -> Option<&'static Attribute> {
-        self.0.attribute(name).filter(|attribute| attribute.shape != Shape::Unsupported)
+    pub(super) fn is_instance(self) -> bool {
+        self.of.number == number::INSTANCE
     }
 }
 
 impl PartialEq for Layout {
     fn eq(&self, other: &Layout) -> bool {
-        std::ptr::eq(self.0, other.0)
+        std::ptr::eq(self.of, other.of) && self.is_generic == other.is_generic
     }
 }
 

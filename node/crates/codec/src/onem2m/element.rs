@@ -61,7 +61,13 @@ impl<'a> Element<'a> {
 
     /// Returns the definitions with this element name, the operator's first.
     pub fn specializations<'d>(&self, added: &'d Specializations) -> impl Iterator<Item = &'d Definition> {
-        added.with_element(&self.name).chain(Specializations::built_in().with_element(&self.name))
+        let name = self.announced_specialization(added).unwrap_or(&self.name);
+        added.with_element(name).chain(Specializations::built_in().with_element(name))
+    }
+
+    /// Returns the element name of the original, if this is the copy of a flexContainer.
+    fn announced_specialization(&self, added: &Specializations) -> Option<&str> {
+        self.name.strip_suffix("Annc").filter(|_| added.with_element(&self.name).next().is_none())
     }
 
     /// Returns the definition for a CREATE of type `number`.
@@ -69,8 +75,8 @@ impl<'a> Element<'a> {
         &self,
         number: u32,
         added: &'d Specializations,
-    ) -> Result<&'d Definition, Refusal> {
-        let definition = if self.is_specialization() && number == FLEX_CONTAINER {
+    ) -> Result<Cow<'d, Definition>, Refusal> {
+        let definition = if self.is_specialization() && number % number::ANNOUNCED == FLEX_CONTAINER {
             let sent = self
                 .attributes
                 .get(SPECIALIZATION)
@@ -96,27 +102,29 @@ impl<'a> Element<'a> {
         &self,
         cnd: Option<&str>,
         added: &'d Specializations,
-    ) -> Result<&'d Definition, Refusal> {
-        match self.name.strip_prefix("m2m:").and_then(Type::named) {
-            Some(of) if [number::INSTANCE, number::CSE_BASE].contains(&of.number) => {
-                Err(Refusal::new(StatusCode::MethodNotAllowed, format!("an {} cannot be updated", self.name)))
-            }
-            Some(of) if of.stored.is_none() => {
-                Err(not_implemented(&format!("{}: updating this resource type through oneM2M", self.name)))
-            }
-            _ => self.definition(cnd, added),
+    ) -> Result<Cow<'d, Definition>, Refusal> {
+        let definition = self.definition(cnd, added);
+        if self.name == "m2m:cb" || definition.as_ref().is_ok_and(|of| of.layout.is_instance()) {
+            return Err(Refusal::new(
+                StatusCode::MethodNotAllowed,
+                format!("an {} cannot be updated", self.name),
+            ));
         }
+        definition.map_err(|unknown| match self.name.strip_prefix("m2m:").and_then(Type::named) {
+            Some(_) => not_implemented(&format!("{}: updating this resource type through oneM2M", self.name)),
+            None => unknown,
+        })
     }
 
     fn definition<'d>(
         &self,
         cnd: Option<&str>,
         added: &'d Specializations,
-    ) -> Result<&'d Definition, Refusal> {
+    ) -> Result<Cow<'d, Definition>, Refusal> {
         if self.is_specialization() && self.specializations(added).next().is_some() {
             return self.specialization(cnd, added);
         }
-        Definition::built_in().iter().find(|of| of.element == self.name).ok_or_else(|| {
+        Definition::built_in().iter().find(|of| of.element == self.name).map(Cow::Borrowed).ok_or_else(|| {
             let prefixed =
                 Definition::built_in().iter().find(|of| of.element.strip_prefix("m2m:") == Some(&self.name));
             match prefixed {
@@ -134,9 +142,15 @@ impl<'a> Element<'a> {
         &self,
         cnd: Option<&str>,
         added: &'d Specializations,
-    ) -> Result<&'d Definition, Refusal> {
+    ) -> Result<Cow<'d, Definition>, Refusal> {
         let is_wanted = |of: &&Definition| cnd.is_none_or(|cnd| of.specialization() == Some(cnd));
-        self.specializations(added).find(is_wanted).ok_or_else(|| {
+        let found = self.specializations(added).find(is_wanted).and_then(|of| {
+            match self.announced_specialization(added) {
+                Some(_) => of.announced_specialization().map(Cow::Owned),
+                None => Some(Cow::Borrowed(of)),
+            }
+        });
+        found.ok_or_else(|| {
             let known: Vec<&str> =
                 self.specializations(added).filter_map(Definition::specialization).collect();
             let hint =
@@ -157,7 +171,7 @@ impl<'a> Element<'a> {
 /// The type does not exist, is not implemented, or is created only by the CSE.
 pub fn check_creatable(number: u32) -> Result<(), Refusal> {
     match number {
-        FLEX_CONTAINER => Ok(()),
+        _ if [FLEX_CONTAINER, number::ANNOUNCED + FLEX_CONTAINER].contains(&number) => Ok(()),
         _ if Definition::built_in().iter().any(|of| of.number == number) => Ok(()),
         number::CSE_BASE | number::REQUEST => Err(Refusal::new(
             StatusCode::MethodNotAllowed,

@@ -30,7 +30,10 @@ impl Dialect<'_> {
     pub fn cse_base(&self, address: &str, now: Timestamp) -> Map<String, Json> {
         let names = self.names;
         let creation_time = self.time(self.scl.founded_at);
-        let creatable = Definition::built_in().iter().map(|of| of.number).chain([FLEX_CONTAINER]);
+        let creatable = Definition::built_in()
+            .iter()
+            .map(|of| of.number)
+            .chain([FLEX_CONTAINER, number::ANNOUNCED + FLEX_CONTAINER]);
         let attributes = [
             ("rn", json!(names.name)),
             ("ri", json!(names.id)),
@@ -91,6 +94,7 @@ impl Dialect<'_> {
                 Value::List(mut targets) if name == extra::END_TARGET => targets.pop().into(),
                 Value::List(texts) => texts.into(),
                 Value::Struct(permissions) => self.rules(&permissions),
+                Value::Content(_) if extra::is_set(view, generic::LACKS_CONTENT) => continue,
                 Value::Content(stored) => {
                     let (value, format) = content::shown(view, &stored, read);
                     shown.insert("cnf".to_owned(), format.into());
@@ -99,6 +103,14 @@ impl Dialect<'_> {
                 _ => continue,
             };
             shown.insert(name.to_owned(), value);
+        }
+        // A generic record has the attributes of its layout, of which its type may lack some.
+        if let Some(of) =
+            view.text(generic::ELEMENT).map(Definition::of_element).filter(|of| of.number != FLEX_CONTAINER)
+        {
+            shown.retain(|name, _| {
+                of.has_attribute(name) || !["st", "cs", "cnf", "cni", "cbs"].contains(&name.as_str())
+            });
         }
         Some((path, generic::element(view)?, shown))
     }

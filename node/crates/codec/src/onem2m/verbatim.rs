@@ -32,6 +32,14 @@ pub fn equals(value: &Json, parsed: &Json) -> bool {
     }
 }
 
+/// Replaces a placeholder by its parsed value, unless a part of that value could be mistaken for a placeholder.
+pub(super) fn parse_in_place(value: &mut Json) {
+    let text = text_of(value).filter(|text| !text.contains("\\u0000"));
+    if let Some(parsed) = text.and_then(|text| serde_json::from_str(text).ok()) {
+        *value = parsed;
+    }
+}
+
 fn text_of(value: &Json) -> Option<&str> {
     value.as_object().filter(|members| members.len() == 1)?.get(MEMBER)?.as_str()
 }

@@ -2,6 +2,7 @@
 
 use super::{
     attempt::{self, ATTEMPTS_MIN, Failure, QueueAction, Verdict},
+    copies,
     counters::CountedOutcome,
     dispatcher::DispatcherContext,
     failures::Subscriber,
@@ -11,6 +12,7 @@ use super::{
 use banyan_model::{
     Operation, Path, StatusCode,
     onem2m::{
+        copies::changed_by,
         event::{self, Batch, Event, EventKind},
         extra, id,
     },
@@ -41,6 +43,10 @@ pub(super) async fn deliver<S: Source>(
         source.operate(acknowledgement).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     };
+    if changed_by(first).is_some() {
+        let verdict = send(context, first, &batch, head).await;
+        return copies::settle(source, context, (head, first), tries, verdict).await;
+    }
     let subscription =
         first.subscription.text(extra::ADDRESS).and_then(|address| source.scl().local_path(address));
     let subscription = subscription.unwrap_or_default();

@@ -2,10 +2,10 @@
 
 use super::{Config, Edges};
 use crate::request::{Exchange, OutboundClient};
-use banyan_model::{Refusal, RequestPrimitive, ResponsePrimitive, StatusCode};
+use banyan_model::{Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, onem2m::remote};
 use banyan_proto::{
     convert,
-    v1::{DeliveryJob, DeliveryResult, delivery_job},
+    v1::{DeliveryJob, DeliveryResult, EdgeAbility, delivery_job},
 };
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,9 @@ pub(super) struct EdgeOutboundClient {
 impl OutboundClient for EdgeOutboundClient {
     fn exchange(&self, uri: String, request: RequestPrimitive, deadline: Instant) -> Exchange {
         let time_left = deadline.saturating_duration_since(Instant::now()).min(self.config.timeout);
+        let needs = if remote::is_uri(&uri) { EdgeAbility::Onem2m } else { EdgeAbility::Unspecified };
         let job = DeliveryJob {
+            needs: needs.into(),
             contact: uri,
             media: convert::media_to_wire(request.notify_media),
             timeout_ms: u32::try_from(time_left.as_millis()).unwrap_or(u32::MAX),

@@ -20,7 +20,7 @@ use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
 use banyan_model::{
     Body, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode,
-    Value, admit::Target, group, primitive::NotifyMedia, tables::Mode, value::Struct,
+    Value, admit::Target, group, onem2m::remote, primitive::NotifyMedia, tables::Mode, value::Struct,
 };
 use banyan_proto::{convert, v1::answer::What};
 use bytes::Bytes;
@@ -186,6 +186,16 @@ impl FanOut<'_> {
 
     async fn ask(&self, member: &str) -> ResponsePrimitive {
         let uri = self.part.uri(member);
+        if remote::is_uri(member) {
+            // Only the edge has the request as the client sent it, so the edge forwards it to this address.
+            let names = self.part.request.onem2m.iter().flat_map(|onem2m| &onem2m.names);
+            let target = format!("{uri}{}", Path::from_segments(names.cloned().collect()));
+            let why = "a member at another CSE is reached only by a blocking oneM2M request";
+            return ResponsePrimitive {
+                resource_uri: Some(target),
+                ..Refusal::new(StatusCode::NotImplemented, why).into()
+            };
+        }
         if self.part.request.onem2m.is_some() && self.router.local(&uri).is_none() {
             return Refusal::new(
                 StatusCode::NotImplemented,

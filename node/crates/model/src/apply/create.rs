@@ -1,7 +1,7 @@
 //! CREATE of any resource except a contentInstance (docs/standard/procedures.md 1.3, 5.1, 8.1).
 
 use super::{
-    Answer, Effect, announcement, collection, dependent, name, online,
+    Answer, Effect, announcement, collection, copies, dependent, name, online,
     subscription::{self, ResourceChange, event},
     update,
     writer::{CommandContext, conflict, set_time},
@@ -65,6 +65,9 @@ pub(super) fn create<V: TreeView>(
     if is_onem2m && let Err(refusal) = name::check_siblings(writer, path)? {
         return Ok(Err(refusal));
     }
+    if let Err(refusal) = copies::check_room(writer, path, representation)? {
+        return Ok(Err(refusal));
+    }
 
     let mut resource = Resource {
         path: path.clone(),
@@ -92,6 +95,7 @@ pub(super) fn create<V: TreeView>(
 
     dependent::notify_all(writer, None, Some(&resource))?;
     announcement::handle_change(writer, None, &resource)?;
+    copies::written(writer, None, &resource, &[])?;
     let mut response = writer.response_with(StatusCode::Created, &resource);
     response.resource_uri = Some(writer.scl.address(path));
     if is_onem2m {

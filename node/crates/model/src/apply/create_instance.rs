@@ -2,7 +2,7 @@
 //! instances and in one of ten million.
 
 use super::{
-    Answer,
+    Answer, copies,
     creation_time::{arrival_time, creation_time},
     instances::{self, Limits},
     measured, name, retained,
@@ -15,7 +15,7 @@ use crate::{
     forwarded,
     key::Key,
     name_index::{self, NameSet},
-    onem2m::{event::EventKind, extra, view},
+    onem2m::{event::EventKind, extra, generic, view},
     readings::{MeasuredSpan, NewReadings},
     record::{Instance, InstancesState, Record, instance_id, instance_sequence},
     repetition, represent,
@@ -58,6 +58,9 @@ pub(super) fn create_instance<V: TreeView>(
         {
             return Ok(Err(refusal));
         }
+    }
+    if let Err(refusal) = copies::check_room(writer, container, representation)? {
+        return Ok(Err(refusal));
     }
     let instance_name = id.map_or(InstanceName::ByContainer, InstanceName::Chosen);
     add(writer, container, instance_name, None, representation, readings)
@@ -120,8 +123,10 @@ pub(super) fn add<V: TreeView>(
     } else {
         (readings.and_then(|readings| readings.span), created)
     };
-    let is_extra =
-        |name: &str| name != extra::TYPE && name != name_index::MARK && !forwarded::MARKS.contains(&name);
+    let is_generic = representation.get(generic::ELEMENT).is_some();
+    let is_extra = |name: &str| {
+        (name != extra::TYPE || is_generic) && name != name_index::MARK && !forwarded::MARKS.contains(&name)
+    };
     let instance = Instance {
         id,
         sequence,
@@ -203,6 +208,7 @@ impl<'a> Target<'a> {
             annotations.for_notification().append(None, &mut copy.extras);
             copy
         });
+        copies::of_instance(writer, container, &instance, EventKind::ChildCreated)?;
         let order = writer.journal.next_order(writer.at);
         annotations.append(order, &mut instance.extras);
         if order.is_some() {

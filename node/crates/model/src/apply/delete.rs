@@ -1,7 +1,7 @@
 //! DELETE of a resource with everything below it (docs/standard/procedures.md 1.6, 5.4, 8.5).
 
 use super::{
-    Answer, Effect, announcement, collection, create, dependent,
+    Answer, Effect, announcement, collection, copies, create, dependent,
     instances::{self, Limits},
     online, retained,
     subscription::{self, ResourceChange, event},
@@ -135,6 +135,7 @@ pub(super) fn remove<V: TreeView>(
         }
         dependent::notify_all(writer, Some(below), None)?;
         announcement::handle_deletion(writer, below)?;
+        copies::deleted(writer, below)?;
         if let Some(state) = writer.tree().instances(&below.path)? {
             let due = instances::due(writer, &below.path, &state, &Limits::of(&below.representation))?;
             instances::reschedule_expiry(writer, &below.path, due, None);

@@ -1,12 +1,13 @@
 //! The instances of one container: limits, eviction, and the references to the oldest and latest instance.
 
 use super::{
-    retained,
+    copies, retained,
     writer::{CommandContext, INSTANCES, InstanceRemoval},
 };
 use crate::{
     Path, Representation, Timestamp, TreeView, Value,
     key::{Key, Range},
+    onem2m::event::EventKind,
     record::{Instance, InstancesState, instance_sequence},
     time::XsdDuration,
 };
@@ -102,6 +103,7 @@ pub(super) fn evict<V: TreeView>(
             break;
         }
         release(state, &instance);
+        copies::of_instance(writer, container, &instance, EventKind::Deleted)?;
         removals.push(InstanceRemoval::new(container, &instance));
         if sequence + 1 == state.next {
             retained::before_eviction(writer, container, instance);
@@ -124,6 +126,7 @@ pub(super) fn take<V: TreeView>(
     instance: &Instance,
 ) -> Result<(), V::Error> {
     release(state, instance);
+    copies::of_instance(writer, container, instance, EventKind::Deleted)?;
     writer.delete_instance(container, &InstanceRemoval::new(container, instance));
     state.reset_if_empty();
     if state.count == 0 {

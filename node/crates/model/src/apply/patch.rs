@@ -1,6 +1,6 @@
 //! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
-use super::{Answer, subscription::event, update, writer::CommandContext};
+use super::{Answer, copies, subscription::event, update, writer::CommandContext};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
     onem2m::{self, extra, generic, view},
@@ -14,6 +14,9 @@ pub(super) fn patch<V: TreeView>(
     path: &Path,
     changes: &Representation,
 ) -> Answer<V> {
+    if let Some(address) = changes.text(onem2m::copies::REJECTED) {
+        return copies::forget(writer, path, address);
+    }
     let Some(before) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
     if before.representation.resource_type != changes.resource_type {
         return Ok(Err(Refusal::new(
@@ -23,6 +26,9 @@ pub(super) fn patch<V: TreeView>(
     }
     let mut after = before.clone();
     generic::patch(&mut after.representation, changes);
+    if let Err(refusal) = copies::check_room(writer, path, &after.representation)? {
+        return Ok(Err(refusal));
+    }
     let validated = changes.get("memberTypeValidated").cloned();
     update::count_members(&mut after.representation, Some((&before.representation, validated)));
     let targets: Vec<&str> = onem2m::event::targets(&after.representation, extra::TARGETS).collect();

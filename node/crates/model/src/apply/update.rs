@@ -1,7 +1,7 @@
 //! UPDATE of a whole resource or of one attribute (docs/standard/procedures.md 1.5, 6; docs/standard/sources.md D-12).
 
 use super::{
-    Answer, Effect, announcement, dependent,
+    Answer, Effect, announcement, copies, dependent,
     instances::{self, Limits},
     online,
     subscription::{self, ResourceChange, event},
@@ -173,7 +173,7 @@ pub(super) fn addressed_resource<V: TreeView>(
     }
     let modified = resource.representation.datetime("lastModifiedTime");
     let check = conditions::for_write(conditions, &represent::etag(&resource), modified);
-    Ok(check.map(|()| resource))
+    Ok(check.and(copies::check_room(writer, path, &resource.representation)?).map(|()| resource))
 }
 
 /// ETSI M2M attributes, each with the oneM2M-only attributes that hold the same information in more detail.
@@ -219,6 +219,7 @@ pub(super) fn write_named<V: TreeView>(
     }
     dependent::notify_all(writer, Some(before), Some(after))?;
     announcement::handle_change(writer, Some(before), after)?;
+    copies::written(writer, Some(before), after, named)?;
     let is_changed = |name: &str| before.representation.get(name) != after.representation.get(name);
     if is_changed("accessRightID") || is_changed(extra::POLICIES) {
         subscription::reindex_subscriptions(writer, path)?;

@@ -6,6 +6,7 @@
 
 pub mod address;
 pub mod claim;
+pub mod copies;
 pub mod event;
 pub mod expiry;
 pub mod extra;
@@ -14,6 +15,7 @@ pub mod generic;
 pub mod hidden;
 pub mod id;
 pub mod policy;
+pub mod remote;
 pub mod shown;
 pub mod types;
 pub mod view;

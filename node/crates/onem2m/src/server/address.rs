@@ -25,19 +25,15 @@ impl Address {
         let within = id::without_provider(provider, text);
         if within.starts_with("//") {
             return Err(unknown(format!(
-                "{text} does not belong to this provider, //{provider} (setting onem2m.provider), and requests are not forwarded"
+                "{text} does not belong to this provider, //{provider} (setting onem2m.provider), and requests are not forwarded to other providers"
             )));
         }
         let path = Path::parse(within.trim_matches('/'))
             .ok_or_else(|| OneM2mResponse::bad_request("the address is malformed or too long"))?;
         let segments = match path.segments() {
             [cse, rest @ ..] if *cse == names.id => rest,
-            // An AE-ID that starts with S is unique within the provider.
-            [first, ..] if within.starts_with('/') && *first != names.name && !first.starts_with('S') => {
-                return Err(unknown(format!(
-                    "/{first} is another CSE, and requests are not forwarded; this CSE is /{}",
-                    names.id
-                )));
+            [first, ..] if within.starts_with('/') && is_other_cse(names, first) => {
+                return Err(unknown(format!("/{first} is another CSE; this CSE is /{}", names.id)));
             }
             all => all,
         };
@@ -71,6 +67,12 @@ impl Address {
         let (_, names) = self.names.split_last().filter(|(last, _)| *last == "pcu")?;
         Some(Address { start: self.start.clone(), names: names.to_vec(), request: None })
     }
+}
+
+/// Returns true if the first segment of an SP-relative address is the ID of another CSE. An AE-ID that starts with S is unique
+/// within the provider, and so needs no CSE-ID.
+pub(super) fn is_other_cse(names: &CseNames, first: &str) -> bool {
+    first != names.id && first != names.name && !first.starts_with('S')
 }
 
 impl From<Path> for Address {

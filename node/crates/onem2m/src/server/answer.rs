@@ -69,6 +69,15 @@ impl Code {
         Code { number, http }
     }
 
+    /// Returns the code of another CSE's response.
+    pub(super) fn relayed(number: u16, http: HttpStatus) -> Code {
+        Code::new(number, http)
+    }
+
+    pub(super) fn http_status(self) -> HttpStatus {
+        self.http
+    }
+
     pub(super) fn is_success(self) -> bool {
         self.number < 4000
     }

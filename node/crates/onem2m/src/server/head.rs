@@ -46,6 +46,8 @@ pub(super) struct Timing {
     pub(super) time_left: Option<Duration>,
     /// True if the request limits the lifetime of its result.
     pub(super) limits_result: bool,
+    /// The event category, which only matters to the next CSE.
+    pub(super) category: Option<u16>,
 }
 
 impl Head {
@@ -96,7 +98,8 @@ impl Timing {
         let left = |header| sent(header)?.map(|expiry| time_left(header, expiry)).transpose();
         let of_result = left("X-M2M-RST")?;
         let time_left = left("X-M2M-RET")?.into_iter().chain(of_result).min();
-        Ok(Timing { time_left, limits_result: of_result.is_some() })
+        let category = sent("X-M2M-EC")?.and_then(|category| category.parse().ok());
+        Ok(Timing { time_left, limits_result: of_result.is_some(), category })
     }
 }
 

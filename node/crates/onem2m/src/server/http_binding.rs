@@ -91,7 +91,7 @@ impl Cse {
     }
 }
 
-/// Returns the `Via` of this CSE's notifications.
+/// Returns the `Via` of this CSE's requests.
 pub(super) fn via(names: &CseNames) -> String {
     format!("1.1 {}", names.id)
 }
@@ -107,7 +107,7 @@ fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
     }
     if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
         return Err(OneM2mResponse::bad_request(
-            "Via: notification loop detected: this CSE received its own notification",
+            "Via: loop detected: this CSE received its own notification or forwarded request",
         ));
     }
     let content_type = text(headers, "content-type")?.unwrap_or_default();

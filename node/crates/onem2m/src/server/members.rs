@@ -4,6 +4,7 @@ use super::{
     Call,
     address::Address,
     answer::{Code, OneM2mResponse},
+    mcc::MccRequest,
     names::Location,
     parameters::Operation,
 };
@@ -50,7 +51,7 @@ impl Call {
         let before: &HashMap<&str, &str> =
             &before.map(|member| (member.id.as_str(), member.uri.as_str())).collect();
         let lookups = stream::iter(ids).map(|id| async move {
-            match self.locate_reference("mid", &id).await {
+            match self.locate_member(&id, wanted).await {
                 Err(refusal) if refusal.code == Code::BAD_REQUEST && before.contains_key(id.as_str()) => {
                     Ok((None, id))
                 }
@@ -60,7 +61,7 @@ impl Call {
         let locations: Vec<_> = lookups.buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;
         let (mut members, mut known, mut is_mixed) = (Vec::new(), HashSet::new(), false);
         for (location, id) in locations {
-            let Some(location) = location else {
+            let Some((uri, has_type)) = location else {
                 let uri = before[id.as_str()].to_owned();
                 if known.insert(uri.clone()) {
                     members.push(NamedReference { id, uri });
@@ -68,7 +69,7 @@ impl Call {
                 continue;
             };
             match strategy {
-                _ if is_of_type(&location, wanted) => {}
+                _ if has_type => {}
                 Some("ABANDON_GROUP") => {
                     return Err(OneM2mResponse::refusal(
                         Code::MEMBER_TYPE_INCONSISTENT,
@@ -78,7 +79,6 @@ impl Call {
                 Some("MODIFY_TYPE") => is_mixed = true,
                 _ => continue,
             }
-            let uri = self.cse.scl.address(&location.path);
             if known.insert(uri.clone()) {
                 members.push(NamedReference { id, uri });
             }
@@ -91,6 +91,34 @@ impl Call {
             }
         }
         Ok(())
+    }
+
+    /// Returns the URI of a member, and true if it has the wanted type.
+    async fn locate_member(&self, id: &str, wanted: i64) -> Result<(String, bool), OneM2mResponse> {
+        let Some(uri) = self.remote_reference("mid", id).await? else {
+            let location = self.locate_reference("mid", id).await?;
+            return Ok((self.cse.scl.address(&location.path), is_of_type(&location, wanted)));
+        };
+        let has_type = match (wanted, id.rsplit('/').next()) {
+            (MIXED, _) | (OLDEST, Some("ol")) | (LATEST, Some("la")) => true,
+            (_, Some("fopt")) => {
+                self.remote_number(id.trim_end_matches("/fopt"), "mt").await? == Some(wanted)
+            }
+            _ => self.remote_number(id, "ty").await? == Some(wanted),
+        };
+        Ok((uri, has_type))
+    }
+
+    /// Reads a numeric attribute of a member at another CSE, on behalf of the originator.
+    async fn remote_number(&self, address: &str, attribute: &str) -> Result<Option<i64>, OneM2mResponse> {
+        let from = self.remote_originator();
+        let response = self.cse.exchange(MccRequest::new(Operation::Retrieve, address, &from)).await?;
+        if !response.code.is_success() {
+            let why = format!("mid: cannot read the type of {address}: {}", response.reason());
+            return Err(OneM2mResponse::bad_request(why));
+        }
+        let content = response.json();
+        Ok(content.as_object().and_then(|members| members.values().next()?[attribute].as_i64()))
     }
 }
 

@@ -121,7 +121,7 @@ impl State {
             .contains(&&id::without_provider(provider, &receiver).trim_start_matches('/').to_owned())
         {
             let why = format!(
-                "topic: {} is another CSE, and requests are not forwarded; this CSE is {}",
+                "topic: the receiver {} is not this CSE, {}; to reach another CSE, put its address into to",
                 topic.receiver, names.id
             );
             return Err(OneM2mResponse::refusal(Code::NOT_FOUND, why));

@@ -7,6 +7,7 @@ use super::{
     answer::{Code, OneM2mResponse},
     head,
     http_binding::{self, ORIGINATOR, RELEASE, REQUEST_ID},
+    mcc::MccRequest,
     mqtt,
     parameters::Operation,
 };
@@ -17,8 +18,9 @@ use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value, channel,
     onem2m::{
         address::{id_of, is_fan_out_point},
+        copies,
         event::{self, Event},
-        extra, id,
+        extra, id, remote,
         types::Type,
     },
     onem2m_request::Purpose,
@@ -76,6 +78,7 @@ impl Outbound for Notifier {
                 ..self.0.notification(limit)
             };
             let delivery = match &job.what {
+                Some(What::Request(_)) => Ok(self.0.fetch_policy(job, limit).await),
                 Some(What::Events(events)) => self.0.send_events(events, notification).await,
                 Some(What::Result(result)) => self.0.send_result(result, notification).await,
                 _ => Err("not a oneM2M notification".to_owned()),
@@ -148,8 +151,11 @@ impl Cse {
     async fn send_events(&self, job: &v1::Events, notification: Notification) -> Result<Delivery, String> {
         let events: Result<Vec<Event>, _> = job.events.iter().cloned().map(Event::try_from).collect();
         let events = events.map_err(|error| error.to_string())?;
-        let Event { subscription, subscriber, target, .. } =
+        let first @ Event { subscription, subscriber, target, .. } =
             events.first().ok_or("the job contains no events")?;
+        if let Some(address) = copies::changed_by(first) {
+            return self.change_copy(address, first, &notification).await;
+        }
         let is_old = extra::is_set(subscription, extra::IS_OLD);
         let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
         let category =
@@ -172,6 +178,9 @@ impl Cse {
     ) -> Delivery {
         if let Some(receiver) = target.strip_prefix(event::MQTT_TARGET) {
             return Box::pin(self.publish(receiver, contact, notification)).await;
+        }
+        if let Some(address) = remote::address(target) {
+            return Box::pin(self.notify_remote(address, notification)).await;
         }
         let Some(application) = self.scl.local_path(target).filter(|_| target.starts_with('/')) else {
             return self.post(target, &[], notification).await;
@@ -248,6 +257,11 @@ impl Cse {
         delivery
     }
 
+    /// Returns the ID or the URL of a resolved target.
+    fn name_of_target(&self, target: &str) -> String {
+        remote::address(target).map_or_else(|| id::originator(&self.scl, target), str::to_owned)
+    }
+
     async fn post(&self, url: &str, alternatives: &[String], notification: &Notification) -> Delivery {
         let limit = notification.deadline.saturating_duration_since(Instant::now());
         let mut request = Request::post(url)
@@ -265,6 +279,26 @@ impl Cse {
             }
             Err(error) => Delivery::failed(notification.job, error.to_string(), "undeliverable"),
         }
+    }
+
+    /// Sends a notification to another CSE, or to one of its AEs.
+    async fn notify_remote(&self, address: &str, notification: &Notification) -> Delivery {
+        let outcome = async {
+            let hop = self.next_hop(remote::cse_of(address)).await?;
+            if let Some(channel) = hop.channel.as_ref().filter(|_| hop.points.is_empty()) {
+                return Ok(self.enqueue(channel, address, notification).await);
+            }
+            let mut request = MccRequest::new(Operation::Notify, address, &notification.from);
+            request.request_id = head::notification_id(&self.names);
+            request.body = verbatim::to_text(&notification.content).into();
+            request.headers.extend(notification.category.map(|category| ("x-m2m-ec", category.to_string())));
+            request.limit = notification.deadline.saturating_duration_since(Instant::now());
+            let response = self.exchange_with(&hop, request).await?;
+            Ok(Delivery::answered(notification.job, response.code.http_status()))
+        };
+        outcome.await.unwrap_or_else(|error: OneM2mResponse| {
+            Delivery::failed(notification.job, error.reason().to_owned(), "unanswered")
+        })
     }
 
     /// Queues a notification in a polling channel, as the request primitive that the application will receive.
@@ -319,13 +353,13 @@ impl Call {
         let notification = &self.cse.notification(RESPONSE_TIMEOUT).with(content, self.parameters.is_old);
         // Devices start to listen on MQTT only after they have subscribed.
         let others = event::targets(subscription, extra::TARGETS).filter(|target| {
-            !event::is_mqtt_target(target) && id::originator(&self.cse.scl, target) != self.originator.id
+            !event::is_mqtt_target(target) && self.cse.name_of_target(target) != self.originator.id
         });
         let verifications = others.map(|target| async move {
             let contact = self.request(Method::Retrieve, Purpose::Contact);
-            let is_application = target.starts_with('/');
+            let is_application = target.starts_with('/') || remote::is_uri(target);
             let Delivery { result, .. } = self.cse.deliver(target, contact, notification).await;
-            let name = id::originator(&self.cse.scl, target);
+            let name = self.cse.name_of_target(target);
             let why = match result.http_status {
                 0 if result.transport_error.ends_with(NOT_CONNECTED) => return Ok(()),
                 0 => {

@@ -106,7 +106,10 @@ impl Cse {
             Client::Http { parts, .. } => Claims::from(&parts.headers),
             Client::Mqtt(_) | Client::WebSocket(_) => Claims::default(),
         };
-        claims.from = claimed.as_ref().map_or(Field::Absent, |entity| Field::Text(&entity.0));
+        // A CSE also acts for its AEs and its descendants, so their IDs are checked after the authentication.
+        let remote = claimed.as_ref().filter(|claimed| self.demands_proof && self.cse_of(claimed).is_some());
+        let own = claimed.as_ref().filter(|_| remote.is_none());
+        claims.from = own.map_or(Field::Absent, |entity| Field::Text(&entity.0));
         claims.authorization = basic.as_deref().map_or(claims.authorization, Field::Text);
         let mut credential = CredentialWatch::default();
         let (entity, source) = match client {
@@ -128,6 +131,12 @@ impl Cse {
                 }
                 (entity, connected.address)
             }
+        };
+        let entity = match remote.filter(|remote| **remote != entity) {
+            Some(remote) => {
+                Box::pin(self.check_delegation(&entity, remote)).await.map(|()| remote.clone())?
+            }
+            None => entity,
         };
         let is_claimed = claimed.is_some();
         let application =

@@ -38,6 +38,8 @@ pub(super) enum Content {
     References,
     Descendants,
     Changes,
+    /// The original of an announced resource.
+    Original,
     Addresses,
 }
 
@@ -67,6 +69,8 @@ pub(super) struct Parameters {
     pub(super) suffix: Vec<String>,
     /// The attributes in the filter that only a definition can tell from a misspelled parameter.
     pub(super) named_conditions: Vec<String>,
+    /// True if the target is at another CSE, which interprets the query.
+    pub(super) is_forwarded: bool,
 }
 
 impl Parameters {
@@ -153,7 +157,16 @@ impl Parameters {
             wants_ids,
             suffix,
             named_conditions,
+            is_forwarded: false,
         })
+    }
+
+    /// Returns the parameters of a request for another CSE.
+    pub(super) fn forwarded(mut head: Head) -> Result<Parameters, OneM2mResponse> {
+        let query = std::mem::take(&mut head.query);
+        let mut parameters = Parameters::new(head)?;
+        parameters.head.query = query;
+        Ok(Parameters { is_forwarded: true, ..parameters })
     }
 
     /// Rejects a new request with a parameter that would have no effect. Legacy clients send such parameters.
@@ -254,12 +267,7 @@ fn result_content(
         }
         (Some("4"), Retrieve | Delete) => Content::ResourceAndDescendants,
         (Some("5"), Retrieve | Delete) => Content::ResourceAndReferences,
-        (Some("7"), Retrieve) => {
-            return Err(OneM2mResponse::refusal(
-                Code::NOT_IMPLEMENTED,
-                "rcn: 7 is not implemented; retrieve the address in lnk instead",
-            ));
-        }
+        (Some("7"), Retrieve) if !filter.is_discovery => Content::Original,
         (Some("8"), Retrieve | Delete) => Content::Descendants,
         (Some("9"), Create | Update) => Content::Changes,
         (Some(sent), _) => {
@@ -304,7 +312,7 @@ mod tests {
     fn each_operation_has_the_result_contents_of_the_standard() {
         for (operation, allowed) in [
             (Operation::Create, "0 1 2 3 9"),
-            (Operation::Retrieve, "1 4 5 6 8"),
+            (Operation::Retrieve, "1 4 5 6 7 8"),
             (Operation::Update, "0 1 9"),
             (Operation::Delete, "0 1 4 5 6 8"),
             (Operation::Notify, ""),

@@ -37,7 +37,12 @@ impl Matches {
 impl Cse {
     /// Returns the attributes of CSEBase.
     pub(super) fn attributes(&self, is_old: bool) -> Map<String, Json> {
-        self.dialect(is_old).cse_base(&self.public_uri, Timestamp(clock::now_ms()))
+        let mut attributes = self.dialect(is_old).cse_base(&self.public_uri, Timestamp(clock::now_ms()));
+        if !is_old {
+            attributes.insert("spi".to_owned(), format!("//{}", self.provider).into());
+            attributes.insert("ici".to_owned(), format!("/{}", self.names.id).into());
+        }
+        attributes
     }
 }
 
@@ -79,6 +84,7 @@ impl Call {
                 self.reject_non_blocking()?;
                 self.with_descendants(address).await
             }
+            Content::Original => Box::pin(self.original(address)).await,
             Content::Addresses | Content::References => {
                 self.execute(address, self.request(Method::Retrieve, Purpose::Search)).await
             }

@@ -9,7 +9,7 @@ use super::{
 use banyan_codec::onem2m::link;
 use banyan_model::{
     Representation, ResourceType, Value,
-    onem2m::{event, extra},
+    onem2m::{event, extra, remote, types::number},
     value::NamedReference,
 };
 use futures_util::future::try_join_all;
@@ -42,17 +42,23 @@ impl Call {
         if resource.get(extra::MEMBERS).is_some() {
             self.resolve_members(address, resource).await?;
         }
+        if resource.long(extra::TYPE).is_some_and(|of| of > number::ANNOUNCED.into()) {
+            Box::pin(self.keep_access_to_copy(address, resource)).await?;
+        }
         link(resource);
         Ok(())
     }
 
     /// Returns the URL of a notification target, or the address of the target application.
     pub(super) async fn target(&self, attribute: &str, target: &str) -> Result<String, OneM2mResponse> {
+        if let Some(uri) = self.remote_reference(attribute, target).await? {
+            return Ok(uri);
+        }
         if !target.contains("://") {
             return self.of_type(attribute, target, (ResourceType::Application, "a URL or an AE")).await;
         }
         let url = JSON_CHOICES.iter().find_map(|choice| target.strip_suffix(choice)).unwrap_or(target);
-        if url.contains(char::is_whitespace) {
+        if url.contains(char::is_whitespace) || remote::is_uri(url) {
             return Err(OneM2mResponse::bad_request(format!("{attribute}: {target} is not a valid URL")));
         }
         let is_json = !url.ends_with("ct=xml") && !url.ends_with("ct=cbor");
@@ -99,7 +105,31 @@ impl Call {
     }
 
     async fn policy(&self, attribute: &str, address: &str) -> Result<String, OneM2mResponse> {
-        self.of_type(attribute, address, (ResourceType::AccessRight, "an accessControlPolicy")).await
+        match self.remote_reference(attribute, address).await? {
+            Some(uri) if remote::whole_cse(&uri).is_some() => Err(OneM2mResponse::bad_request(format!(
+                "{attribute}: {address} is not an accessControlPolicy"
+            ))),
+            Some(uri) => Ok(uri),
+            None => {
+                self.of_type(attribute, address, (ResourceType::AccessRight, "an accessControlPolicy")).await
+            }
+        }
+    }
+
+    /// Returns the URI of an address at another CSE; `None` if the address is local. The CSE must be registered.
+    pub(super) async fn remote_reference(
+        &self,
+        attribute: &str,
+        address: &str,
+    ) -> Result<Option<String>, OneM2mResponse> {
+        let Some(remote) = self.cse.remote_address(address) else { return Ok(None) };
+        match self.cse.next_hop(remote::cse_of(&remote)).await {
+            Err(error) if error.code == Code::NOT_FOUND => Err(OneM2mResponse::bad_request(format!(
+                "{attribute}: cannot resolve {address}: {}",
+                error.reason()
+            ))),
+            hop => hop.map(|_| Some(remote::uri(&remote))),
+        }
     }
 
     async fn of_type(

@@ -4,13 +4,13 @@
 use super::{
     Call,
     answer::{Code, OneM2mResponse},
-    parameters::{Content, Operation},
+    parameters::{Content, Operation, ResponseType},
     read::CONCURRENT_READS_MAX,
 };
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
-    onem2m::{extra, id, shown::ShownResource, types::number},
+    onem2m::{extra, id, remote, shown::ShownResource, types::number},
     onem2m_request::{HIDDEN_TARGET, LACKS_OPERATION, Purpose},
     value::Struct,
 };
@@ -198,6 +198,17 @@ impl Call {
             ));
         }
         let primitives = stream::iter(responses).map(|(member, response)| async move {
+            if let Some(address) = remote::address(&member) {
+                // The body of a non-blocking request is no longer available, and its result may be built many times.
+                let is_blocking = self.parameters.response_type == ResponseType::Blocking;
+                let target =
+                    response.resource_uri.as_deref().and_then(remote::address).filter(|_| is_blocking);
+                let response = match target {
+                    Some(target) => Box::pin(self.forward(target)).await,
+                    None => self.single(response).await,
+                };
+                return self.primitive(response.unwrap_or_else(|error| error), address);
+            }
             let from = format!(
                 "/{}/{}",
                 self.cse.names.id,

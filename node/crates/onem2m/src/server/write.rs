@@ -4,13 +4,14 @@ use super::{
     Call,
     address::Address,
     answer::{Code, OneM2mResponse},
+    copies::CSE_BASE_COPY,
     parameters::{Content, ResponseType},
 };
 use banyan_codec::onem2m::{Element, Specializations, check_creatable};
 use banyan_model::{
-    Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     onem2m::{
-        address, extra, generic,
+        address, copies, extra, generic,
         id::{ae_id, is_name},
         types::number,
     },
@@ -30,10 +31,15 @@ impl Call {
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
         let mut resource =
             self.dialect().create(number, element, head.name.as_deref(), &self.originator.id, added)?;
-        if number == number::AE && !address.is_cse_base() {
+        if [number::AE, number::REMOTE_CSE, CSE_BASE_COPY].contains(&number) && !address.is_cse_base() {
             return Err(self.wrong_parent());
         }
-        if let Some(application) = &self.originator.application {
+        if number > number::ANNOUNCED {
+            Box::pin(self.accept_copy(number, &mut resource)).await?;
+        }
+        if number == number::REMOTE_CSE {
+            Box::pin(self.register_cse(&mut resource)).await?;
+        } else if let Some(application) = &self.originator.application {
             resource
                 .attributes
                 .retain(|(name, value)| *name != extra::NAME || *value != Value::Text(application.clone()));
@@ -60,6 +66,9 @@ impl Call {
         let target = if is_ambiguous { Some(Box::pin(self.locate(&address)).await?.view) } else { None };
         let cnd = target.as_ref().and_then(|target| target.text(generic::SPECIALIZATION));
         let changes = self.dialect().update(element, cnd, added)?;
+        if changes.resource_type == ResourceType::Scl {
+            Box::pin(self.update_registration(&address, &changes)).await?;
+        }
         self.write(Method::Update, address, changes).await
     }
 
@@ -103,10 +112,16 @@ impl Call {
         self.result(self.cse.send(address, request).await).await
     }
 
+    /// Returns true if `onem2m.own_names` applies to the originator.
+    pub(super) fn is_name_restricted(&self) -> bool {
+        self.cse.demands_own_name && self.originator.entity.0 != self.cse.scl.base
+    }
+
     /// Rejects a registration under a name that may be the ID of another application, if `onem2m.own_names` is set.
     fn check_own_name(&self, application: &str, resource: &Representation) -> Result<(), OneM2mResponse> {
-        let is_restricted = self.cse.demands_own_name && self.originator.entity.0 != self.cse.scl.base;
-        if is_restricted && resource.text(extra::NAME).is_some_and(|name| name != ae_id(application)) {
+        if self.is_name_restricted()
+            && resource.text(extra::NAME).is_some_and(|name| name != ae_id(application))
+        {
             let why = format!("rn: must be {application} or omitted, because onem2m.own_names is set");
             return Err(OneM2mResponse::refusal(Code::NO_PRIVILEGE, why));
         }
@@ -137,13 +152,17 @@ impl Call {
     }
 
     async fn write(
-        self,
+        mut self,
         method: Method,
         address: Address,
         mut resource: Representation,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         self.dialect().localize_rules(&self.cse.provider, &mut resource);
         self.resolve_references(&address, &mut resource).await?;
+        let new_copies = match resource.get(copies::ADDRESSES) {
+            Some(_) => Box::pin(self.place_copies(method, &address, &mut resource)).await?,
+            None => Vec::new(),
+        };
         if resource.resource_type == ResourceType::Subscription
             && ["ln", "bn"].iter().any(|name| resource.get(name).is_some())
             && self.cse.has_types_feature()
@@ -155,8 +174,16 @@ impl Call {
                 "the request needs the feature onem2m-types, which is not active until the cluster upgrade is finished (docs/upgrade.md)",
             ));
         }
+        if method == Method::Create && resource.long(extra::TYPE) == Some(CSE_BASE_COPY.into()) {
+            // A registered CSE needs no permission for its single CSEBaseAnnc.
+            self.originator.entity = Entity(self.cse.scl.base.clone());
+        }
         if resource.get(extra::TARGETS).is_none() {
-            return self.send_resource(method, &address, resource).await;
+            let response = self.send_resource(method, &address, resource).await?;
+            if !new_copies.is_empty() && self.parameters.response_type == ResponseType::Blocking {
+                Box::pin(self.cse.await_copies(&new_copies)).await;
+            }
+            return Ok(response);
         }
         // A single-threaded device responds to the verification only after its own request has timed out, so the write
         // runs in a task that outlives the request.

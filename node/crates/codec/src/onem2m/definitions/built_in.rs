@@ -20,6 +20,8 @@ pub(super) struct Tables {
     pub(super) types: Vec<Definition>,
     /// The part that all specializations of flexContainer share.
     pub(super) flex_container: Definition,
+    /// The attribute that every announced type has.
+    pub(super) link: Arc<AttributeDefinition>,
     values: BTreeMap<String, ValueType>,
 }
 
@@ -37,13 +39,17 @@ impl Tables {
                 parents: words(&parents).map(str::to_owned).collect(),
                 children: words(&children).map(str::to_owned).collect(),
                 attributes: own.map(|(_, attribute)| Arc::clone(attribute)).collect(),
-                layout: Layout::of(&element),
+                layout: Layout::of(&element, is_own("isInstance")),
+                has_instances: is_own("hasInstances"),
                 element,
             }
         };
-        let (mut flex_container, types): (Vec<_>, _) =
+        let (mut flex_container, mut types): (Vec<_>, Vec<_>) =
             rows(types).map(definition).partition(|of| of.number == FLEX_CONTAINER);
-        Tables { types, flex_container: flex_container.pop().expect("flexContainer has a row"), values }
+        let link = attributes.iter().find(|(owner, _)| owner == "copy").map(|(_, link)| Arc::clone(link));
+        let link = link.expect("the group copy has a row");
+        types.extend(types.iter().filter_map(|of| of.announced(&link)).collect::<Vec<_>>());
+        Tables { types, link, flex_container: flex_container.pop().expect("flexContainer has a row"), values }
     }
 
     /// Parses the notation of a value type.
@@ -98,6 +104,8 @@ fn read_rules(text: &str) -> Rules {
         match rule {
             "kept" => rules.is_kept = true,
             "legacy-optional" => rules.is_legacy_optional = true,
+            "announced" => rules.is_announced = true,
+            "local" => rules.is_local = true,
             "only-false" => rules.is_only_false = true,
             "not-zero" => rules.is_not_zero = true,
             _ => rules.excludes = Some(rule.strip_prefix("excludes:").expect("the rule is known").to_owned()),

@@ -246,6 +246,6 @@ fn custom_attribute(name: &str, value: &str, mandatory: &str) -> Result<Attribut
         create: Mode::Optional,
         update: Mode::Optional,
         default: None,
-        rules: Rules { is_kept, ..Rules::default() },
+        rules: Rules { is_kept, is_custom: true, ..Rules::default() },
     })
 }

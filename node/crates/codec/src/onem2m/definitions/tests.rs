@@ -18,6 +18,7 @@ fn valid(of: &Definition, attribute: &AttributeDefinition) -> Option<Json> {
     Some(match (attribute.name.as_str(), &attribute.value) {
         ("mgd", _) => json!(of.management_definition),
         ("cnd", _) => json!(of.specialization),
+        ("aa", _) => json!(["lbl"]),
         ("api", _) => json!("Napp"),
         ("pv" | "pvs", _) => json!({ "acr": [{ "acor": ["Cme"], "acop": 63 }] }),
         ("nu", _) => json!(["http://127.0.0.1:9/n"]),
@@ -112,7 +113,7 @@ fn unless_rejected(
 fn every_row_is_enforced() {
     let mut faults = Vec::new();
     for of in all() {
-        let is_updatable = of.element != "m2m:cin";
+        let is_updatable = !of.layout.is_instance();
         for attribute in &of.attributes {
             let name = attribute.name.as_str();
             let mut check = |case: &str, fault: Option<String>| {
@@ -160,15 +161,18 @@ fn the_tables_match_those_of_the_standard() {
     let rows = |file: &str| -> Vec<BTreeMap<String, String>> {
         csv::Reader::from_path(dir.join(file)).unwrap().deserialize().map(Result::unwrap).collect()
     };
-    let standard = ["attributes-core.csv", "attributes-devices.csv"].map(rows).concat();
+    let standard = ["core", "data", "devices", "other"]
+        .map(|part| format!("attributes-{part}.csv"))
+        .map(|file| rows(&file))
+        .concat();
     let types = rows("resource-types.csv");
     let mut faults = Vec::new();
-    for of in Definition::built_in() {
+    for of in Definition::built_in().iter().filter(|of| !of.has_attribute("lnk")) {
         let short = of.element.split_once(':').unwrap().1;
         let is_own =
             |row: &&BTreeMap<String, String>| row["short"] == short || row["number"] == of.number.to_string();
         let mut names: Vec<&str> = types.iter().filter(is_own).map(|row| row["long"].as_str()).collect();
-        names.extend(of.layout.0.stored.filter(|_| !of.layout.is_generic()).map(|_| of.layout.0.long_name));
+        names.extend((!of.layout.is_generic).then_some(of.layout.of.long_name));
         let own: Vec<_> = standard.iter().filter(|row| names.contains(&row["type"].as_str())).collect();
         assert!(!own.is_empty(), "{}", of.element);
         for row in own.iter().filter(|row| !["rn", ""].contains(&row["short"].as_str())) {

@@ -13,7 +13,7 @@ use crate::{
         address,
         event::{self, Event, EventKind, EventResource},
         extra, generic,
-        types::Type,
+        types::{ADDED, Type},
         view,
     },
     outbox::{COPIES_MAX, ENTRIES_MAX, Message},
@@ -27,20 +27,31 @@ pub(in crate::apply) fn updated<V: TreeView>(
     (before, after): (&Resource, &Resource),
     named: &[&str],
 ) -> Result<(), V::Error> {
-    let Some(of) = Type::of(&after.representation).filter(|_| after.subscriptions > 0) else { return Ok(()) };
+    if after.subscriptions == 0 || Type::of(&after.representation).is_none() {
+        return Ok(());
+    }
+    let view = view::of_resource(&writer.tree(), after.clone())?;
+    notify_all(writer, &after.path, EventKind::Updated, &view, &changed_attributes((before, after), named))
+}
+
+/// Returns the short names of the attributes that an update has changed.
+pub(in crate::apply) fn changed_attributes(
+    (before, after): (&Resource, &Resource),
+    named: &[&str],
+) -> Vec<String> {
+    let attributes = Type::of(&after.representation).into_iter().flat_map(|of| of.attributes);
+    let attributes = attributes.filter(|attribute| Type::added(attribute.name).is_none()).chain(ADDED);
     let is_changed = |name: &str| {
         named.contains(&name) || before.representation.get(name) != after.representation.get(name)
     };
-    let changed =
-        of.attributes.iter().filter(|attribute| is_changed(attribute.stored) || is_changed(attribute.name));
+    let changed = attributes.filter(|attribute| is_changed(attribute.stored) || is_changed(attribute.name));
     let mut changed: Vec<String> = changed.map(|attribute| attribute.name.to_owned()).collect();
     let is_named_attribute = |name: &&&str| {
         let mut stored = generic::named(&before.representation).chain(generic::named(&after.representation));
         stored.any(|(stored, _)| stored == **name)
     };
     changed.extend(named.iter().filter(is_named_attribute).map(|name| (*name).to_owned()));
-    let view = view::of_resource(&writer.tree(), after.clone())?;
-    notify_all(writer, &after.path, EventKind::Updated, &view, &changed)
+    changed
 }
 
 /// Queues the events for a child that was created or is about to be deleted. The module `collection` handles the

@@ -9,6 +9,7 @@ use crate::{
     onem2m::{
         extra, id,
         policy::{self, NOTIFY, OPERATIONS, StoredRule},
+        remote,
     },
 };
 
@@ -48,6 +49,12 @@ impl<E> RightsCheck<'_, E> {
     ) -> Result<Decision<'r>, E> {
         let mut refusal = None;
         for uri in uris {
+            if let Some(cse) = remote::whole_cse(uri) {
+                if remote::entity(self.scl, cse).0 == self.entity {
+                    return Ok(Decision::granted(DecisionReason::Owner));
+                }
+                continue;
+            }
             let Some(right) = (self.find)(HolderLookup::At(uri))?.filter(|right| is_right(right)) else {
                 continue;
             };

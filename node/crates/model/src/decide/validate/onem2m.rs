@@ -4,7 +4,7 @@
 use super::{Write, assigned, body, rules};
 use crate::{
     Body, Entity, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
-    onem2m::{event::EventKind, extra, generic},
+    onem2m::{copies, event::EventKind, extra, generic},
 };
 
 impl Write<'_> {
@@ -35,6 +35,10 @@ impl Write<'_> {
                     "only et and lbl of an ETSI M2M subscription can be changed",
                 ));
             }
+        }
+        if after.resource_type == ResourceType::Scl && after.get(extra::TYPE).is_none() {
+            let why = "this SCL has registered through ETSI M2M, and can be changed only there";
+            return Err(Refusal::new(StatusCode::NotImplemented, why));
         }
         changes.resource_type = after.resource_type;
         changes
@@ -74,13 +78,15 @@ impl Write<'_> {
     }
 
     /// Adds the values that the server derives to a CREATE: an instance's state tag, a resource's owner, and a group's
-    /// memberTypeValidated. Rejects an instance that has already expired.
+    /// memberTypeValidated. Rejects an instance that has already expired, and a change to the copy of another CSE.
     pub(super) fn complete(&self, operation: &mut Operation, entity: &Entity) -> Result<(), Refusal> {
         match operation {
             Operation::CreateInstance { representation, .. } => {
                 if representation.datetime(extra::EXPIRY).is_some_and(|at| at <= self.at) {
                     return Err(Refusal::attribute(extra::EXPIRY, "must be in the future"));
                 }
+                representation.remove(generic::PARENTS);
+                self.check_named_size(representation)?;
                 if self.stored.updates > 0 {
                     let updates = i64::try_from(self.stored.updates).unwrap_or(i64::MAX);
                     representation.set(extra::STATE_TAG, Value::Long(updates));
@@ -95,6 +101,14 @@ impl Write<'_> {
                 // The edge has validated each member.
                 if representation.resource_type == ResourceType::Group {
                     representation.set("memberTypeValidated", Value::Bool(true));
+                }
+            }
+            Operation::Patch { .. } if entity.0 != self.scl.base => {
+                let copy =
+                    self.stored.representation.as_ref().filter(|own| own.get(copies::ORIGINAL).is_some());
+                if copy.is_some_and(|copy| copy.text(extra::OWNER) != Some(&entity.0)) {
+                    let why = "only the CSE of the original may change an announced resource; update the address in lnk";
+                    return Err(Refusal::new(StatusCode::Forbidden, why));
                 }
             }
             _ => {}

@@ -137,7 +137,7 @@ pub(super) fn content(
     container: Option<&Representation>,
     instance: &mut Representation,
 ) -> Result<(), Refusal> {
-    if container.is_some_and(generic::is_onem2m_only) {
+    if container.is_some_and(generic::is_onem2m_only) && instance.get(generic::ELEMENT).is_none() {
         return Err(Refusal::not_found());
     }
     let Some(Value::Content(Content { content_type, bytes, .. })) = instance.get("content") else {

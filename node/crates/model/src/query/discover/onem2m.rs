@@ -29,6 +29,15 @@ const NEVER_CONTAINERS: [u32; 7] = [
     number::SUBSCRIPTION,
 ];
 
+/// The types that are stored as instances.
+const INSTANCES: [u32; 5] = [
+    number::INSTANCE,
+    number::TIME_SERIES_INSTANCE,
+    number::FLEX_CONTAINER_INSTANCE,
+    number::ANNOUNCED + number::INSTANCE,
+    number::ANNOUNCED + number::TIME_SERIES_INSTANCE,
+];
+
 /// A search result, which a [`Candidate`] carries as text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Match {
@@ -66,7 +75,7 @@ pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
     let is_wanted = |number: u32| types.is_none_or(|types| types.contains(&number.to_string()));
     // Instances are never children of CSEBase.
     let has_instances =
-        is_wanted(number::INSTANCE) && (filter.levels_max != Some(1) || *prefix != Path::scl_base());
+        INSTANCES.into_iter().any(is_wanted) && (filter.levels_max != Some(1) || *prefix != Path::scl_base());
     let mut stages = Vec::new();
     if let Some(labels) = filter.demanded("lbl").filter(|_| filter.newest.is_none()) {
         stages.extend(labels.iter().map(|label| Stage::Index(Term::SearchString(label))));

@@ -6,7 +6,7 @@
 
 pub use crate::record::{Event, EventKind, EventResource};
 
-use super::{extra, filter::Filter, generic, shown::ShownResource, view};
+use super::{extra, filter::Filter, generic, remote, shown::ShownResource, view};
 use crate::{Path, Representation, Scl, Timestamp, Uri, Value, outbox::OutboxEntry, record::Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -34,7 +34,7 @@ pub fn queue(path: &Path, subscription: &Representation, target: &str) -> Path {
     path.parent().unwrap_or_default().child(format!("{name}/{digest:016x}"))
 }
 
-/// Returns the deliverable targets in the attribute `name`: HTTP and CoAP URLs, MQTT listeners and applications.
+/// Returns the deliverable targets in the attribute `name`: HTTP and CoAP URLs, MQTT listeners, applications and other CSEs.
 /// Other targets are only stored.
 pub fn targets<'a>(subscription: &'a Representation, name: &str) -> impl Iterator<Item = &'a str> {
     extra::references(subscription, name)
@@ -48,7 +48,10 @@ pub fn is_served(target: &str) -> bool {
     let is_called = |uri: Uri<'_>| {
         uri.scheme == "coap" || ["http", "https"].iter().any(|scheme| uri.scheme.eq_ignore_ascii_case(scheme))
     };
-    target.starts_with('/') || is_mqtt_target(target) || Uri::parse(target).is_some_and(is_called)
+    target.starts_with('/')
+        || is_mqtt_target(target)
+        || remote::is_uri(target)
+        || Uri::parse(target).is_some_and(is_called)
 }
 
 /// Returns true for a resolved target that listens at an edge's MQTT broker.

@@ -1,7 +1,10 @@
 //! Names of the extras (oneM2M-only attributes) that the server derives from oneM2M attributes or adds to a view. All
 //! are stored or sent, so none may change.
 
-use super::{generic, types::TYPES};
+use super::{
+    generic,
+    types::{ADDED, TYPES},
+};
 use crate::{Representation, Value, value::NamedReference};
 
 /// The oneM2M type number. Every resource created through oneM2M has it.
@@ -93,7 +96,7 @@ const NAMES: [&str; 27] = [
 
 /// Returns every name that an extra, or a structure in one, may have.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    let attributes = TYPES.iter().flat_map(|of| of.attributes).map(|attribute| attribute.name);
+    let attributes = TYPES.iter().flat_map(|of| of.attributes).chain(ADDED).map(|attribute| attribute.name);
     attributes.chain(NAMES).chain(generic::NAMES)
 }
 

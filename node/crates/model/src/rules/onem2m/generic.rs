@@ -1,11 +1,11 @@
 //! Records that describe themselves, so that the nodes need no table for a oneM2M type (docs/decisions/0103).
 //!
 //! The tables of [`types`](super::types) are the storage layout of release 0.3.0 and never change. Everything that was
-//! added later is in the record: a *generic* resource is a container record with its element name and its traits, and a
+//! added later is in the record: a *generic* resource is a container or instance record with its element name and its traits, and a
 //! *named* attribute is an entry of one list, which a resource of any type can have.
 
 use super::{
-    event, extra,
+    copies, event, extra, remote,
     types::{Type, number},
 };
 use crate::{Representation, ResourceType, Value};
@@ -23,20 +23,38 @@ pub const CHILDREN: &str = "childTypes";
 pub const PARENTS: &str = "parentTypes";
 /// Marks a generic resource that has a state tag (`st`) and a content size (`cs`).
 pub const HAS_STATE: &str = "hasState";
+/// Marks a generic resource that has instances, with their limits and counters.
+pub const HAS_INSTANCES: &str = "hasInstances";
+/// Marks the copy of an instance whose `con` is not announced.
+pub const LACKS_CONTENT: &str = "lacksContent";
 /// Marks a subscription whose events carry `ln`, and whose `ln` leaves an incomplete batch in the queue.
 pub const COUNTS_BATCH: &str = "countsBatch";
 /// The prefix of a named attribute in a filter.
 pub const FILTER_PREFIX: char = '@';
 
 /// The names above that can occur in a request or a record. They need the feature `onem2m-types`.
-pub(super) const NAMES: [&str; 7] =
-    [ELEMENT, NAMED, SPECIALIZATION, CHILDREN, PARENTS, HAS_STATE, COUNTS_BATCH];
+pub(super) const NAMES: [&str; 10] = [
+    ELEMENT,
+    NAMED,
+    SPECIALIZATION,
+    CHILDREN,
+    PARENTS,
+    HAS_STATE,
+    HAS_INSTANCES,
+    LACKS_CONTENT,
+    COUNTS_BATCH,
+    copies::REJECTED,
+];
 
 /// Returns true if release 0.3.0 would reject or misread a resource, or the changes to one.
 pub fn needs_feature(resource: &Representation) -> bool {
-    let targets = [extra::TARGETS, extra::END_TARGET].map(|name| extra::references(resource, name));
-    resource.attributes.iter().any(|(name, _)| NAMES.contains(name))
-        || targets.into_iter().flatten().any(|target| event::is_mqtt_target(&target.uri))
+    resource.resource_type == ResourceType::Scl
+        || resource.attributes.iter().any(|(name, value)| match value {
+            Value::References(references) => references
+                .iter()
+                .any(|reference| event::is_mqtt_target(&reference.uri) || remote::is_uri(&reference.uri)),
+            _ => NAMES.contains(name) || Type::added(name).is_some(),
+        })
 }
 
 /// Returns true for a container record that holds a resource of a type that ETSI M2M does not have.
@@ -66,7 +84,7 @@ pub fn may_contain(parent: &Representation, child: &Representation) -> bool {
     };
     let is_listed = |list: &[String], number: u32| list.iter().any(|entry| entry.parse() == Ok(number));
     let children = extra::texts(parent, CHILDREN);
-    Type::of(child).is_some_and(|of| of.parents.contains(&parent_number))
+    Type::of(child).is_some_and(|of| of.parents.contains(&parent_number) && child.get(ELEMENT).is_none())
         || is_listed(extra::texts(child, PARENTS), parent_number)
         || is_listed(children, child_number)
         || children.iter().any(|entry| child.text(ELEMENT) == Some(entry))

@@ -4,7 +4,7 @@
 use super::{
     address, extra, generic,
     id::{reference, resource_id},
-    types::{Attribute, Shape, Type},
+    types::{ADDED, Attribute, Shape, Type},
 };
 use crate::{Path, Representation, Scl, Timestamp, Value, group, record::instance_sequence};
 use std::collections::BTreeMap;
@@ -53,6 +53,7 @@ impl ShownResource {
         attributes.extend(
             of.attributes.iter().filter_map(|attribute| Some((attribute.name, source.value(attribute)?))),
         );
+        attributes.extend(ADDED.iter().filter_map(|added| Some((added.name, view.get(added.name)?.clone()))));
         if extra::is_set(view, generic::HAS_STATE) {
             let size = i64::try_from(generic::content_size(view)).unwrap_or(i64::MAX);
             attributes.push(("cs", Value::Long(size)));
@@ -82,7 +83,13 @@ impl Source<'_> {
         if attribute.shape == Shape::Unsupported && attribute.name != "et" {
             return None;
         }
-        let stored = self.view.get(attribute.stored).or_else(|| self.view.get(attribute.name));
+        let is_of_instances = matches!(attribute.name, "mni" | "mbs" | "mia" | "cni" | "cbs");
+        if is_of_instances && self.of.name != "cnt" && !extra::is_set(self.view, generic::HAS_INSTANCES) {
+            return None;
+        }
+        // The `link` and `pocs` of a remoteCSE apply only if it has registered through ETSI M2M.
+        let own = (self.of.name == "csr").then(|| self.view.get(attribute.name)).flatten();
+        let stored = own.or(self.view.get(attribute.stored)).or_else(|| self.view.get(attribute.name));
         match (attribute.name, stored) {
             ("et", Some(Value::Datetime(at))) => Some(Value::Datetime(NEVER.min(*at))),
             ("mid", _) => Some(self.members()),
@@ -91,7 +98,9 @@ impl Source<'_> {
                 Some(Value::Long(i64::try_from(sequence).ok()?))
             }),
             (_, Some(Value::References(references))) => {
-                Some(Value::List(references.iter().map(|reference| reference.id.clone()).collect()))
+                // The server has added a reference that has no address as sent.
+                let sent = references.iter().filter(|reference| !reference.id.is_empty());
+                Some(Value::List(sent.map(|reference| reference.id.clone()).collect()))
             }
             (_, Some(Value::Duration(age))) => {
                 let seconds = u64::from(age.months) * 30 * 86_400 + age.millis / 1_000;

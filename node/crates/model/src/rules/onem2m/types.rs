@@ -3,7 +3,7 @@
 //! Replicas of different releases must agree on these tables, so they never change. New types and attributes are
 //! defined in the tables of `banyan-codec`, and stored as [`generic`] describes.
 
-use super::{extra, generic};
+use super::{copies, extra, generic};
 use crate::{
     Representation, ResourceType,
     tables::{Category, Mode},
@@ -24,6 +24,11 @@ pub mod number {
     pub const REMOTE_CSE: u32 = 16;
     pub const REQUEST: u32 = 17;
     pub const SUBSCRIPTION: u32 = 23;
+    pub const TIME_SERIES: u32 = 29;
+    pub const TIME_SERIES_INSTANCE: u32 = 30;
+    pub const FLEX_CONTAINER_INSTANCE: u32 = 58;
+    /// The difference between the number of an announced type and that of its original.
+    pub const ANNOUNCED: u32 = 10_000;
 }
 
 /// A oneM2M resource type, or one specialization of mgmtObj.
@@ -107,8 +112,21 @@ static GENERIC: Type = Type {
         optional("loc", Shape::Json, ""),
         optional(extra::DEFINITION, Shape::Number, ""),
         optional(generic::SPECIALIZATION, Shape::Text, ""),
+        optional("mni", Shape::Number, "maxNrOfInstances"),
+        optional("mbs", Shape::Number, "maxByteSize"),
+        optional("mia", Shape::Seconds, "maxInstanceAge"),
+        optional("cni", Shape::Number, ""),
+        optional("cbs", Shape::Number, ""),
     ],
 };
+
+/// The attributes that the nodes act on and that the tables lack. A resource of any type stores them under their short
+/// names. They need the feature `onem2m-types`.
+pub(crate) static ADDED: &[Attribute] = &[
+    optional(copies::ADDRESSES, Shape::List, ""),
+    optional(copies::ATTRIBUTES, Shape::List, ""),
+    optional(copies::ORIGINAL, Shape::Text, ""),
+];
 
 const fn optional(name: &'static str, shape: Shape, stored: &'static str) -> Attribute {
     Attribute { name, shape, create: Mode::Optional, update: Mode::Optional, stored }
@@ -172,6 +190,11 @@ impl Type {
             other if other.def().category == Category::MgmtObject => "mgo",
             _ => return None,
         })
+    }
+
+    /// Returns an attribute that was added to all layouts after release 0.3.0.
+    pub fn added(name: &str) -> Option<&'static Attribute> {
+        ADDED.iter().find(|attribute| attribute.name == name)
     }
 
     /// Returns the attribute with this short name.

@@ -1,7 +1,7 @@
 //! Views: a stored resource with its oneM2M-only attributes, its address, and values from related records. A view is
 //! all that an edge needs to build the oneM2M representation (`shown`).
 
-use super::{address, extra, generic};
+use super::{address, copies, extra, generic};
 use crate::{
     Path, Representation, ResourceType, Scl, TreeView, Value,
     record::{Instance, Resource},
@@ -53,12 +53,18 @@ pub fn at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Represe
     Ok(instance.map(|(instance, (container, _))| of_instance(tree.scl, &container, &instance)))
 }
 
-/// Returns the name of the application at or above a path, if that is not its id.
+/// Returns the name of the child of CSEBase at or above a path, if that is not its id.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
 pub fn root_name<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<String>, V::Error> {
-    if path.segments().first().is_none_or(|collection| collection != "applications") {
+    // Only applications, remoteCSEs and announced CSEBases have such a name.
+    let may_have_name = match path.segments() {
+        [collection, id, ..] if collection == "containers" => id.starts_with('_'),
+        [collection, ..] => collection == "applications" || collection == "scls",
+        [] => false,
+    };
+    if !may_have_name {
         return Ok(None);
     }
     let root = tree.resource(&path.subtree().path())?;
@@ -83,11 +89,18 @@ pub fn reduced(view: &Representation, further: &[&str]) -> Representation {
 /// This replica cannot read its own state and must stop.
 pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Representation>, V::Error> {
     let is_end = address::in_container(path).is_some_and(|(_, id)| id == "latest" || id == "oldest");
-    let view =
-        if is_end { Some(Representation::new(ResourceType::ContentInstance)) } else { at(tree, path)? };
+    let view = match path.name() {
+        _ if is_end => Some(Representation::new(ResourceType::ContentInstance)),
+        // This collection, the target of a new instance, has no record.
+        Some("contentInstances") if tree.instances(&path.parent().unwrap_or_default())?.is_some() => {
+            Some(Representation::new(ResourceType::ContentInstances))
+        }
+        _ => at(tree, path)?,
+    };
     let Some(view) = view else { return Ok(None) };
     // A change of a group's members is validated against the group's members, member type and consistency strategy.
-    let mut location = reduced(&view, &[extra::MEMBERS, "mt", "csy", "memberType", "consistencyStrategy"]);
+    let of_group = [extra::MEMBERS, "mt", "csy", "memberType", "consistencyStrategy"];
+    let mut location = reduced(&view, &[&of_group[..], &[copies::ADDRESSES, copies::ORIGINAL]].concat());
     location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
     if let Some(name) = root_name(tree, path)? {
         location.set(extra::ROOT_NAME, Value::Text(name));
@@ -95,13 +108,13 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     Ok(Some(location))
 }
 
-/// Returns an application's contact information: its points of access and its polling channel.
+/// Returns the contact information of an application or a remoteCSE: its points of access and its polling channel.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
 pub fn contact<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
     let channel = polling_channel(tree, &resource.path.child("notificationChannels"))?;
-    let mut contact = reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC"]);
+    let mut contact = reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC", generic::NAMED]);
     if let Some(channel) = channel {
         contact.set(extra::CHANNEL, Value::Text(tree.scl.address(&channel)));
     }
