@@ -21,7 +21,6 @@ pub use body::{link, set_member_type};
 pub use definitions::{Definition, DefinitionError, FLEX_CONTAINER, Specializations};
 pub use element::{Element, check_creatable};
 pub use primitive::Primitive;
-pub use subscription::rate_limit;
 pub use values::duration;
 
 use banyan_model::{Scl, onem2m::id::CseNames};

@@ -42,7 +42,6 @@ mod forward;
 mod local_contact;
 mod members;
 mod outbound;
-mod rate_windows;
 mod revocation;
 mod roots;
 mod shard;

@@ -19,7 +19,7 @@ use crate::{
     admit::{Admission, Target},
     conditions,
     filter::FilterCriteria,
-    onem2m::view,
+    onem2m::{device::present, view},
     onem2m_request::Purpose,
     primitive::{Conditions, ListPlace, Listing},
     record::{Instance, InstancesState},
@@ -121,7 +121,7 @@ fn retrieve_onem2m<V: TreeView>(
         Target::Resource { path, .. } if purpose == Purpose::Contact => {
             tree.resource(path)?.map(|resource| view::contact(tree, resource)).transpose()?
         }
-        Target::Resource { path, .. } => view::at(tree, path)?,
+        Target::Resource { path, .. } => view::at(tree, path)?.map(|view| present(tree, view)).transpose()?,
         Target::Instance { container, sequence, .. } => tree
             .instance(container, *sequence)?
             .map(|instance| view::of_instance(tree.scl, container, &instance)),

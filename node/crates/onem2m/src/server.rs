@@ -11,6 +11,7 @@ mod api;
 mod connections;
 mod copies;
 mod descendants;
+mod devices;
 mod forward;
 mod head;
 mod http_binding;
@@ -189,6 +190,15 @@ impl Cse {
     fn has_types_feature(&self) -> bool {
         let map = self.forwarder.client.map();
         map.borrow().as_ref().is_some_and(|map| LaterFeature::OneM2mTypes.is_in(&map.features))
+    }
+
+    fn check_types_feature(&self) -> Result<(), OneM2mResponse> {
+        if self.has_types_feature() {
+            return Ok(());
+        }
+        Err(OneM2mResponse::busy(
+            "the request needs the feature onem2m-types, which is not active until the cluster upgrade is finished (docs/upgrade.md)",
+        ))
     }
 
     fn address(&self, text: &str) -> Result<Address, OneM2mResponse> {

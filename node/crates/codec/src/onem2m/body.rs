@@ -12,7 +12,7 @@ use super::{
 };
 use banyan_model::{
     Refusal, Representation, StatusCode, Value,
-    onem2m::id::{NAME_RULE, is_name},
+    onem2m::id::{self, NAME_RULE, is_name},
     onem2m::{
         copies, event, extra,
         filter::parse_time,
@@ -326,7 +326,24 @@ impl Dialect<'_> {
             let why = format_args!("{name} is not an attribute that the copy of an {} can have", of.element);
             return Err(Refusal::attribute(copies::ATTRIBUTES, why));
         }
+        if let Some(custodian) = resource.get(extra::CUSTODIAN_ID) {
+            let entity = match custodian {
+                Value::Text(id) => id::entity(self.scl, self.names, id).map(|entity| Value::Text(entity.0)),
+                _ => Some(Value::Empty),
+            };
+            let why =
+                "is not an AE-ID or CSE-ID; write it without the provider, such as Cmeter or /id-mn/Cmeter";
+            resource
+                .set(extra::CUSTODIAN, entity.ok_or_else(|| Refusal::attribute(extra::CUSTODIAN_ID, why))?);
+        }
         match of.number {
+            FLEX_CONTAINER if is_new && resource.get(extra::KEEPS_HISTORY).is_none() => {
+                let is_set = |name: &&str| attributes.get(*name).is_some_and(|raw| raw.get() != "null");
+                let limit = ["mni", "mbs", "mia"].into_iter().find(is_set);
+                limit.map_or(Ok(()), |name| {
+                    Err(Refusal::attribute(name, "limits the history of a flexContainer, so it needs fcied"))
+                })
+            }
             _ if of.layout.is_instance() => self.content(attributes, resource),
             number::REMOTE_CSE => {
                 // ETSI M2M must not send its requests to these addresses.

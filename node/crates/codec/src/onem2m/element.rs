@@ -132,7 +132,6 @@ impl<'a> Element<'a> {
                     "body",
                     format_args!("{} needs its prefix; send {}", self.name, of.element),
                 ),
-                None if self.name == "dcfg:wific" => not_implemented(&self.name),
                 None => Refusal::attribute("body", format_args!("unknown resource type {}", self.name)),
             }
         })
@@ -173,7 +172,7 @@ pub fn check_creatable(number: u32) -> Result<(), Refusal> {
     match number {
         _ if [FLEX_CONTAINER, number::ANNOUNCED + FLEX_CONTAINER].contains(&number) => Ok(()),
         _ if Definition::built_in().iter().any(|of| of.number == number) => Ok(()),
-        number::CSE_BASE | number::REQUEST => Err(Refusal::new(
+        number::CSE_BASE | number::REQUEST | number::FLEX_CONTAINER_INSTANCE => Err(Refusal::new(
             StatusCode::MethodNotAllowed,
             format!("ty: only the CSE creates resources of type {number}"),
         )),

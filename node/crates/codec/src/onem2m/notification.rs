@@ -7,6 +7,7 @@ use banyan_model::{
         event::{Event, EventKind, EventResource},
         extra,
         id::resource_id,
+        series,
     },
 };
 use serde_json::{Value as Json, json};
@@ -52,6 +53,12 @@ impl Dialect<'_> {
             notification["sud"] = true.into();
             return notification;
         };
+        if view.get(series::WINDOW).is_some() {
+            let times = self.times(view, series::WINDOW);
+            let report = json!({ "m2m:tsn": { "mdc": times.len(), "mdlt": times } });
+            notification["nev"] = json!({ "net": series::EVENT, "rep": report });
+            return notification;
+        }
         let representation = match (subscription.long("nct"), self.represent(view, read)) {
             (Some(3), _) | (_, None) => {
                 json!({ "m2m:uri": self.reference(&self.path_of(view), view.text(extra::NAME).or(root_name)) })

@@ -4,14 +4,15 @@ use super::{Definition, Dialect, FLEX_CONTAINER, JsonReader, content, verbatim};
 use banyan_model::{
     Path, Representation, Timestamp, Value,
     onem2m::{
-        address, extra, generic,
+        address, device, extra, generic,
         id::resource_id,
+        series,
         shown::ShownResource,
         types::{Shape, number},
     },
 };
-use serde_json::{Map, Value as Json, json};
-use std::collections::BTreeSet;
+use serde_json::{Map, Value as Json, json, value::RawValue};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Dialect<'_> {
     /// Formats a time in the oneM2M format: `20261223T130122,153`.
@@ -24,6 +25,11 @@ impl Dialect<'_> {
             None => {}
         }
         text
+    }
+
+    /// Formats the times in an attribute of a timeSeries or its event.
+    pub(super) fn times(&self, view: &Representation, name: &str) -> Vec<String> {
+        series::times(view, name).into_iter().map(|time| self.time(Timestamp(time))).collect()
     }
 
     /// Returns the attributes of CSEBase. `address` is its point of access.
@@ -45,7 +51,14 @@ impl Dialect<'_> {
             ("csi", json!(format!("/{}", names.id))),
             ("cst", json!(1)),
             ("csz", json!(["application/json"])),
-            ("srt", json!(creatable.chain([number::CSE_BASE, number::REQUEST]).collect::<BTreeSet<_>>())),
+            (
+                "srt",
+                json!(
+                    creatable
+                        .chain([number::CSE_BASE, number::REQUEST, number::FLEX_CONTAINER_INSTANCE])
+                        .collect::<BTreeSet<_>>()
+                ),
+            ),
             ("srv", json!(["2a", "3"])),
             ("poa", json!([address])),
         ];
@@ -72,7 +85,9 @@ impl Dialect<'_> {
         view: &Representation,
         read: JsonReader,
     ) -> Option<(Path, String, Map<String, Json>)> {
+        let view = &*device::as_node(view);
         let ShownResource { of, path, attributes } = ShownResource::new(self.scl, &self.names.id, view)?;
+        let is_history = view.long(extra::TYPE) == Some(number::FLEX_CONTAINER_INSTANCE.into());
         let mut shown = Map::new();
         for (name, value) in attributes {
             let value = match value {
@@ -87,6 +102,18 @@ impl Dialect<'_> {
                     }
                     continue;
                 }
+                Value::Text(originator) if is_history && name == "cr" => {
+                    shown.insert("org".to_owned(), originator.into());
+                    continue;
+                }
+                Value::Content(state) if is_history => {
+                    let members: BTreeMap<String, &RawValue> = serde_json::from_slice(&state.bytes).ok()?;
+                    for (name, json) in members {
+                        shown.insert(name, read(json.get().as_bytes())?);
+                    }
+                    continue;
+                }
+                Value::List(_) if name == series::MISSING => self.times(view, name).into(),
                 Value::Text(text) => text.into(),
                 Value::Long(number) => number.into(),
                 Value::Bool(truth) => truth.into(),

@@ -4,14 +4,13 @@ use super::{
     Dialect,
     body::parsed,
     element::{Attributes, is_resource_type},
-    values::{duration, members, not_implemented, text},
+    values::{members, not_implemented, text},
 };
 use banyan_model::{
     Refusal, Representation, Value,
-    onem2m::{extra, filter::Filter},
+    onem2m::{extra, filter::Filter, rate_limit, series},
 };
-use serde_json::{Value as Json, json};
-use std::time::Duration;
+use serde_json::{Map, Value as Json, json};
 
 /// Members of `enc` that are filter conditions.
 const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "exa", "sza", "szb", "fo"];
@@ -19,16 +18,6 @@ const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "
 const BATCH_MAX: i64 = 1_000;
 /// Default batching delay in milliseconds.
 const BATCH_DELAY: i64 = 60_000;
-
-/// Returns the rate limit of a stored subscription, as the number of notifications in a time window.
-pub fn rate_limit(subscription: &Representation) -> Option<(u64, Duration)> {
-    let limit: Json = serde_json::from_str(subscription.text("rl")?).ok()?;
-    // The limit was validated when it was stored, possibly in a legacy form.
-    let count = limit["mnn"].as_u64().or_else(|| limit["mnn"].as_str()?.trim().parse().ok())?;
-    let seconds = || limit["tww"].as_u64().or_else(|| limit["tww"].as_str()?.trim().parse().ok());
-    let window = limit["tww"].as_str().and_then(duration).or_else(|| seconds().map(Duration::from_secs))?;
-    Some((count, window))
-}
 
 impl Dialect<'_> {
     /// Validates a subscription and adds the attributes derived from `enc`, `bn` and `rl`.
@@ -39,8 +28,8 @@ impl Dialect<'_> {
         is_new: bool,
     ) -> Result<(), Refusal> {
         let sent = |name: &str| attributes.get(name).map(|raw| parsed(name, raw)).transpose();
-        if let Some(content @ 4..) = subscription.long("nct") {
-            return Err(not_implemented(&format!("nct: {content}")));
+        if subscription.long("nct") == Some(4) {
+            return Err(not_implemented("nct: 4"));
         }
         if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
             self.criteria(&criteria, subscription)?;
@@ -52,7 +41,11 @@ impl Dialect<'_> {
             subscription.set(extra::BATCH_DELAY, delay);
         }
         if let Some(limit) = sent("rl")? {
-            subscription.set(extra::PAUSE, if limit.is_null() { Value::Empty } else { self.pause(&limit)? });
+            let limit = (!limit.is_null()).then(|| self.rate_limit(&limit)).transpose()?;
+            let values = limit.map(|(count, length)| [count, length, length / count]);
+            for (at, name) in [rate_limit::COUNT, rate_limit::LENGTH, extra::PAUSE].into_iter().enumerate() {
+                subscription.set(name, values.map_or(Value::Empty, |values| Value::Long(values[at])));
+            }
         }
         if is_new && self.is_old {
             subscription.set(extra::IS_OLD, Value::Bool(true));
@@ -61,11 +54,11 @@ impl Dialect<'_> {
     }
 
     fn criteria(&self, criteria: &Json, subscription: &mut Representation) -> Result<(), Refusal> {
-        let known = [&["net", "atr", "chty"][..], &CONDITIONS].concat();
+        let known = [&["net", "atr", "chty", "md"][..], &CONDITIONS].concat();
         let mut criteria = if criteria.is_null() {
             Default::default()
         } else {
-            members("enc", criteria, &known, &["om", "md"])?.clone()
+            members("enc", criteria, &known, &["om"])?.clone()
         };
         let events = match criteria.get("net") {
             Some(events) => self.numbers("net", events)?,
@@ -73,8 +66,8 @@ impl Dialect<'_> {
             None if self.is_old => vec![1, 3],
             None => vec![1],
         };
-        match events.iter().find(|event| !(1..=4).contains(*event)) {
-            Some(event @ 5..=8) => return Err(not_implemented(&format!("net: {event}"))),
+        match events.iter().find(|event| !matches!(event, 1..=4 | 8)) {
+            Some(event @ 5..=7) => return Err(not_implemented(&format!("net: {event}"))),
             Some(event) => {
                 return Err(Refusal::attribute("net", format_args!("{event} is not a valid event type")));
             }
@@ -87,6 +80,7 @@ impl Dialect<'_> {
                 "2 (modified attributes) can only be used with net 1 (update)",
             ));
         }
+        self.missing_data(&events, &criteria, subscription)?;
         let mut conditions = Vec::new();
         for (name, value) in criteria.iter().filter(|(name, _)| CONDITIONS.contains(&name.as_str())) {
             let value = if value.is_number() { value.to_string() } else { text(name, value)?.to_owned() };
@@ -115,6 +109,43 @@ impl Dialect<'_> {
         Ok(())
     }
 
+    /// Adds the threshold and the window of a subscription to missing data.
+    fn missing_data(
+        &self,
+        events: &[i64],
+        criteria: &Map<String, Json>,
+        subscription: &mut Representation,
+    ) -> Result<(), Refusal> {
+        let is_wanted = events.contains(&series::EVENT.into());
+        match (criteria.get("md"), subscription.long("nct")) {
+            (None, Some(5)) if !is_wanted => {
+                Err(Refusal::attribute("nct", "5 (missing data) can only be used with net 8"))
+            }
+            (None, _) if !is_wanted => Ok(()),
+            (Some(window), None | Some(5)) if is_wanted && events.len() == 1 && criteria.len() == 2 => {
+                let window = members("md", window, &["num", "dur"], &[])?;
+                let needed =
+                    |name| window.get(name).ok_or_else(|| Refusal::attribute(name, "is missing in md"));
+                let threshold = self.number("num", needed("num")?)?;
+                if !(1..=series::LISTED_MAX as u64).contains(&threshold.unsigned_abs()) {
+                    return Err(Refusal::attribute(
+                        "md",
+                        format_args!("num must be from 1 to {}", series::LISTED_MAX),
+                    ));
+                }
+                subscription.set(series::THRESHOLD, Value::Long(threshold));
+                subscription.set(series::WINDOW_LENGTH, Value::Long(self.millis("dur", needed("dur")?)?));
+                subscription.set(series::WINDOW, Value::Empty);
+                subscription.set("nct", Value::Long(5));
+                Ok(())
+            }
+            _ => Err(Refusal::attribute(
+                "enc",
+                r#"a subscription to missing data has nct 5 and only these criteria: {"net": [8], "md": {"num": 2, "dur": "PT10S"}}"#,
+            )),
+        }
+    }
+
     /// Returns the size of a batch and its delay.
     fn batch(&self, batch: &Json) -> Result<(Value, Value), Refusal> {
         let batch = members("bn", batch, &["num", "dur"], &[])?;
@@ -126,11 +157,14 @@ impl Dialect<'_> {
         Ok((Value::Long(size), Value::Long(delay)))
     }
 
-    /// Returns the interval between notifications that satisfies a rate limit.
-    fn pause(&self, limit: &Json) -> Result<Value, Refusal> {
+    /// Returns the number of notifications in a window, and the window's length in milliseconds.
+    fn rate_limit(&self, limit: &Json) -> Result<(i64, i64), Refusal> {
         let limit = members("rl", limit, &["mnn", "tww"], &[])?;
         let needed = |name| limit.get(name).ok_or_else(|| Refusal::attribute(name, "is missing in rl"));
-        let pause = self.millis("tww", needed("tww")?)?.checked_div(self.number("mnn", needed("mnn")?)?);
-        pause.map(Value::Long).ok_or_else(|| Refusal::attribute("mnn", "must be greater than 0"))
+        let length = self.millis("tww", needed("tww")?)?;
+        match self.number("mnn", needed("mnn")?)? {
+            0 => Err(Refusal::attribute("mnn", "must be greater than 0")),
+            count => Ok((count, length)),
+        }
     }
 }

@@ -4,7 +4,6 @@ use super::{
     Config, Counters, DeliveryFailures, Edges,
     attempt::{QueueAction, attempt},
     counters::Queues,
-    rate_windows::RateWindows,
     source::{LeaderState, Source},
     tries::FailedAttempts,
 };
@@ -38,7 +37,6 @@ pub(super) struct DispatcherContext {
     pub(super) edges: Edges,
     pub(super) counters: Arc<Counters>,
     pub(super) failures: Arc<DeliveryFailures>,
-    pub(super) rate_windows: RateWindows,
     notifies: Arc<Semaphore>,
     messages: Arc<Semaphore>,
     requests: Arc<Semaphore>,
@@ -54,7 +52,6 @@ impl DispatcherContext {
             failures: edges.failures(),
             edges,
             counters: Arc::default(),
-            rate_windows: RateWindows::default(),
             config,
         }
     }

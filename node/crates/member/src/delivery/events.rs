@@ -57,8 +57,8 @@ pub(super) async fn deliver<S: Source>(
         return Ok(QueueAction::Again(Duration::ZERO));
     }
     let has_rate_limit = first.kind != EventKind::End && first.subscription.get(extra::PAUSE).is_some();
-    let rate_limit = if has_rate_limit { source.rate_limit(&subscription)? } else { None };
-    if let Some(delay) = rate_limit.and_then(|limit| context.rate_windows.wait(queue, limit)) {
+    let window_opens = if has_rate_limit { source.rate_window_opens(&subscription, queue)? } else { None };
+    if let Some(delay) = window_opens.map(|at| source.until(at)).filter(|delay| !delay.is_zero()) {
         return Ok(QueueAction::Held(delay));
     }
     let subscriber = Subscriber::new(&first.subscriber, &first.target);
@@ -69,12 +69,13 @@ pub(super) async fn deliver<S: Source>(
         Verdict::Taken => {
             context.counters.count(CountedOutcome::Confirmed);
             context.failures.contact_is_back(&subscriber);
-            if let Some((_, length)) = rate_limit {
-                context.rate_windows.count(queue, length);
-            }
             source.operate(acknowledgement).await?;
-            // A subscription that has ended has no stored limit, so its last events are spread evenly.
-            return Ok(QueueAction::Again(if rate_limit.is_some() { Duration::ZERO } else { pause(first) }));
+            // A subscription that has ended or is from release 0.3.0 has no windows, so its events are spread evenly.
+            return Ok(QueueAction::Again(if window_opens.is_some() {
+                Duration::ZERO
+            } else {
+                pause(first)
+            }));
         }
         Verdict::Gone(why) => why,
         Verdict::Hopeless(why) => why.to_owned(),

@@ -10,7 +10,7 @@ use banyan_client::Client;
 use banyan_model::{
     Operation, Path, Representation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
     StatusCode, Timestamp, announce::AnnouncementPlan, deferred::DeferredRequest, dependent::Dependent,
-    outbox::OutboxEntry, placement::ShardId, saf::ForwardingTerms,
+    onem2m::rate_limit, outbox::OutboxEntry, placement::ShardId, saf::ForwardingTerms,
 };
 use banyan_program::error_chain::with_causes;
 use std::time::Duration;
@@ -83,9 +83,9 @@ impl Source for ShardSource {
         Ok(NotifyTiming { least: least.unwrap_or_default(), tolerance })
     }
 
-    fn rate_limit(&self, subscription: &Path) -> Result<Option<(u64, Duration)>, SourceError> {
+    fn rate_window_opens(&self, subscription: &Path, queue: &Path) -> Result<Option<Timestamp>, SourceError> {
         let resource = self.handle.resource(subscription).map_err(from_shard)?;
-        Ok(resource.and_then(|resource| banyan_codec::onem2m::rate_limit(&resource.representation)))
+        Ok(resource.and_then(|resource| rate_limit::open_at(&resource.representation, queue)))
     }
 
     fn collects(

@@ -52,8 +52,12 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns how long the subscription's notifications must or may be delayed.
     fn notify_timing(&self, subscription: &Path) -> Result<NotifyTiming, SourceError>;
 
-    /// Returns the rate limit of a oneM2M subscription, as the number of notifications in a time window.
-    fn rate_limit(&self, _subscription: &Path) -> Result<Option<(u64, Duration)>, SourceError> {
+    /// Returns the time from which the rate limit of a oneM2M subscription lets a queue send; `None` if it has no windows.
+    fn rate_window_opens(
+        &self,
+        _subscription: &Path,
+        _queue: &Path,
+    ) -> Result<Option<Timestamp>, SourceError> {
         Ok(None)
     }
 

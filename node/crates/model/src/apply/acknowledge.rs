@@ -1,9 +1,9 @@
 //! Acknowledge: removes delivered entries from a queue.
 
-use super::{Answer, queue, writer::CommandContext};
+use super::{Answer, queue, subscription::event, writer::CommandContext};
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, TreeView, deferred, dependent::Dependent, key::Key,
-    record::Resource,
+    onem2m::event::is_queue, record::Resource,
 };
 
 /// Removes the delivered entries. If that empties the queue, also removes its sequence counter, unless the queue
@@ -14,6 +14,9 @@ pub(super) fn acknowledge<V: TreeView>(
     queue: &Path,
     up_to: u64,
 ) -> Answer<V> {
+    if is_queue(queue) {
+        event::delivered(writer, queue, up_to)?;
+    }
     let entries_remain = queue::remove_until(writer, queue, up_to)?;
     if let Some(place) = deferred::answered(queue).filter(|_| !entries_remain) {
         super::deferred::handle_delivery(writer, &place)?;

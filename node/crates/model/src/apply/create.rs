@@ -1,7 +1,7 @@
 //! CREATE of any resource except a contentInstance (docs/standard/procedures.md 1.3, 5.1, 8.1).
 
 use super::{
-    Answer, Effect, announcement, collection, copies, dependent, name, online,
+    Answer, Effect, announcement, collection, copies, dependent, history, name, online,
     subscription::{self, ResourceChange, event},
     update,
     writer::{CommandContext, conflict, set_time},
@@ -96,6 +96,9 @@ pub(super) fn create<V: TreeView>(
     dependent::notify_all(writer, None, Some(&resource))?;
     announcement::handle_change(writer, None, &resource)?;
     copies::written(writer, None, &resource, &[])?;
+    if let Err(refusal) = history::append(writer, &resource, None)? {
+        return Ok(Err(refusal));
+    }
     let mut response = writer.response_with(StatusCode::Created, &resource);
     response.resource_uri = Some(writer.scl.address(path));
     if is_onem2m {
@@ -153,7 +156,7 @@ fn put_children<V: TreeView>(
             }
             if child_type.attribute("accessRightID").is_some() {
                 let rights = extra::of(&resource.representation)
-                    .filter(|(name, _)| [extra::POLICIES, extra::OWNER].contains(name));
+                    .filter(|(name, _)| [extra::POLICIES, extra::OWNER, extra::CUSTODIAN].contains(name));
                 representation.attributes.extend(rights.cloned());
             }
             set_time(&mut representation, "creationTime", writer.at);

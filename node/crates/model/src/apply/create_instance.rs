@@ -5,7 +5,7 @@ use super::{
     Answer, copies,
     creation_time::{arrival_time, creation_time},
     instances::{self, Limits},
-    measured, name, retained,
+    measured, name, retained, series,
     subscription::{self, ResourceChange, event},
     writer::{CommandContext, INSTANCES, conflict},
 };
@@ -15,7 +15,7 @@ use crate::{
     forwarded,
     key::Key,
     name_index::{self, NameSet},
-    onem2m::{event::EventKind, extra, generic, view},
+    onem2m::{event::EventKind, extra, generic, types::number, view},
     readings::{MeasuredSpan, NewReadings},
     record::{Instance, InstancesState, Record, instance_id, instance_sequence},
     repetition, represent,
@@ -60,6 +60,12 @@ pub(super) fn create_instance<V: TreeView>(
         }
     }
     if let Err(refusal) = copies::check_room(writer, container, representation)? {
+        return Ok(Err(refusal));
+    }
+    if let Some(span) = readings.and_then(|readings| readings.span)
+        && representation.long(extra::TYPE) == Some(number::TIME_SERIES_INSTANCE.into())
+        && let Err(refusal) = series::admit(writer, container, representation, span.first)?
+    {
         return Ok(Err(refusal));
     }
     let instance_name = id.map_or(InstanceName::ByContainer, InstanceName::Chosen);

@@ -12,7 +12,7 @@ use crate::{
     Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, channel, conditions,
     envelope, index,
     key::{Key, Range},
-    onem2m::{event::EventKind, view},
+    onem2m::{condition, event::EventKind, view},
     primitive::Conditions,
     record::{Record, Resource},
     represent,
@@ -26,6 +26,12 @@ pub(super) fn delete<V: TreeView>(
     path: &Path,
     conditions: &Conditions,
 ) -> Answer<V> {
+    if let criteria @ [_, ..] = condition::in_tags(&conditions.if_match).as_slice() {
+        return match condition::check(&writer.tree(), path, criteria)? {
+            Ok(()) => delete(writer, path, &Conditions::default()),
+            Err(refusal) => Ok(Err(refusal)),
+        };
+    }
     if let Some(resource) = writer.tree().resource(path)? {
         if resource.representation.resource_type.def().delete != MethodSupport::Yes {
             return Ok(Err(Refusal::new(StatusCode::MethodNotAllowed, "")));

@@ -4,10 +4,10 @@
 use super::{
     Answer, Effect, deferred, delete,
     instances::{self, Limits},
-    reply, subscription,
+    reply, series, subscription,
     subscription::ResourceChange,
     tombstone,
-    writer::{CommandContext, SubscriptionTarget},
+    writer::{CommandContext, DETECTION, SubscriptionTarget},
 };
 use crate::{
     Path, ResourceType, ResponsePrimitive, StatusCode, Timestamp, TreeView,
@@ -30,6 +30,8 @@ const LATE_MS: i64 = 60_000;
 /// Deletes expired resources, evicts old instances and expires idle sessions. `Effect::Due` gives the time of the next
 /// `Expire`, which is due immediately if work remains.
 pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<V> {
+    // No originator causes an expiration.
+    writer.entity = None;
     let mut due = Vec::new();
     let mut corrupt = None;
     writer.staged.scan(&Range::due_until(writer.at), false, &mut |key, record| {
@@ -83,6 +85,11 @@ fn expire_one<V: TreeView>(
 ) -> Result<(), V::Error> {
     if crate::deferred::is_place(path) {
         return deferred::forget(writer, at, path);
+    }
+    if let Some(parent) = path.parent().filter(|_| path.name() == Some(DETECTION))
+        && series::detect(writer, &parent, at)?
+    {
+        return Ok(());
     }
     match writer.subscription_target(path)? {
         Some(SubscriptionTarget::Instances { container, mut state }) => {

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     Path, Representation, Timestamp, TreeView, Value,
     key::{Key, Range},
-    onem2m::event::EventKind,
+    onem2m::{event::EventKind, extra, generic},
     record::{Instance, InstancesState, instance_sequence},
     time::XsdDuration,
 };
@@ -28,7 +28,12 @@ impl Limits {
             Some(Value::Duration(age)) if !age.negative && (age.months > 0 || age.millis > 0) => Some(*age),
             _ => None,
         };
-        Limits { count: positive("maxNrOfInstances"), bytes: positive("maxByteSize"), age }
+        let count = match container.get(extra::KEEPS_HISTORY) {
+            Some(Value::Bool(false)) => Some(1),
+            None if extra::is_set(container, generic::HAS_STATE) => Some(0),
+            _ => positive("maxNrOfInstances"),
+        };
+        Limits { count, bytes: positive("maxByteSize"), age }
     }
 
     /// Returns the time at which an instance created at `creation_time` exceeds maxInstanceAge.

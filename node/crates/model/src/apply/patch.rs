@@ -1,9 +1,9 @@
 //! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
-use super::{Answer, copies, subscription::event, update, writer::CommandContext};
+use super::{Answer, copies, history, subscription::event, update, writer::CommandContext};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
-    onem2m::{self, extra, generic, view},
+    onem2m::{self, condition, extra, generic, series, view},
     record::Resource,
     tables::Category,
 };
@@ -24,8 +24,15 @@ pub(super) fn patch<V: TreeView>(
             "the body does not have the type of the addressed resource",
         )));
     }
+    if let criteria @ [_, ..] = extra::texts(changes, condition::NAME)
+        && let Err(refusal) = condition::check(&writer.tree(), path, criteria)?
+    {
+        return Ok(Err(refusal));
+    }
     let mut after = before.clone();
-    generic::patch(&mut after.representation, changes);
+    if let Err(refusal) = change(&mut after.representation, changes) {
+        return Ok(Err(refusal));
+    }
     if let Err(refusal) = copies::check_room(writer, path, &after.representation)? {
         return Ok(Err(refusal));
     }
@@ -33,14 +40,39 @@ pub(super) fn patch<V: TreeView>(
     update::count_members(&mut after.representation, Some((&before.representation, validated)));
     let targets: Vec<&str> = onem2m::event::targets(&after.representation, extra::TARGETS).collect();
     event::drop_queues(writer, &before, &targets)?;
-    if changes.get(extra::POLICIES).is_some() {
+    if changes.get(extra::POLICIES).or(changes.get(extra::CUSTODIAN)).is_some() {
         govern_collections(writer, &before, &after.representation)?;
     }
     let named = changes.attributes.iter().map(|(name, _)| *name);
     let named: Vec<&str> = named.chain(generic::named(changes).map(|(name, _)| name)).collect();
     update::write_named(writer, &before, &mut after, &named)?;
+    if let Err(refusal) = history::append(writer, &after, Some((&before.representation, changes)))? {
+        return Ok(Err(refusal));
+    }
     let body = Body::Representation(view::of_resource(&writer.tree(), after)?);
     Ok(Ok(ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }))
+}
+
+/// Applies the changes, and checks the rules that involve several attributes.
+fn change(resource: &mut Representation, changes: &Representation) -> Result<(), Refusal> {
+    let is_series = series::is_series(resource);
+    if is_series {
+        series::prepare(resource, changes)?;
+    }
+    generic::patch(resource, changes);
+    resource.remove(condition::NAME);
+    if extra::is_set(resource, generic::HAS_STATE) && resource.get(extra::KEEPS_HISTORY).is_none() {
+        let limits = ["maxNrOfInstances", "maxByteSize", "maxInstanceAge"];
+        if let Some(limit) =
+            limits.iter().find(|limit| changes.get(limit).is_some_and(|value| *value != Value::Empty))
+        {
+            return Err(Refusal::attribute(
+                limit,
+                "limits the history of a flexContainer, so it needs fcied",
+            ));
+        }
+    }
+    if is_series { series::check(resource) } else { Ok(()) }
 }
 
 /// Copies a resource's new policies to its collections. The collections are invisible to oneM2M, but determine who may
@@ -51,7 +83,7 @@ fn govern_collections<V: TreeView>(
     governed: &Representation,
 ) -> Result<(), V::Error> {
     let mut rights = Representation::new(governed.resource_type);
-    for name in ["accessRightID", extra::POLICIES] {
+    for name in ["accessRightID", extra::POLICIES, extra::CUSTODIAN] {
         rights.set(name, governed.get(name).cloned().unwrap_or(Value::Empty));
     }
     for before in writer.tree().children(&resource.path)? {

@@ -2,11 +2,11 @@
 
 use super::{Change, Effect, Journal, staged::WriteSet};
 use crate::{
-    Command, Path, Refusal, Representation, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace, TreeView,
-    Value, index,
+    Command, Entity, Path, Refusal, Representation, ResponsePrimitive, Scl, StatusCode, Timestamp, Trace,
+    TreeView, Value, index,
     key::Key,
     late,
-    onem2m::extra,
+    onem2m::{extra, id, series},
     primitive::Body,
     record::{Instance, InstancesState, Record, Resource, instance_sequence},
     represent,
@@ -19,6 +19,8 @@ pub(super) struct CommandContext<'a, V> {
     pub(super) scl: &'a Scl,
     /// The entry's time.
     pub(super) at: Timestamp,
+    /// The requestingEntity; `None` outside of a command.
+    pub(super) entity: Option<&'a Entity>,
     /// Length of the notification chain that led to the command.
     pub(super) hops: u32,
     /// The trace context of the command.
@@ -87,6 +89,7 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
         CommandContext {
             scl,
             at,
+            entity: None,
             hops: 0,
             trace: None,
             names_members: false,
@@ -100,10 +103,11 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
         view: &'a V,
         scl: &'a Scl,
         at: Timestamp,
-        command: &Command,
+        command: &'a Command,
         journal: &Journal,
     ) -> CommandContext<'a, V> {
         CommandContext {
+            entity: Some(&command.entity),
             hops: command.hops,
             trace: command.trace,
             ..CommandContext::new(view, scl, at, journal)
@@ -129,6 +133,8 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
         if index::is_indexed(resource.representation.resource_type) {
             let before = self.tree().resource(&resource.path)?;
             self.reindex(before.as_ref().map(index::of_resource), index::of_resource(&resource));
+            let due_before = before.and_then(|before| series::due(&before.representation));
+            self.reschedule_detection(&resource.path, due_before, series::due(&resource.representation));
         }
         self.staged.put(Key::resource(&resource.path), Record::Resource(resource));
         Ok(())
@@ -137,7 +143,20 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
     /// Deletes a resource with its index entries; `resource` must be the stored state.
     pub(super) fn delete_resource(&mut self, resource: &Resource) {
         self.reindex(Some(index::of_resource(resource)), BTreeSet::new());
+        self.reschedule_detection(&resource.path, series::due(&resource.representation), None);
         self.staged.delete(Key::resource(&resource.path));
+    }
+
+    /// Moves the entry of a timeSeries in the expiry index.
+    fn reschedule_detection(&mut self, series: &Path, before: Option<Timestamp>, after: Option<Timestamp>) {
+        if before != after {
+            self.reschedule_expiry(&series.child(DETECTION), before, after);
+        }
+    }
+
+    /// Returns the oneM2M ID of the requestingEntity; `None` if no request has caused the change.
+    pub(super) fn originator(&self) -> Option<String> {
+        self.entity.map(|entity| id::originator(self.scl, &entity.0))
     }
 
     /// Writes a new instance with its index entries. Only instances that are late, have searchStrings or have their own
@@ -277,6 +296,8 @@ pub(super) fn instances_of(path: &Path) -> Option<Path> {
 
 /// Segment of a container's contentInstances.
 pub(super) const INSTANCES: &str = "contentInstances";
+/// Segment of the timer of a timeSeries in the expiry index. No resource has such a path.
+pub(super) const DETECTION: &str = "missingData";
 /// Segment of a mgmtCmd's execInstances.
 pub(super) const EXEC_INSTANCES: &str = "execInstances";
 /// Segment of a resource's subscriptions.

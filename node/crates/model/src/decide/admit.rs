@@ -14,7 +14,7 @@ use crate::{
     group::MEMBERS_CONTENT,
     index,
     key::Key,
-    onem2m::{event, extra},
+    onem2m::{event, extra, view},
     onem2m_request::Purpose,
     readings::READINGS,
     record::{self, InstancesState, Resource},
@@ -199,6 +199,17 @@ pub fn find<V: TreeView>(
             let refusal = Refusal::new(StatusCode::MethodNotAllowed, "no such method on this resource");
             Err(Refusal { allow, ..refusal })
         }
+    };
+    let method = match &target {
+        Target::Instance { container, .. }
+            if request.purpose() == Some(Purpose::Operation) && view::hides_instances(&tree, container)? =>
+        {
+            Err(Refusal::new(
+                StatusCode::MethodNotAllowed,
+                "disr: the instances of this container are disabled; set disr to false",
+            ))
+        }
+        _ => method,
     };
     let admission = admission(&tree, request, target)?;
     Ok(Ok(TargetAdmission { admission, method }))
@@ -437,6 +448,9 @@ fn default_right<V: TreeView>(
     path: &Path,
     resource: &Representation,
 ) -> Result<DefaultRight, V::Error> {
+    if let Some(custodian) = resource.text(extra::CUSTODIAN) {
+        return Ok(DefaultRight { owners: vec![Entity(custodian.to_owned())], announcer: None });
+    }
     let announcer = if resource.resource_type.is_announcement() { announcer(tree, path)? } else { None };
     let mut owners = owners(tree, path)?;
     owners.extend(resource.text(extra::OWNER).map(|creator| Entity(creator.to_owned())));
@@ -479,7 +493,8 @@ fn link<V: TreeView>(tree: &Tree<'_, V>, resource: Option<&Resource>) -> Option<
 }
 
 fn creator_only(resource: &Resource) -> DefaultRight {
-    DefaultRight { owners: vec![Entity(resource.creator.clone())], announcer: None }
+    let owner = resource.representation.text(extra::CUSTODIAN).unwrap_or(&resource.creator);
+    DefaultRight { owners: vec![Entity(owner.to_owned())], announcer: None }
 }
 
 fn nobody() -> GoverningRight {

@@ -28,7 +28,7 @@ use crate::{
     group::{self, VerifiedMembers},
     holds::{self, Place},
     key::Key,
-    onem2m::address,
+    onem2m::{address, condition, series},
     outbox,
     partial::{self, Edit},
     primitive::Conditions,
@@ -111,11 +111,13 @@ pub fn group_command<V: TreeView>(
     let entity = request.requesting_entity.clone();
     let write = Write { scl, policy, at, stored, verified };
     let hops = request.hops;
-    let is_onem2m = request.onem2m.is_some();
+    let onem2m_filter = request.onem2m.as_ref().map(|onem2m| onem2m.filter.clone());
     let mut operation = write.operation(request, &admission.target);
-    if is_onem2m {
-        operation =
-            operation.and_then(|mut operation| write.complete(&mut operation, &entity).map(|()| operation));
+    if let Some(filter) = onem2m_filter {
+        operation = operation.and_then(|mut operation| {
+            condition::attach(&mut operation, &filter);
+            write.complete(&mut operation, &entity).map(|()| operation)
+        });
     }
     Ok(operation.map(|operation| Command { id, at, entity, operation, hops, trace: None }))
 }
@@ -138,6 +140,8 @@ struct TargetState {
     m2m_pocs: usize,
     /// For contentInstances: number of updates to the container.
     updates: u64,
+    /// For a subscription or its collection: true if the subscribed-to resource is a timeSeries.
+    is_below_series: bool,
 }
 
 impl TargetState {
@@ -179,6 +183,13 @@ impl TargetState {
                     stored.etag = represent::etag(&resource);
                     stored.last_modified = resource.representation.datetime("lastModifiedTime");
                     stored.representation = Some(resource.representation);
+                }
+                if let [watched @ .., collection, _] | [watched @ .., collection] = path.segments()
+                    && collection == "subscriptions"
+                {
+                    let watched = Path::from_segments(watched.to_vec());
+                    stored.is_below_series =
+                        tree.inspect(&watched, |own| series::is_series(&own.representation))? == Some(true);
                 }
                 if let Some(parent) = path.parent() {
                     stored.parent = admit::stored_type(tree, &parent)?;

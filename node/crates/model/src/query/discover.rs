@@ -23,7 +23,7 @@ use crate::{
     filter::FilterCriteria,
     index::{self, Term},
     key::{Key, Range},
-    onem2m::{filter::Filter, generic, view},
+    onem2m::{device, filter::Filter, generic, view},
     record::{Instance, Record, Resource, instance_sequence},
     represent,
     tables::TYPES,
@@ -425,7 +425,11 @@ impl<'a, V: TreeView> Step<'a, V> {
             return Ok(());
         };
         if let Some(filter) = &self.search.filter {
-            return self.consider(filter, &view::of_resource(&tree, resource)?, governing);
+            return self.consider(
+                filter,
+                &device::present(&tree, view::of_resource(&tree, resource)?)?,
+                governing,
+            );
         }
         self.candidates.push(Candidate { uri: reported_uri(tree.scl, &resource), governing });
         Ok(())
@@ -460,6 +464,9 @@ impl<'a, V: TreeView> Step<'a, V> {
         governing: GoverningRight,
     ) -> Result<(), V::Error> {
         if let Some(filter) = &self.search.filter {
+            if view::hides_instances(&self.tree, container)? {
+                return Ok(());
+            }
             return self.consider(filter, &view::of_instance(self.tree.scl, container, instance), governing);
         }
         let path = container.child("contentInstances").child(instance.id.as_str());

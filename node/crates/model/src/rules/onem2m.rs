@@ -6,7 +6,9 @@
 
 pub mod address;
 pub mod claim;
+pub mod condition;
 pub mod copies;
+pub mod device;
 pub mod event;
 pub mod expiry;
 pub mod extra;
@@ -15,7 +17,9 @@ pub mod generic;
 pub mod hidden;
 pub mod id;
 pub mod policy;
+pub mod rate_limit;
 pub mod remote;
+pub mod series;
 pub mod shown;
 pub mod types;
 pub mod view;

@@ -11,6 +11,7 @@ use crate::{
     Path, Representation, ResponsePrimitive, StatusCode, Timestamp, TreeView, Value,
     key::Range,
     late,
+    late_group::LateGroup,
     readings::{MeasuredSpan, NewReadings},
     record::{Instance, InstancesState, Record},
     represent,
@@ -70,6 +71,29 @@ pub fn newest<V: TreeView>(
             Ok(on_time(tree, container, &state, span)?.filter(|instance| is_same(instance, span, content)))
         }
     }
+}
+
+/// Returns the instances whose only reading was measured at this time.
+pub(crate) fn measured_at<V: TreeView>(
+    tree: &Tree<'_, V>,
+    container: &Path,
+    time: Timestamp,
+) -> Result<Vec<Instance>, V::Error> {
+    let span = MeasuredSpan::at(time);
+    let Some(state) = state_reaching(tree, container, span)? else { return Ok(Vec::new()) };
+    let mut sequences = Vec::new();
+    let range = Range::late(container, LateGroup::of(span), time, Timestamp(time.0.saturating_add(1)));
+    tree.view.scan(&range, false, &mut |key, record| {
+        sequences
+            .push(late::read(key, &record).map(|late| late.sequence).ok_or_else(|| tree.view.corrupt(key)));
+        ControlFlow::Continue(())
+    })?;
+    let mut instances: Vec<Instance> = on_time(tree, container, &state, span)?.into_iter().collect();
+    for sequence in sequences {
+        instances.extend(tree.instance(container, sequence?)?);
+    }
+    instances.retain(|instance| instance.span == Some(span));
+    Ok(instances)
 }
 
 /// Returns the instances that arrived after `original` and whose spans overlap its span. Returns `None` if they are too many to

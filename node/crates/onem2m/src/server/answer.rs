@@ -237,7 +237,13 @@ impl From<ResponsePrimitive> for OneM2mResponse {
             }
             (StatusCode::Conflict, "aei") => Code::ALREADY_REGISTERED,
             (StatusCode::BadRequest | StatusCode::RequestingEntityMissing, _) => Code::BAD_REQUEST,
-            (StatusCode::NotFound | StatusCode::Deleted | StatusCode::Expired, _) => Code::NOT_FOUND,
+            (
+                StatusCode::NotFound
+                | StatusCode::Deleted
+                | StatusCode::Expired
+                | StatusCode::PreconditionFailed,
+                _,
+            ) => Code::NOT_FOUND,
             (StatusCode::PermissionDenied | StatusCode::Forbidden, _) => Code::NO_PRIVILEGE,
             (StatusCode::MethodNotAllowed, _) => Code::NOT_ALLOWED,
             (StatusCode::RequestTimeout | StatusCode::GatewayTimeout, _) => Code::TIMEOUT,

@@ -5,10 +5,12 @@ use super::{
     answer::{Code, OneM2mResponse},
     head::Head,
 };
+use banyan_codec::onem2m::duration;
 use banyan_model::{
-    StatusCode,
+    StatusCode, Timestamp,
     onem2m::{filter::Filter, generic::FILTER_PREFIX, id::CseNames},
 };
+use banyan_program::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
@@ -124,30 +126,17 @@ impl Parameters {
                         format!("{name}: not implemented"),
                     ));
                 }
+                // Applications that were written for ACME give these times as durations from now.
+                ("cra" | "crb" | "ms" | "us" | "exa" | "exb", _) if let Some(time) = from_now(&value) => {
+                    criteria.push((name, time))
+                }
                 _ => criteria.push((name, value)),
             }
         }
         let named_conditions = criteria.iter_mut().filter_map(mark_named).collect();
         let filter = Filter::new(criteria)?;
         let content = result_content(head.operation, content.as_deref(), &filter)?;
-        let selects_descendants =
-            head.operation == Operation::Delete && content.has_descendants() && !filter.is_discovery;
-        if let [(name, _), ..] = filter.parameters()
-            && head.operation != Operation::Retrieve
-            && !selects_descendants
-        {
-            let name = name.replace(FILTER_PREFIX, "");
-            return Err(match head.operation {
-                Operation::Create | Operation::Notify => {
-                    OneM2mResponse::bad_request(format!("{name}: filter criteria are not allowed in a POST"))
-                }
-                _ => OneM2mResponse::refusal(
-                    Code::NOT_IMPLEMENTED,
-                    format!("{name}: filter criteria are supported for GET, not for conditional writes"),
-                ),
-            });
-        }
-        Ok(Parameters {
+        let parameters = Parameters {
             head,
             is_old,
             content,
@@ -158,7 +147,42 @@ impl Parameters {
             suffix,
             named_conditions,
             is_forwarded: false,
-        })
+        };
+        parameters.check_write_conditions()?;
+        Ok(parameters)
+    }
+
+    /// Returns true if the filter is a condition for changing the target.
+    pub(super) fn is_conditional_write(&self) -> bool {
+        let selects_descendants = self.content.has_descendants() && !self.filter.is_discovery;
+        self.head.operation != Operation::Retrieve
+            && !selects_descendants
+            && !self.filter.parameters().is_empty()
+    }
+
+    /// Rejects the filter criteria that cannot be a condition on the target of a write.
+    fn check_write_conditions(&self) -> Result<(), OneM2mResponse> {
+        for (name, value) in self.filter.parameters().iter().filter(|_| self.is_conditional_write()) {
+            let is_of_relatives =
+                name.contains('.') || ["clbl", "chty", "palb", "pty"].contains(&name.as_str());
+            let (code, why) = match (name.as_str(), value.as_str()) {
+                _ if matches!(self.head.operation, Operation::Create | Operation::Notify) => {
+                    (Code::BAD_REQUEST, "filter criteria are not allowed in a POST")
+                }
+                ("fu", "1") => {
+                    (Code::NOT_IMPLEMENTED, "a write to the results of a discovery is not implemented")
+                }
+                ("lim" | "lvl" | "ofst" | "la", _) => {
+                    (Code::BAD_REQUEST, "applies only to a search, not to the target of a write")
+                }
+                _ if is_of_relatives => {
+                    (Code::NOT_IMPLEMENTED, "a write cannot depend on the parent or a child of its target")
+                }
+                _ => continue,
+            };
+            return Err(OneM2mResponse::refusal(code, format!("{}: {why}", name.replace(FILTER_PREFIX, ""))));
+        }
+        Ok(())
     }
 
     /// Returns the parameters of a request for another CSE.
@@ -229,6 +253,14 @@ impl Content {
                 | Content::Descendants
         )
     }
+}
+
+/// Converts a duration such as `PT10S` or `-PT10S` to the time that far from now.
+fn from_now(text: &str) -> Option<String> {
+    let millis = i64::try_from(duration(text.trim_start_matches('-'))?.as_millis()).ok()?;
+    let time =
+        Timestamp(clock::now_ms().checked_add(if text.starts_with('-') { -millis } else { millis })?);
+    Some(time.in_full().to_string().replace(['-', ':', 'Z'], ""))
 }
 
 /// Marks a condition on an attribute that the storage layout does not have, and returns the attribute.

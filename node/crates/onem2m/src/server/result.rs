@@ -74,6 +74,10 @@ impl Call {
     }
 
     pub(super) fn refusal(&self, response: ResponsePrimitive) -> OneM2mResponse {
+        // The originator is authorized, so a resource that does not match the filter need not be hidden.
+        if response.status == StatusCode::PreconditionFailed {
+            return response.into();
+        }
         let is_unauthorized = response.info.is_empty();
         let is_bare = is_unauthorized || response.info == LACKS_OPERATION;
         let is_cse_base = || self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base());
@@ -134,7 +138,9 @@ impl Call {
             let reply = OneM2mResponse::new(code, Json::Null);
             return Ok(if let Some(path) = self.path_of(view) { reply.about(path) } else { reply });
         }
-        self.check_conditions(view)?;
+        if operation == Operation::Retrieve {
+            self.check_conditions(view)?;
+        }
         let (path, name, mut attributes) = self.shown(view)?;
         let content = match self.parameters.content {
             Content::Address => json!({ "m2m:uri": self.structured_address(&path).await? }),

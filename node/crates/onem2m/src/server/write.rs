@@ -5,17 +5,22 @@ use super::{
     address::Address,
     answer::{Code, OneM2mResponse},
     copies::CSE_BASE_COPY,
+    devices,
     parameters::{Content, ResponseType},
 };
 use banyan_codec::onem2m::{Element, Specializations, check_creatable};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     onem2m::{
-        address, copies, extra, generic,
+        address, copies, extra,
+        filter::parse_time,
+        generic,
         id::{ae_id, is_name},
+        rate_limit,
         types::number,
     },
     onem2m_request::Purpose,
+    readings::{MeasuredSpan, ReadingsRequest},
 };
 use std::sync::{Arc, LazyLock};
 
@@ -66,6 +71,11 @@ impl Call {
         let target = if is_ambiguous { Some(Box::pin(self.locate(&address)).await?.view) } else { None };
         let cnd = target.as_ref().and_then(|target| target.text(generic::SPECIALIZATION));
         let changes = self.dialect().update(element, cnd, added)?;
+        if devices::may_have_actions(&changes)
+            && let Some(response) = Box::pin(self.update_device(&address, &changes)).await?
+        {
+            return Ok(response);
+        }
         if changes.resource_type == ResourceType::Scl {
             Box::pin(self.update_registration(&address, &changes)).await?;
         }
@@ -104,6 +114,13 @@ impl Call {
         address: &Address,
         mut request: RequestPrimitive,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
+        if self.parameters.is_conditional_write()
+            && request.method != Method::Retrieve
+            && let Some(onem2m) = &mut request.onem2m
+        {
+            self.cse.check_types_feature()?;
+            onem2m.filter = self.parameters.filter.parameters().to_vec();
+        }
         request.group_request.clone_from(&self.parameters.head.group_request);
         self.cse.forwarder.unreached.report_request(&self.originator.entity.0);
         if self.parameters.response_type != ResponseType::Blocking {
@@ -169,13 +186,20 @@ impl Call {
         {
             resource.set(generic::COUNTS_BATCH, Value::Bool(true));
         }
-        if generic::needs_feature(&resource) && !self.cse.has_types_feature() {
-            return Err(OneM2mResponse::busy(
-                "the request needs the feature onem2m-types, which is not active until the cluster upgrade is finished (docs/upgrade.md)",
-            ));
+        if resource.resource_type == ResourceType::Subscription && !self.cse.has_types_feature() {
+            // Until then, the nodes spread the notifications evenly, as release 0.3.0 does.
+            resource.attributes.retain(|(name, _)| ![rate_limit::COUNT, rate_limit::LENGTH].contains(name));
         }
-        if method == Method::Create && resource.long(extra::TYPE) == Some(CSE_BASE_COPY.into()) {
-            // A registered CSE needs no permission for its single CSEBaseAnnc.
+        if generic::needs_feature(&resource) {
+            self.cse.check_types_feature()?;
+        }
+        // A registered CSE needs no permission for its single CSEBaseAnnc. Without authentication, neither does a policy below
+        // CSEBase, because applications for ACME expect that.
+        let is_open = resource.resource_type == ResourceType::AccessRight
+            && !self.cse.demands_proof
+            && address.start.root_collection().is_some()
+            && self.parameters.response_type == ResponseType::Blocking;
+        if method == Method::Create && (is_open || resource.long(extra::TYPE) == Some(CSE_BASE_COPY.into())) {
             self.originator.entity = Entity(self.cse.scl.base.clone());
         }
         if resource.get(extra::TARGETS).is_none() {
@@ -205,7 +229,15 @@ impl Call {
         address: &Address,
         resource: Representation,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
+        // An instance of a timeSeries is a reading that was measured at its dgt.
+        let is_measured = resource.long(extra::TYPE) == Some(number::TIME_SERIES_INSTANCE.into());
+        let span = resource.text("dgt").filter(|_| is_measured).and_then(parse_time).map(MeasuredSpan::at);
         let request = RequestPrimitive {
+            readings: span.map(|span| ReadingsRequest::Store {
+                span: Some(span),
+                once: false,
+                is_retained: false,
+            }),
             body: Body::Representation(resource),
             ..self.request(method, Purpose::Operation)
         };

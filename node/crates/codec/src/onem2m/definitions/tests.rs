@@ -18,6 +18,7 @@ fn valid(of: &Definition, attribute: &AttributeDefinition) -> Option<Json> {
     Some(match (attribute.name.as_str(), &attribute.value) {
         ("mgd", _) => json!(of.management_definition),
         ("cnd", _) => json!(of.specialization),
+        ("mni" | "mbs" | "mia", _) if of.specialization.is_some() => return None,
         ("aa", _) => json!(["lbl"]),
         ("api", _) => json!("Napp"),
         ("pv" | "pvs", _) => json!({ "acr": [{ "acor": ["Cme"], "acop": 63 }] }),

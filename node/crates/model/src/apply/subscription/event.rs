@@ -9,15 +9,16 @@ use crate::apply::{
 };
 use crate::{
     Path, Representation, ResourceType, StatusCode, TreeView, Value,
+    key::Key,
     onem2m::{
         address,
         event::{self, Event, EventKind, EventResource},
-        extra, generic,
+        extra, generic, rate_limit,
         types::{ADDED, Type},
         view,
     },
-    outbox::{COPIES_MAX, ENTRIES_MAX, Message},
-    record::Resource,
+    outbox::{COPIES_MAX, ENTRIES_MAX, Message, OutboxEntry},
+    record::{Record, Resource},
     waiting,
 };
 
@@ -88,9 +89,42 @@ pub(in crate::apply) fn notify_all<V: TreeView>(
             && !is_itself()
             && event::selects(writer.scl, &subscription.representation, kind, view, changed)
         {
-            let has_room = notify_one(writer, &subscription, kind, view, changed)?;
-            count(writer, subscription, has_room)?;
+            notify(writer, subscription, kind, view, changed)?;
         }
+    }
+    Ok(())
+}
+
+/// Queues an event for one subscription, and counts it.
+pub(in crate::apply) fn notify<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: Resource,
+    kind: EventKind,
+    view: &Representation,
+    changed: &[String],
+) -> Result<(), V::Error> {
+    let has_room = notify_one(writer, &subscription, kind, view, changed)?;
+    count(writer, subscription, has_room)
+}
+
+/// Counts the delivery of the entry `sequence` of a queue against the rate limit of its subscription.
+pub(in crate::apply) fn delivered<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    queue: &Path,
+    sequence: u64,
+) -> Result<(), V::Error> {
+    let Some(Record::Outbox(OutboxEntry { message: Message::Event(event), .. })) =
+        writer.staged.get(&Key::outbox(queue, sequence))?
+    else {
+        return Ok(());
+    };
+    let address =
+        event.subscription.text(extra::ADDRESS).filter(|_| event.subscription.get(extra::PAUSE).is_some());
+    let path = address.and_then(|address| writer.scl.local_path(address));
+    if let Some(mut subscription) = path.map(|path| writer.tree().resource(&path)).transpose()?.flatten()
+        && rate_limit::count(&subscription.path, &mut subscription.representation, queue, writer.at)
+    {
+        writer.put_resource(subscription)?;
     }
     Ok(())
 }
@@ -215,6 +249,13 @@ fn event_of<V: TreeView>(
 ) -> Result<Event, V::Error> {
     let mut terms = event::terms(&subscription.representation);
     terms.set(extra::ADDRESS, Value::Text(writer.scl.address(&subscription.path)));
+    // A notification has one `cr`, in which the creator of the subscription takes precedence.
+    if extra::is_set(&subscription.representation, extra::NAMES_ORIGINATOR)
+        && terms.get("cr").is_none()
+        && let Some(originator) = writer.originator()
+    {
+        terms.set("cr", Value::Text(originator));
+    }
     if let Some(name) = view::root_name(&writer.before(), &subscription.path)? {
         terms.set(extra::ROOT_NAME, Value::Text(name));
     }

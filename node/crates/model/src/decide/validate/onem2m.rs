@@ -4,7 +4,11 @@
 use super::{Write, assigned, body, rules};
 use crate::{
     Body, Entity, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
-    onem2m::{copies, event::EventKind, extra, generic},
+    onem2m::{
+        copies, device,
+        event::{self, EventKind},
+        extra, generic, series,
+    },
 };
 
 impl Write<'_> {
@@ -12,7 +16,7 @@ impl Write<'_> {
     pub(super) fn patch(&self, path: &Path, body: Body) -> Result<Operation, Refusal> {
         let mut after = self.stored.representation.clone().ok_or_else(Refusal::not_found)?;
         let mut changes = body::child(body)?;
-        let own = generic::element(&after).unwrap_or_default();
+        let own = generic::element(&device::as_node(&after)).unwrap_or_default();
         let sent = generic::element(&changes).unwrap_or_default();
         if own != sent {
             return Err(Refusal::attribute(&sent, format_args!("the addressed resource is of type {own}")));
@@ -63,7 +67,18 @@ impl Write<'_> {
         if changes.get("nct").is_some() || changes.get(extra::EVENTS).is_some() {
             check_content_type(&after)?;
         }
+        if changes.get(extra::EVENTS).is_some() {
+            self.check_missing_data(&after)?;
+        }
         Ok(Operation::Patch { path: path.clone(), changes })
+    }
+
+    /// Rejects a subscription to missing data whose parent is not a timeSeries.
+    fn check_missing_data(&self, subscription: &Representation) -> Result<(), Refusal> {
+        if event::asks_for_number(subscription, series::EVENT) && !self.stored.is_below_series {
+            return Err(Refusal::attribute("net", "8 (missing data) applies only to a timeSeries"));
+        }
+        Ok(())
     }
 
     /// Limits the named attributes of a resource like the content of an instance.
@@ -95,6 +110,10 @@ impl Write<'_> {
             Operation::Create { path, representation, .. } => {
                 representation.remove(generic::PARENTS);
                 self.check_named_size(representation)?;
+                self.check_missing_data(representation)?;
+                if series::is_series(representation) {
+                    series::check(representation)?;
+                }
                 if entity.0 != self.scl.base && entity.0 != self.scl.address(&path.subtree().path()) {
                     representation.set(extra::OWNER, Value::Text(entity.0.clone()));
                 }
@@ -138,6 +157,9 @@ impl Write<'_> {
 /// Rejects a subscription that asks for modified attributes in events that have none. Legacy clients send that
 /// combination, and get all attributes.
 fn check_content_type(subscription: &Representation) -> Result<(), Refusal> {
+    if (subscription.long("nct") == Some(5)) != event::asks_for_number(subscription, series::EVENT) {
+        return Err(Refusal::attribute("nct", "5 (missing data) and net 8 can only be used together"));
+    }
     let is_of_updates = subscription.long(extra::EVENTS) == Some(1 << EventKind::Updated.number());
     if subscription.long("nct") == Some(2) && !is_of_updates && !extra::is_set(subscription, extra::IS_OLD) {
         return Err(Refusal::attribute(

@@ -4,10 +4,13 @@ use super::{
     DEVICE_INFO,
     objects::{original, parameters},
 };
-use crate::{Path, Representation, TreeView, onem2m::extra, record::Resource, tree::Tree};
+use crate::{
+    Path, Representation, TreeView,
+    onem2m::{device::PLACEHOLDER_LINK, extra},
+    record::Resource,
+    tree::Tree,
+};
 
-/// Suffix of the link of an scl that represents a device without its own SCL.
-const PLACEHOLDER_LINK: &str = ".invalid/m2m";
 const RIGHT: &str = "accessRightID";
 
 impl<V: TreeView> Tree<'_, V> {

@@ -7,7 +7,7 @@ use crate::{
     index::{self, Term},
     key::{Key, Range},
     onem2m::{
-        address, extra,
+        address, device, extra,
         filter::{Filter, Subject},
         generic,
         shown::ShownResource,
@@ -89,6 +89,7 @@ pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
         ResourceType::Container => types.is_none_or(|types| {
             types.iter().any(|number| !number.parse().is_ok_and(|number| NEVER_CONTAINERS.contains(&number)))
         }),
+        ResourceType::Scl if is_wanted(number::NODE) => true,
         of => index::is_indexed(*of) && Type::standing_for(*of).is_some_and(|of| is_wanted(of.number)),
     };
     let mut indexed: Vec<ResourceType> = all().filter(may_match).collect();
@@ -173,6 +174,9 @@ impl<V: TreeView> Step<'_, V> {
                 }
             }
         }
-        Ok(views.iter().filter_map(|view| ShownResource::new(self.tree.scl, "", view)).collect())
+        Ok(views
+            .iter()
+            .filter_map(|view| ShownResource::new(self.tree.scl, "", &device::as_node(view)))
+            .collect())
     }
 }

@@ -68,7 +68,12 @@ pub(crate) fn replaces_pending(subscription: &Representation) -> bool {
 
 /// Returns true if a subscription requests events of this kind.
 pub fn asks_for(subscription: &Representation, kind: EventKind) -> bool {
-    subscription.long(extra::EVENTS).unwrap_or(0) >> kind.number() & 1 == 1
+    asks_for_number(subscription, kind.number())
+}
+
+/// Like [`asks_for`], with the number of an event type.
+pub(crate) fn asks_for_number(subscription: &Representation, number: u32) -> bool {
+    subscription.long(extra::EVENTS).unwrap_or(0) >> number & 1 == 1
 }
 
 /// Returns true if the resource of an event meets the conditions of a subscription. `changed`: the attributes of an update.

@@ -15,6 +15,14 @@ pub const DEFINITION: &str = "mgd";
 pub const NAME: &str = "rn";
 /// The creator of a resource, if the default accessRight would otherwise deny it access.
 pub const OWNER: &str = "owner";
+/// The originator that replaces the owners in the default accessRight, as the client wrote it.
+pub const CUSTODIAN_ID: &str = "cstn";
+/// The entity of that originator.
+pub const CUSTODIAN: &str = "custodian";
+/// True if oneM2M clients cannot read, find or delete the instances of a container.
+pub const HIDES_INSTANCES: &str = "disr";
+/// True if each state of a flexContainer is stored as an instance. If false, only the last instance is kept.
+pub const KEEPS_HISTORY: &str = "fcied";
 /// The token of the name reservation below CSEBase.
 pub const CLAIM: &str = "claim";
 /// The policies of a resource; accessRightID is the first.
@@ -53,6 +61,8 @@ pub const BATCH_SIZE: &str = "batchSize";
 pub const BATCH_DELAY: &str = "batchDelay";
 /// Milliseconds between two notifications.
 pub const PAUSE: &str = "pause";
+/// True if the notifications of a subscription name the originator of the change.
+pub const NAMES_ORIGINATOR: &str = "eeno";
 /// Marks a subscription from a legacy client (before release 3).
 pub const IS_OLD: &str = "isOld";
 

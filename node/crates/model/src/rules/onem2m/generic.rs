@@ -5,7 +5,7 @@
 //! *named* attribute is an entry of one list, which a resource of any type can have.
 
 use super::{
-    copies, event, extra, remote,
+    condition, copies, event, extra, rate_limit, remote, series,
     types::{Type, number},
 };
 use crate::{Representation, ResourceType, Value};
@@ -33,7 +33,7 @@ pub const COUNTS_BATCH: &str = "countsBatch";
 pub const FILTER_PREFIX: char = '@';
 
 /// The names above that can occur in a request or a record. They need the feature `onem2m-types`.
-pub(super) const NAMES: [&str; 10] = [
+pub(super) const NAMES: [&str; 20] = [
     ELEMENT,
     NAMED,
     SPECIALIZATION,
@@ -44,6 +44,16 @@ pub(super) const NAMES: [&str; 10] = [
     LACKS_CONTENT,
     COUNTS_BATCH,
     copies::REJECTED,
+    condition::NAME,
+    extra::CUSTODIAN,
+    rate_limit::COUNT,
+    rate_limit::LENGTH,
+    rate_limit::WINDOWS,
+    series::EXPECTED,
+    series::EARLY,
+    series::THRESHOLD,
+    series::WINDOW_LENGTH,
+    series::WINDOW,
 ];
 
 /// Returns true if release 0.3.0 would reject or misread a resource, or the changes to one.

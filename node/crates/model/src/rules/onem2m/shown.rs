@@ -84,7 +84,10 @@ impl Source<'_> {
             return None;
         }
         let is_of_instances = matches!(attribute.name, "mni" | "mbs" | "mia" | "cni" | "cbs");
-        if is_of_instances && self.of.name != "cnt" && !extra::is_set(self.view, generic::HAS_INSTANCES) {
+        let has_instances = || {
+            [generic::HAS_INSTANCES, extra::KEEPS_HISTORY].iter().any(|name| self.view.get(name).is_some())
+        };
+        if is_of_instances && self.of.name != "cnt" && !has_instances() {
             return None;
         }
         // The `link` and `pocs` of a remoteCSE apply only if it has registered through ETSI M2M.

@@ -3,7 +3,7 @@
 //! Replicas of different releases must agree on these tables, so they never change. New types and attributes are
 //! defined in the tables of `banyan-codec`, and stored as [`generic`] describes.
 
-use super::{copies, extra, generic};
+use super::{copies, extra, generic, series};
 use crate::{
     Representation, ResourceType,
     tables::{Category, Mode},
@@ -126,6 +126,17 @@ pub(crate) static ADDED: &[Attribute] = &[
     optional(copies::ADDRESSES, Shape::List, ""),
     optional(copies::ATTRIBUTES, Shape::List, ""),
     optional(copies::ORIGINAL, Shape::Text, ""),
+    optional(extra::CUSTODIAN_ID, Shape::Text, ""),
+    optional(extra::HIDES_INSTANCES, Shape::Bool, ""),
+    optional(extra::NAMES_ORIGINATOR, Shape::Bool, ""),
+    optional(extra::KEEPS_HISTORY, Shape::Bool, ""),
+    optional(series::DETECTS, Shape::Bool, ""),
+    optional(series::PERIOD, Shape::Number, ""),
+    optional(series::TOLERANCE, Shape::Number, ""),
+    optional(series::GRACE, Shape::Number, ""),
+    optional(series::MISSING_MAX, Shape::Number, ""),
+    optional(series::MISSING, Shape::List, ""),
+    optional(series::MISSING_COUNT, Shape::Number, ""),
 ];
 
 const fn optional(name: &'static str, shape: Shape, stored: &'static str) -> Attribute {

@@ -1,7 +1,7 @@
 //! Views: a stored resource with its oneM2M-only attributes, its address, and values from related records. A view is
 //! all that an edge needs to build the oneM2M representation (`shown`).
 
-use super::{address, copies, extra, generic};
+use super::{address, copies, device, extra, generic};
 use crate::{
     Path, Representation, ResourceType, Scl, TreeView, Value,
     record::{Instance, Resource},
@@ -21,7 +21,9 @@ pub fn of_resource<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Resul
         && let Some(state) = tree.instances(&path)?
     {
         // `version` and `state.next` both start at 1.
-        let changes = (version + NameEpoch::counter(state.next)).saturating_sub(2);
+        // The instances of a flexContainer are its own states, so they do not count again.
+        let next = if extra::is_set(&view, generic::HAS_STATE) { 1 } else { NameEpoch::counter(state.next) };
+        let changes = (version + next).saturating_sub(2);
         for (name, number) in [("cni", state.count), ("cbs", state.bytes), (extra::STATE_TAG, changes)] {
             view.set(name, Value::Long(i64::try_from(number).unwrap_or(i64::MAX)));
         }
@@ -51,6 +53,13 @@ pub fn at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Represe
     }
     let instance = address::instance(tree, path)?.zip(address::in_container(path));
     Ok(instance.map(|(instance, (container, _))| of_instance(tree.scl, &container, &instance)))
+}
+
+/// Returns true if a container has `disr` set.
+pub(crate) fn hides_instances<V: TreeView>(tree: &Tree<'_, V>, container: &Path) -> Result<bool, V::Error> {
+    Ok(tree
+        .inspect(container, |container| extra::is_set(&container.representation, extra::HIDES_INSTANCES))?
+        == Some(true))
 }
 
 /// Returns the name of the child of CSEBase at or above a path, if that is not its id.
@@ -100,7 +109,8 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     let Some(view) = view else { return Ok(None) };
     // A change of a group's members is validated against the group's members, member type and consistency strategy.
     let of_group = [extra::MEMBERS, "mt", "csy", "memberType", "consistencyStrategy"];
-    let mut location = reduced(&view, &[&of_group[..], &[copies::ADDRESSES, copies::ORIGINAL]].concat());
+    let mut location =
+        reduced(&device::as_node(&view), &[&of_group[..], &[copies::ADDRESSES, copies::ORIGINAL]].concat());
     location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
     if let Some(name) = root_name(tree, path)? {
         location.set(extra::ROOT_NAME, Value::Text(name));

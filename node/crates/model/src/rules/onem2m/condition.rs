@@ -1,0 +1,45 @@
+//! The filter criteria of an UPDATE or a DELETE, which the state machine evaluates together with the write.
+
+use super::{filter::Filter, shown::ShownResource, view};
+use crate::{Operation, Path, Refusal, StatusCode, TreeView, Value, tree::Tree};
+
+/// In the changes of a `Patch`: the criteria, each as `name=value`.
+pub const NAME: &str = "conditions";
+/// The error text for a resource that does not match.
+const NO_MATCH: &str = "the resource does not match the filter criteria";
+/// The prefix of a criterion among the entity tags of a `Delete`. No HTTP header can contain it.
+const TAG_PREFIX: &str = "\nfilter ";
+
+/// Makes an operation depend on filter criteria.
+pub(crate) fn attach(operation: &mut Operation, filter: &[(String, String)]) {
+    let criteria = filter.iter().map(|(name, value)| format!("{name}={value}"));
+    match operation {
+        _ if filter.is_empty() => {}
+        Operation::Patch { changes, .. } => changes.set(NAME, Value::List(criteria.collect())),
+        Operation::Delete { conditions, .. } => {
+            conditions.if_match = criteria.map(|criterion| [TAG_PREFIX, &criterion].concat()).collect();
+        }
+        _ => {}
+    }
+}
+
+/// Returns the criteria among the entity tags of a `Delete`.
+pub(crate) fn in_tags(tags: &[String]) -> Vec<String> {
+    tags.iter().filter_map(|tag| tag.strip_prefix(TAG_PREFIX)).map(str::to_owned).collect()
+}
+
+/// Rejects a write to a resource or an instance that does not meet the criteria.
+pub(crate) fn check<V: TreeView>(
+    tree: &Tree<'_, V>,
+    path: &Path,
+    criteria: &[String],
+) -> Result<Result<(), Refusal>, V::Error> {
+    let criteria = criteria.iter().filter_map(|criterion| criterion.split_once('='));
+    let filter = Filter::new(criteria.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+    let shown = view::at(tree, path)?.and_then(|view| ShownResource::new(tree.scl, "", &view));
+    Ok(filter.and_then(|filter| match shown {
+        Some(shown) if filter.matches_alone(&shown) => Ok(()),
+        Some(_) => Err(Refusal::new(StatusCode::PreconditionFailed, NO_MATCH)),
+        None => Err(Refusal::not_found()),
+    }))
+}

@@ -1,0 +1,89 @@
+//! Turns an UPDATE of a managed device's management object into the ETSI M2M action that the device executes
+//! (docs/standard/onem2m/procedures.md 10). The originator needs the same permission as for that action.
+
+use super::{
+    Call,
+    address::Address,
+    answer::{Code, OneM2mResponse},
+    parameters::Content,
+};
+use banyan_http::Handler;
+use banyan_model::{
+    Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
+    onem2m::{device::CURRENT, extra, generic},
+};
+use serde_json::Value as Json;
+
+/// Each attribute that starts an action when it is true, with its management object and the path of the action below it.
+const ACTIONS: [(&str, ResourceType, &[&str]); 3] = [
+    ("rbo", ResourceType::EtsiReboot, &["rebootAction", "reboot"]),
+    ("far", ResourceType::EtsiReboot, &["rebootAction", "factoryReset"]),
+    ("ud", ResourceType::EtsiFirmware, &[CURRENT, "firmwareAction", "fwDownloadAndUpdate"]),
+];
+/// The other attribute that can be written, and its path below the firmware object.
+const URL: (&str, [&str; 2]) = ("url", [CURRENT, "firmwareURL"]);
+
+/// Returns true if the changes are for a kind of management object that a device acts on.
+pub(super) fn may_have_actions(changes: &Representation) -> bool {
+    changes.get(extra::DEFINITION).is_some()
+        && matches!(generic::element(changes).as_deref(), Some("m2m:rbo" | "m2m:fwr"))
+}
+
+impl Call {
+    /// Queues the command for a device, which may be asleep. Returns `None` if the target is not an object of a device.
+    pub(super) async fn update_device(
+        &self,
+        address: &Address,
+        changes: &Representation,
+    ) -> Result<Option<OneM2mResponse>, OneM2mResponse> {
+        let location = self.authorize(Method::Update, address, changes).await?;
+        let actions = || ACTIONS.iter().filter(|(_, object, _)| *object == location.view.resource_type);
+        if actions().next().is_none() || generic::element(&location.view) != generic::element(changes) {
+            return Ok(None);
+        }
+        let is_known = |name: &str| {
+            [extra::TYPE, extra::DEFINITION, URL.0].contains(&name) || actions().any(|(own, ..)| *own == name)
+        };
+        let unsupported = |why: String| Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
+        if let Some((name, _)) = changes.attributes.iter().find(|(name, _)| !is_known(name)) {
+            return unsupported(format!(
+                "{name}: cannot be changed on a managed device; only rbo, far, url and ud can"
+            ));
+        }
+        if self.parameters.is_conditional_write() {
+            return unsupported("fc: a command for a device cannot have filter criteria".to_owned());
+        }
+        self.reject_non_blocking()?;
+        let below = |segments: &[&str]| {
+            segments.iter().fold(location.path.clone(), |path, segment| path.child(*segment))
+        };
+        if let Some(url) = changes.get(URL.0) {
+            let body = Body::Attribute { name: URL.1[1].to_owned(), value: url.clone() };
+            self.send_to_device(Method::Update, below(&URL.1), body).await?;
+        }
+        for (.., action) in actions().filter(|(name, ..)| extra::is_set(changes, name)) {
+            self.send_to_device(Method::Execute, below(action), Body::None).await?;
+        }
+        let view = match self.parameters.content {
+            Content::Nothing => None,
+            _ => self.readable(&location.path.clone().into()).await?,
+        };
+        let shown = view.map(|view| self.shown(&view)).transpose()?;
+        let content =
+            shown.map_or(Json::Null, |(_, name, attributes)| self.parameters.selected(name, attributes));
+        Ok(Some(OneM2mResponse::new(Code::UPDATED, content).about(location.path)))
+    }
+
+    async fn send_to_device(&self, method: Method, target: Path, body: Body) -> Result<(), OneM2mResponse> {
+        let request = RequestPrimitive {
+            body,
+            ..RequestPrimitive::new(method, target, self.originator.entity.clone())
+        };
+        let response = self.cse.forwarder.handle(request).await;
+        if matches!(response.status, StatusCode::Ok | StatusCode::Accepted) {
+            Ok(())
+        } else {
+            Err(self.refusal(response))
+        }
+    }
+}
