@@ -1,4 +1,4 @@
-//! The oneM2M JSON serialization (docs/standard/onem2m/requests.md 4): CREATE and UPDATE bodies, representations, and
+//! The oneM2M serializations (docs/standard/onem2m/requests.md 4): CREATE and UPDATE bodies, representations, and
 //! notifications. `definitions` has the resource types, and the model crate has their storage layout.
 
 mod announcement;
@@ -11,6 +11,7 @@ mod notification;
 mod policy;
 mod primitive;
 mod represent;
+mod serialization;
 mod subscription;
 mod value_type;
 mod values;
@@ -21,6 +22,7 @@ pub use body::{link, set_member_type};
 pub use definitions::{Definition, DefinitionError, FLEX_CONTAINER, Specializations};
 pub use element::{Element, check_creatable};
 pub use primitive::Primitive;
+pub use serialization::Serialization;
 pub use values::duration;
 
 use banyan_model::{Scl, onem2m::id::CseNames};

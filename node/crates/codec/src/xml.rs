@@ -2,4 +2,4 @@
 
 pub(crate) mod decode;
 pub(crate) mod encode;
-mod reader;
+pub(crate) mod reader;

@@ -30,6 +30,7 @@ mod read;
 mod references;
 mod registration;
 mod result;
+mod serialization;
 mod specializations;
 mod websocket;
 mod write;
@@ -101,6 +102,7 @@ struct Call {
     cse: Arc<Cse>,
     parameters: Parameters,
     originator: Originator,
+    /// The content in JSON.
     body: Bytes,
 }
 

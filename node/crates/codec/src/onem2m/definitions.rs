@@ -6,6 +6,7 @@ mod announced;
 mod built_in;
 mod specializations;
 
+pub(super) use built_in::rows;
 pub use specializations::{DefinitionError, Specializations};
 
 use super::value_type::ValueType;

@@ -35,7 +35,7 @@ impl<'a> Element<'a> {
             serde_json::from_slice(body).map_err(|error| {
                 let why = match body.trim_ascii_start() {
                     [] => "is missing".to_owned(),
-                    [b'<', ..] => "is XML, but only JSON is supported".to_owned(),
+                    [b'<', ..] => "is XML, but was sent as JSON; send it as application/xml".to_owned(),
                     _ if error.is_eof() => {
                         "truncated JSON; Content-Length must count bytes, not characters".to_owned()
                     }

@@ -50,7 +50,7 @@ impl Dialect<'_> {
             ("ctm", json!(self.time(now))),
             ("csi", json!(format!("/{}", names.id))),
             ("cst", json!(1)),
-            ("csz", json!(["application/json"])),
+            ("csz", json!(["application/json", "application/xml", "application/cbor"])),
             (
                 "srt",
                 json!(

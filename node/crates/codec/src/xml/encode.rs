@@ -401,7 +401,7 @@ fn xml_name(name: &str) -> std::borrow::Cow<'_, str> {
 
 /// Escapes character data or an attribute value. CR in text, and all whitespace except spaces in attributes, are
 /// written as character references, because a parser would normalize them. Characters that XML forbids become U+FFFD.
-fn escape(out: &mut String, text: &str, attribute: bool) {
+pub(crate) fn escape(out: &mut String, text: &str, attribute: bool) {
     let mut rest = text;
     while let Some(at) = lexical::find_byte(rest, |b| is_special(b, attribute)) {
         out.push_str(&rest[..at]);

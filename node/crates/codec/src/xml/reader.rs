@@ -19,7 +19,7 @@ const DECLARATIONS_MAX: usize = 64;
 
 /// A namespace; the known ones have their own variants.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum XmlNamespace {
+pub(crate) enum XmlNamespace {
     None,
     M2m,
     Xmime,
@@ -38,7 +38,7 @@ impl XmlNamespace {
         }
     }
 
-    pub(super) fn uri(&self) -> &str {
+    pub(crate) fn uri(&self) -> &str {
         match self {
             XmlNamespace::None => "",
             XmlNamespace::M2m => M2M,
@@ -50,35 +50,40 @@ impl XmlNamespace {
 }
 
 /// A start tag. [`Reader::attributes`] reads its attributes.
-pub(super) struct Tag<'a> {
+pub(crate) struct Tag<'a> {
     start: BytesStart<'a>,
-    pub(super) space: XmlNamespace,
+    pub(crate) space: XmlNamespace,
     /// True if the tag has attributes other than namespace declarations.
     has_others: bool,
 }
 
 impl Tag<'_> {
     /// Returns the name without its prefix.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.start.local_name().into_inner()
+    }
+
+    /// Returns the name with its prefix.
+    pub(crate) fn qualified_name(&self) -> &str {
+        self.start.name().into_inner()
     }
 }
 
 /// An attribute other than a namespace declaration.
-pub(super) struct Attr<'t> {
-    pub(super) space: XmlNamespace,
-    pub(super) name: &'t str,
-    pub(super) value: Cow<'t, str>,
+pub(crate) struct Attr<'t> {
+    pub(crate) space: XmlNamespace,
+    pub(crate) name: &'t str,
+    pub(crate) value: Cow<'t, str>,
 }
 
-pub(super) enum Token<'a> {
+pub(crate) enum Token<'a> {
     Start(Tag<'a>),
     Text(Cow<'a, str>),
     End,
     Eof,
 }
 
-pub(super) struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     inner: quick_xml::Reader<&'a [u8]>,
     limits: Limits,
     started: bool,
@@ -90,7 +95,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(text: &'a str, limits: &Limits) -> Reader<'a> {
+    pub(crate) fn new(text: &'a str, limits: &Limits) -> Reader<'a> {
         let mut inner = quick_xml::Reader::from_str(text);
         let config = inner.config_mut();
         config.expand_empty_elements = true;
@@ -99,7 +104,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the next significant token. After the root's end tag only white space and comments are allowed.
-    pub(super) fn next(&mut self) -> Result<Token<'a>, Refusal> {
+    pub(crate) fn next(&mut self) -> Result<Token<'a>, Refusal> {
         loop {
             let event = self.inner.read_event().map_err(|e| self.ill_formed(e))?;
             let first = !std::mem::replace(&mut self.started, true);
@@ -130,9 +135,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the offset in the text after the last token.
+    pub(crate) fn position(&self) -> usize {
+        usize::try_from(self.inner.buffer_position()).unwrap_or(usize::MAX)
+    }
+
     /// Visits the attributes of a tag, except for namespace declarations. Values are normalized and references are
     /// resolved.
-    pub(super) fn attributes<'t>(
+    pub(crate) fn attributes<'t>(
         &self,
         tag: &'t Tag<'_>,
         mut visit: impl FnMut(Attr<'t>) -> Result<(), Refusal>,
@@ -278,7 +288,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Creates the error for a body that is not acceptable XML.
-    pub(super) fn ill_formed(&self, why: impl std::fmt::Display) -> Refusal {
+    pub(crate) fn ill_formed(&self, why: impl std::fmt::Display) -> Refusal {
         let at = self.inner.buffer_position();
         Refusal::new(StatusCode::BadRequest, format!("not well-formed XML at byte {at}: {why}"))
     }

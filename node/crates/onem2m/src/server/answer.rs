@@ -1,7 +1,7 @@
 //! Responses with oneM2M response status codes, and their HTTP encoding.
 
 use super::http_binding::{RELEASE, REQUEST_ID};
-use banyan_codec::onem2m::verbatim;
+use banyan_codec::onem2m::{Serialization, verbatim};
 use banyan_edge_core::metrics::OneM2mOutcome;
 use banyan_http::{Response, handler::SentCallback};
 use banyan_model::{
@@ -168,13 +168,17 @@ impl OneM2mResponse {
     }
 
     /// Builds the HTTP response to a request with the given headers.
-    pub(super) fn into_response(self, request: &HeaderMap) -> Response {
+    pub(super) fn into_response(self, request: &HeaderMap, wanted: Serialization) -> Response {
         let OneM2mResponse { code, content, details } = self;
         let Details { resource, next_offset, retry_after_ms, on_sent } =
             details.map(|details| *details).unwrap_or_default();
         let has_content = !content.is_null();
-        let mut response =
-            Response::new(if has_content { verbatim::to_text(&content).into() } else { Bytes::new() }.into());
+        let (serialization, body) = if has_content {
+            wanted.from_json(verbatim::to_text(&content), None)
+        } else {
+            (wanted, Bytes::new())
+        };
+        let mut response = Response::new(body.into());
         *response.status_mut() = code.http;
         let headers = response.headers_mut();
         headers.insert("x-m2m-rsc", code.number.into());
@@ -188,7 +192,7 @@ impl OneM2mResponse {
             }
         }
         if has_content {
-            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(serialization.media_type()));
         }
         if code == Code::NOT_ALLOWED {
             headers.insert(header::ALLOW, HeaderValue::from_static("GET, HEAD, POST, PUT, DELETE"));

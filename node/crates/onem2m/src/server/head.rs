@@ -4,7 +4,7 @@ use super::{
     answer::{Code, OneM2mResponse},
     parameters::Operation,
 };
-use banyan_codec::onem2m::duration;
+use banyan_codec::onem2m::{Serialization, duration};
 use banyan_model::{
     Timestamp,
     onem2m::{filter::parse_time, id::CseNames},
@@ -37,6 +37,9 @@ pub(super) struct Head {
     pub(super) result_targets: Vec<String>,
     #[serde(skip)]
     pub(super) timing: Timing,
+    /// The serialization in which the request was sent.
+    #[serde(skip)]
+    pub(super) serialization: Serialization,
 }
 
 /// The parameters that apply only while a request is being handled.

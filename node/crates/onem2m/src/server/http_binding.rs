@@ -6,8 +6,9 @@ use super::{
     head::{Head, Timing},
     originator::Client,
     parameters::Operation,
-    websocket,
+    serialization, websocket,
 };
+use banyan_codec::onem2m::Serialization;
 use banyan_edge_core::inbound::EdgeBinding;
 use banyan_http::{RequestBody, Response};
 use banyan_model::onem2m::id::CseNames;
@@ -47,27 +48,34 @@ impl Cse {
     ) -> Response {
         let (mut parts, body) = request.into_parts();
         let mut body = Some(body);
+        // The body shows which form of CBOR the client uses.
+        let mut sent = Bytes::new();
         let response = if websocket::is_handshake(&parts.headers) {
             match Box::pin(self.accept_websocket(binding, &mut parts, peer)).await {
                 Ok(switch) => return switch,
                 Err(error) => error,
             }
         } else {
-            self.execute_http(binding, &parts, &mut body, peer).await.unwrap_or_else(|error| error)
+            self.execute_http(binding, &parts, (&mut body, &mut sent), peer)
+                .await
+                .unwrap_or_else(|error| error)
         };
         if let Some(body) = body.filter(|_| response.code.is_invalid_request() && is_short(&parts.headers)) {
             // If this fails, the server closes the connection after the response.
             drop(Box::pin(binding.read_body(&parts, body)).await);
         }
         self.counters.count(response.code.number);
-        response.into_response(&parts.headers)
+        response.into_response(
+            &parts.headers,
+            serialization::of_response(&parts.headers, &sent).unwrap_or_default(),
+        )
     }
 
     async fn execute_http(
         self: &Arc<Cse>,
         binding: &EdgeBinding,
         parts: &Parts,
-        body: &mut Option<RequestBody>,
+        (body, sent): (&mut Option<RequestBody>, &mut Bytes),
         peer: &Peer,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         binding.count_source(peer).map_err(|error| OneM2mResponse::over_rate(*error))?;
@@ -86,7 +94,11 @@ impl Cse {
             }
             None => None,
         };
-        call.body = body.as_ref().map_or_else(Bytes::new, |body| body.bytes.clone());
+        if let Some(body) = &body {
+            sent.clone_from(&body.bytes);
+            call.parameters.head.serialization = serialization::of_body(&parts.headers, sent);
+            call.body = self.to_json(call.parameters.head.serialization, body.bytes.clone()).await?;
+        }
         call.answer(address).await
     }
 }
@@ -99,12 +111,7 @@ pub(super) fn via(names: &CseNames) -> String {
 fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
     let headers = &parts.headers;
     let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
-    if text(headers, "accept")?.is_some_and(|accept| !accept.contains("json") && !accept.contains('*')) {
-        return Err(OneM2mResponse::refusal(
-            Code::NOT_ACCEPTABLE,
-            "Accept: only JSON responses are supported",
-        ));
-    }
+    serialization::of_response(headers, &[])?;
     if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
         return Err(OneM2mResponse::bad_request(
             "Via: loop detected: this CSE received its own notification or forwarded request",
@@ -142,16 +149,16 @@ fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
         group_request: owned("x-m2m-gid")?,
         result_targets: targets.map(str::to_owned).collect(),
         timing: Timing::read(|name| text(headers, name))?,
+        serialization: serialization::of_body(headers, &[]),
     };
-    let is_other_format = content_type.contains("xml") || content_type.contains("cbor");
     let is_text = !head.is_old()
         && number.is_some()
         && content_type.starts_with("text/")
-        && !content_type.contains("json");
-    if has_content && (is_other_format || is_text) {
+        && Serialization::named(content_type).is_none();
+    if has_content && is_text {
         return Err(OneM2mResponse::refusal(
             Code::UNSUPPORTED_MEDIA_TYPE,
-            "Content-Type: only JSON bodies are supported, not XML or CBOR; send application/json",
+            "Content-Type: must be application/json, application/xml or application/cbor",
         ));
     }
     Ok(head)

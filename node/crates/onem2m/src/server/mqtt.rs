@@ -5,8 +5,9 @@ use super::{
     answer::{Code, OneM2mResponse},
     connections::{Listener, Registration},
     originator::{Client, Connected},
+    primitive,
 };
-use banyan_codec::onem2m::Primitive;
+use banyan_codec::onem2m::{Primitive, Serialization, Specializations};
 use banyan_edge_core::topics::{TopicApi, TopicClient, TopicConnection, TopicMessage};
 use banyan_model::{
     Refusal,
@@ -72,12 +73,13 @@ impl TopicConnection for Connection {
     }
 
     fn receive(&self, topic: &str, payload: Bytes) -> BoxFuture<'static, Result<(), Refusal>> {
-        match Topic::parse(topic).map(|topic| topic.kind) {
-            Some("req" | "reg_req") => Arc::clone(&self.0).request(topic.to_owned(), payload).boxed(),
+        match Topic::parse(topic).and_then(|topic| Some((topic.kind, topic.serialization(&payload)?))) {
+            Some(("req" | "reg_req", _)) => Arc::clone(&self.0).request(topic.to_owned(), payload).boxed(),
             // An earlier request of this connection may be waiting for the response.
-            Some("resp") => {
-                ready(Primitive::parse(&payload).map(|response| self.0.cse.connections.settle(&response)))
-                    .boxed()
+            Some(("resp", of)) => {
+                let response =
+                    of.to_json(payload, &Specializations::default()).and_then(|json| Primitive::parse(&json));
+                ready(response.map(|response| self.0.cse.connections.settle(&response))).boxed()
             }
             _ => ready(Err(invalid_topic())).boxed(),
         }
@@ -89,23 +91,23 @@ impl State {
     async fn request(self: Arc<State>, topic: String, payload: Bytes) -> Result<(), Refusal> {
         let cse = &self.cse;
         let topic = Topic::parse(&topic).ok_or_else(invalid_topic)?;
-        if topic.format.is_some_and(|format| format != "json") {
-            return Err(Refusal::attribute("topic", "only JSON is supported; the last level must be json"));
-        }
-        let request = Primitive::parse(&payload);
-        let checked = request.as_ref().map_err(|error| error.clone().into());
+        let serialization = topic.serialization(&payload).ok_or_else(invalid_topic)?;
+        let mut request = None;
+        let checked =
+            cse.parse_primitive(serialization, payload).await.map(|parsed| &*request.insert(parsed));
         let (text, failure) = match checked.and_then(|request| self.check(&topic, request).map(|()| request))
         {
             Ok(request) => {
-                let reply = cse.execute_primitive(request, Client::Mqtt(&self.client)).await;
+                let reply = cse.execute_primitive(request, serialization, Client::Mqtt(&self.client)).await;
                 (reply.text, reply.failure)
             }
             Err(error) => {
                 let why = error.reason().to_owned();
-                (cse.response_primitive(request.as_ref().ok(), error), Some(why))
+                (cse.response_primitive(request.as_ref(), error), Some(why))
             }
         };
-        let is_published = self.publish(&topic.of_response(), text.into()).await;
+        let (actual, payload) = serialization.from_json(text, primitive::RESPONSE);
+        let is_published = self.publish(&topic.of_response(actual), payload).await;
         match failure {
             Some(why) if !is_published => Err(Refusal::attribute("oneM2M request", why)),
             _ => Ok(()),
@@ -164,34 +166,41 @@ impl<'a> Topic<'a> {
         levels.next().is_none().then_some(topic)
     }
 
-    fn of_response(&self) -> String {
+    /// Returns the serialization of a message on this topic; `None` if the last level names none.
+    fn serialization(&self, payload: &[u8]) -> Option<Serialization> {
+        Some(self.format.map_or(Some(Serialization::Json), Serialization::named)?.of_document(payload))
+    }
+
+    fn of_response(&self, of: Serialization) -> String {
         let kind = if self.kind == "reg_req" { "reg_resp" } else { "resp" };
-        let levels = [kind, self.originator, self.receiver].into_iter().chain(self.format);
+        let levels = [kind, self.originator, self.receiver].into_iter().chain(self.format.map(|_| of.name()));
         PREFIX.to_owned() + &levels.collect::<Vec<_>>().join("/")
     }
 }
 
 impl Cse {
     /// Returns the topic of this CSE's notifications for a receiver.
-    pub(super) fn notification_topic(&self, receiver: &str) -> String {
-        format!("{PREFIX}req/{}/{receiver}/json", self.names.id)
+    pub(super) fn notification_topic(&self, receiver: &str, of: Serialization) -> String {
+        format!("{PREFIX}req/{}/{receiver}/{}", self.names.id, of.name())
     }
 
     /// Resolves an `mqtt:` URL without its query. The host is ignored, because it is the broker's address as the device
-    /// sees it. The path is a receiver or the topic of its notifications, and defaults to the originator.
-    pub(super) fn mqtt_target(&self, url: &str, originator: &str) -> Option<String> {
+    /// sees it. The path is a receiver or the topic of its notifications, and defaults to the originator. Only a topic
+    /// determines the serialization.
+    pub(super) fn mqtt_target(&self, url: &str, originator: &str) -> Option<(String, Option<Serialization>)> {
         let (_, rest) = url.split_once("://")?;
         let path = rest.split_once('/').map_or("", |(_, path)| path.trim_matches('/'));
         let topic = format!("/{path}");
+        let named = Topic::parse(&topic).and_then(|topic| topic.serialization(&[]));
         let receiver = match Topic::parse(&topic) {
             Some(Topic { receiver, .. }) => {
-                Some(receiver.to_owned()).filter(|receiver| self.notification_topic(receiver) == topic)?
+                (self.notification_topic(receiver, named?) == topic).then(|| receiver.to_owned())?
             }
             None if path.is_empty() => level_of(originator),
             None => path.to_owned(),
         };
         let is_level = receiver.len() <= RECEIVER_BYTES_MAX && !receiver.contains(['/', '+', '#', '?']);
-        is_level.then(|| format!("{MQTT_TARGET}{receiver}"))
+        is_level.then(|| (format!("{MQTT_TARGET}{receiver}"), named))
     }
 }
 
@@ -214,6 +223,6 @@ pub(super) fn id_in(level: &str) -> String {
 fn invalid_topic() -> Refusal {
     Refusal::attribute(
         "topic",
-        "nothing is stored below /oneM2M/; publish requests to /oneM2M/req/ORIGINATOR/CSE-ID/json",
+        "nothing is stored below /oneM2M/; publish requests to /oneM2M/req/ORIGINATOR/CSE-ID/json, or with xml or cbor as the last level",
     )
 }

@@ -130,7 +130,7 @@ impl Call {
         } else {
             Err(OneM2mResponse::refusal(
                 Code::NOT_IMPLEMENTED,
-                "X-M2M-RTU: results are only sent as JSON to an AE, or to an HTTP or coap:// URL",
+                "X-M2M-RTU: results are only sent to an AE, or to an HTTP or coap:// URL",
             ))
         }
     }

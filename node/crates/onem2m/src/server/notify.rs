@@ -10,8 +10,12 @@ use super::{
     mcc::MccRequest,
     mqtt,
     parameters::Operation,
+    serialization,
 };
-use banyan_codec::{Format, NotifyContent, notify_body, onem2m::verbatim};
+use banyan_codec::{
+    Format, NotifyContent, notify_body,
+    onem2m::{Serialization, verbatim},
+};
 use banyan_edge_core::outbound::{Delivery, Outbound, post};
 use banyan_http::Handler;
 use banyan_model::{
@@ -176,14 +180,15 @@ impl Cse {
         contact: RequestPrimitive,
         notification: &Notification,
     ) -> Delivery {
+        let (target, named) = serialization::split_target(target);
         if let Some(receiver) = target.strip_prefix(event::MQTT_TARGET) {
-            return Box::pin(self.publish(receiver, contact, notification)).await;
+            return Box::pin(self.publish(receiver, named.unwrap_or_default(), contact, notification)).await;
         }
         if let Some(address) = remote::address(target) {
             return Box::pin(self.notify_remote(address, notification)).await;
         }
         let Some(application) = self.scl.local_path(target).filter(|_| target.starts_with('/')) else {
-            return self.post(target, &[], notification).await;
+            return self.post(target, &[], named.unwrap_or_default(), notification).await;
         };
         let entity = Entity(target.to_owned());
         let subscriber = contact.requesting_entity.clone();
@@ -206,7 +211,10 @@ impl Cse {
         // From release 3 on, an AE that declares itself unreachable is not called.
         let may_call = notification.is_old || ways.get("rr") != Some(&Value::Bool(false));
         let uses_mqtt = may_call && all_points.iter().any(|url| mqtt::is_url(url));
-        if let Some(delivery) = Box::pin(self.push_to_application(&entity, uses_mqtt, notification)).await {
+        let wanted = serialization::of_receiver(extra::texts(&ways, "csz"));
+        if let Some(delivery) =
+            Box::pin(self.push_to_application(&entity, uses_mqtt.then_some(wanted), notification)).await
+        {
             if delivery.result.http_status == 0 {
                 miss();
             }
@@ -252,7 +260,7 @@ impl Cse {
             };
             return notification.elsewhere(why);
         };
-        let mut delivery = self.post(first, others, notification).await;
+        let mut delivery = self.post(first, others, wanted, notification).await;
         delivery.result.is_elsewhere = delivery.result.http_status == 0;
         delivery
     }
@@ -262,10 +270,17 @@ impl Cse {
         remote::address(target).map_or_else(|| id::originator(&self.scl, target), str::to_owned)
     }
 
-    async fn post(&self, url: &str, alternatives: &[String], notification: &Notification) -> Delivery {
+    async fn post(
+        &self,
+        url: &str,
+        alternatives: &[String],
+        wanted: Serialization,
+        notification: &Notification,
+    ) -> Delivery {
+        let (serialization, body) = wanted.from_json(verbatim::to_text(&notification.content), None);
         let limit = notification.deadline.saturating_duration_since(Instant::now());
         let mut request = Request::post(url)
-            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::CONTENT_TYPE, serialization.media_type())
             .header(header::VIA, http_binding::via(&self.names))
             .header(ORIGINATOR, &notification.from)
             .header(REQUEST_ID, head::notification_id(&self.names))
@@ -273,7 +288,7 @@ impl Cse {
         if let Some(category) = notification.category {
             request = request.header("x-m2m-ec", category);
         }
-        match request.body(verbatim::to_text(&notification.content).into()) {
+        match request.body(body) {
             Ok(request) => {
                 post(&self.contacts, notification.job, request, alternatives, notification.trace, limit).await
             }

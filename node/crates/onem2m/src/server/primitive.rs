@@ -1,4 +1,4 @@
-//! Requests and responses as single JSON objects, which MQTT and WebSocket carry (docs/decisions/0104).
+//! Requests and responses as single documents, which MQTT and WebSocket carry (docs/decisions/0104).
 
 use super::{
     Cse,
@@ -7,7 +7,7 @@ use super::{
     originator::Client,
     parameters::Operation,
 };
-use banyan_codec::onem2m::{Primitive, verbatim};
+use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
 use banyan_model::Entity;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
@@ -28,9 +28,13 @@ const HEADERS: [(&str, &str); 11] = [
     ("X-M2M-GID", "gid"),
 ];
 
+/// The root elements of the primitives in XML.
+pub(super) const REQUEST: Option<&str> = Some("m2m:rqp");
+pub(super) const RESPONSE: Option<&str> = Some("m2m:rsp");
+
 /// The outcome of a request on a connection.
 pub(super) struct Reply {
-    /// The response primitive.
+    /// The response primitive, in JSON.
     pub(super) text: String,
     /// The application that has registered or has made the request, if the request succeeded.
     pub(super) application: Option<Entity>,
@@ -39,8 +43,22 @@ pub(super) struct Reply {
 }
 
 impl Cse {
+    /// Parses a message that arrived on a connection.
+    pub(super) async fn parse_primitive(
+        &self,
+        of: Serialization,
+        message: Bytes,
+    ) -> Result<Primitive, OneM2mResponse> {
+        Ok(Primitive::parse(&self.to_json(of, message).await?)?)
+    }
+
     /// Executes a request that arrived on a connection.
-    pub(super) async fn execute_primitive(self: &Arc<Cse>, request: &Primitive, client: Client<'_>) -> Reply {
+    pub(super) async fn execute_primitive(
+        self: &Arc<Cse>,
+        request: &Primitive,
+        serialization: Serialization,
+        client: Client<'_>,
+    ) -> Reply {
         let mut application = None;
         let outcome = async {
             if let Client::WebSocket(connected) = client {
@@ -49,7 +67,7 @@ impl Cse {
                     .count_source(connected.address)
                     .map_err(|error| OneM2mResponse::over_rate(*error))?;
             }
-            let (mut call, address) = self.admit(head(request)?, client).await?;
+            let (mut call, address) = self.admit(head(request, serialization)?, client).await?;
             application = call.application();
             call.body = request
                 .content()
@@ -90,7 +108,7 @@ impl Cse {
     }
 }
 
-fn head(request: &Primitive) -> Result<Head, OneM2mResponse> {
+fn head(request: &Primitive, serialization: Serialization) -> Result<Head, OneM2mResponse> {
     request.check_names()?;
     let operation = match request.text("op") {
         Some("1") => Operation::Create,
@@ -138,5 +156,6 @@ fn head(request: &Primitive) -> Result<Head, OneM2mResponse> {
         group_request: owned("gid"),
         result_targets: request.result_targets()?,
         timing: Timing::read(|header| Ok(parameter(header)))?,
+        serialization,
     })
 }

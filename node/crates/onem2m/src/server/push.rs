@@ -2,8 +2,8 @@
 //!
 //! A notification is delivered once a receiver has responded or has sent PUBACK.
 
-use super::{Cse, connections, head, mqtt, notify::Notification};
-use banyan_codec::onem2m::verbatim;
+use super::{Cse, connections, head, mqtt, notify::Notification, primitive::REQUEST};
+use banyan_codec::onem2m::{Serialization, verbatim};
 use banyan_edge_core::{
     outbound::Delivery,
     topics::{Receipt, TopicMessage},
@@ -15,6 +15,13 @@ use http::StatusCode as HttpStatus;
 use serde_json::json;
 use tokio::{sync::mpsc::Sender, time::timeout_at};
 
+/// A notification as a request primitive.
+struct Message {
+    topic: String,
+    request_id: String,
+    payload: Bytes,
+}
+
 impl Cse {
     /// Sends a notification to the MQTT receiver with this name. `contact` is as for [`Cse::deliver`].
     ///
@@ -23,18 +30,20 @@ impl Cse {
     pub(super) async fn publish(
         &self,
         receiver: &str,
+        wanted: Serialization,
         contact: RequestPrimitive,
         notification: &Notification,
     ) -> Delivery {
-        let topic = self.notification_topic(receiver);
+        let message = self.message(receiver, receiver, wanted, notification);
+        let topic = &message.topic;
         let creator = contact.requesting_entity.clone();
         let subscriber = self.mqtt_entity(&creator);
-        let mut listeners = self.connections.subscribers(&subscriber, &topic);
+        let mut listeners = self.connections.subscribers(&subscriber, topic);
         if let Some(named) = id::entity(&self.scl, &self.names, &mqtt::id_in(receiver))
             && self.mqtt_entity(&named) != subscriber
             && let Some(application) = self.scl.local_path(&named.0)
         {
-            let of_named = self.connections.subscribers(&named, &topic);
+            let of_named = self.connections.subscribers(&named, topic);
             let is_permitted =
                 async { self.send(&application.into(), contact).await.status == StatusCode::Ok };
             if !of_named.is_empty() && is_permitted.await {
@@ -44,7 +53,7 @@ impl Cse {
         let delivery = if listeners.is_empty() {
             notification.elsewhere(format!("no MQTT client has subscribed to {topic}"))
         } else {
-            self.push(&listeners, &topic, receiver, notification).await
+            self.push(&listeners, &message, notification).await
         };
         if delivery.result.http_status == 0 {
             self.connections.miss(receiver, &creator);
@@ -52,24 +61,27 @@ impl Cse {
         delivery
     }
 
-    /// Sends a notification over a connection of an AE; `None` if it has none at this edge.
+    /// Sends a notification over a connection of an AE; `None` if it has none at this edge. `over_mqtt` is set if its `poa` is an
+    /// MQTT URL.
     pub(super) async fn push_to_application(
         &self,
         application: &Entity,
-        uses_mqtt: bool,
+        over_mqtt: Option<Serialization>,
         notification: &Notification,
     ) -> Option<Delivery> {
         let receiver = id::originator(&self.scl, &application.0);
-        let topic = self.notification_topic(&self.receiver_of(application));
-        let listeners = match self.connections.websocket(application) {
+        let websocket = self.connections.websocket(application);
+        // A WebSocket converts the message to its own serialization.
+        let wanted = if websocket.is_some() { Serialization::Json } else { over_mqtt? };
+        let message = self.message(&self.receiver_of(application), &receiver, wanted, notification);
+        let listeners = match websocket {
             Some(websocket) => vec![websocket],
-            None if uses_mqtt => self.connections.subscribers(&self.mqtt_entity(application), &topic),
-            None => return None,
+            None => self.connections.subscribers(&self.mqtt_entity(application), &message.topic),
         };
         if listeners.is_empty() {
             return None;
         }
-        Some(self.push(&listeners, &topic, &receiver, notification).await)
+        Some(self.push(&listeners, &message, notification).await)
     }
 
     /// Returns the name under which an AE receives notifications.
@@ -94,22 +106,33 @@ impl Cse {
         if self.demands_proof { client.clone() } else { Entity(self.scl.base.clone()) }
     }
 
-    async fn push(
+    fn message(
         &self,
-        listeners: &[Sender<TopicMessage>],
-        topic: &str,
+        receiver: &str,
         to: &str,
+        wanted: Serialization,
         notification: &Notification,
-    ) -> Delivery {
+    ) -> Message {
         let request_id = head::notification_id(&self.names);
         let mut primitive = notification.primitive(to, &request_id);
         if let Some(category) = notification.category {
             primitive["ec"] = json!(category);
         }
-        let text = Bytes::from(verbatim::to_text(&primitive));
-        let mut responses = self.connections.await_responses(&request_id);
-        let mut receipts: FuturesUnordered<_> =
-            listeners.iter().map(|listener| connections::send(listener, topic, &text)).collect();
+        let (serialization, payload) = wanted.from_json(verbatim::to_text(&primitive), REQUEST);
+        Message { topic: self.notification_topic(receiver, serialization), request_id, payload }
+    }
+
+    async fn push(
+        &self,
+        listeners: &[Sender<TopicMessage>],
+        message: &Message,
+        notification: &Notification,
+    ) -> Delivery {
+        let mut responses = self.connections.await_responses(&message.request_id);
+        let mut receipts: FuturesUnordered<_> = listeners
+            .iter()
+            .map(|listener| connections::send(listener, &message.topic, &message.payload))
+            .collect();
         let outcome = async {
             let mut is_sent = false;
             loop {

@@ -4,9 +4,9 @@ use super::{
     Call,
     address::Address,
     answer::{Code, OneM2mResponse},
-    mqtt,
+    mqtt, serialization,
 };
-use banyan_codec::onem2m::link;
+use banyan_codec::onem2m::{Serialization, link};
 use banyan_model::{
     Representation, ResourceType, Value,
     onem2m::{event, extra, remote, types::number},
@@ -14,9 +14,6 @@ use banyan_model::{
 };
 use futures_util::future::try_join_all;
 use tracing::warn;
-
-/// URL suffixes that select JSON, the only supported format.
-const JSON_CHOICES: [&str; 2] = ["?ct=json", "&ct=json"];
 
 impl Call {
     /// Resolves the references in a new resource, or in an update to the resource at `address`.
@@ -57,18 +54,17 @@ impl Call {
         if !target.contains("://") {
             return self.of_type(attribute, target, (ResourceType::Application, "a URL or an AE")).await;
         }
-        let url = JSON_CHOICES.iter().find_map(|choice| target.strip_suffix(choice)).unwrap_or(target);
+        let (url, named) = serialization::split_target(target);
         if url.contains(char::is_whitespace) || remote::is_uri(url) {
             return Err(OneM2mResponse::bad_request(format!("{attribute}: {target} is not a valid URL")));
         }
-        let is_json = !url.ends_with("ct=xml") && !url.ends_with("ct=cbor");
         // Until the nodes notify MQTT targets, a legacy client's target is only stored, as in release 0.3.0.
-        if mqtt::is_url(url) && is_json && (!self.parameters.is_old || self.cse.has_types_feature()) {
+        if mqtt::is_url(url) && (!self.parameters.is_old || self.cse.has_types_feature()) {
             match self.cse.mqtt_target(url, &self.originator.id) {
-                Some(target) => return Ok(target),
+                Some((target, of_topic)) => return self.with_serialization(target, of_topic.or(named)),
                 None if self.parameters.is_old => {}
                 None => {
-                    let topic = self.cse.notification_topic("NAME");
+                    let topic = self.cse.notification_topic("NAME", Serialization::Json);
                     let why = format!(
                         "{attribute}: the path of an MQTT target must be a name, or the topic {topic}"
                     );
@@ -81,13 +77,11 @@ impl Call {
                 "{attribute}: use the scheme mqtt for an MQTT target"
             )));
         }
-        if !event::is_served(url) || !is_json {
-            if !self.parameters.is_old || event::is_served(url) {
+        if !event::is_served(url) {
+            if !self.parameters.is_old {
                 return Err(OneM2mResponse::refusal(
                     Code::NOT_IMPLEMENTED,
-                    format!(
-                        "{attribute}: notifications are only sent as JSON, to http, https, coap and mqtt URLs"
-                    ),
+                    format!("{attribute}: notifications are only sent to http, https, coap and mqtt URLs"),
                 ));
             }
             // Accept the target, because devices that subscribe on every start send no data at all if the subscription
@@ -96,12 +90,27 @@ impl Call {
             warn!(
                 originator = self.originator.id,
                 scheme,
-                "notification target accepted but will not be notified: its scheme, topic or format is not supported"
+                "notification target accepted but will not be notified: its scheme or topic is not supported"
             );
         } else if let Some(why) = self.cse.contacts.never_calls(url) {
             return Err(OneM2mResponse::bad_request(format!("{attribute}: {why}")));
         }
-        Ok(url.to_owned())
+        self.with_serialization(url.to_owned(), named)
+    }
+
+    /// Adds the serialization to a URL. Unless the client has named another, it is that of the request.
+    fn with_serialization(
+        &self,
+        url: String,
+        named: Option<Serialization>,
+    ) -> Result<String, OneM2mResponse> {
+        let own = self.parameters.head.serialization;
+        let serialization = named.filter(|named| named.name() != own.name()).unwrap_or(own);
+        if serialization != Serialization::Json {
+            // An edge of release 0.3.0 would send JSON.
+            self.cse.check_types_feature()?;
+        }
+        Ok(serialization::join_target(url, serialization))
     }
 
     async fn policy(&self, attribute: &str, address: &str) -> Result<String, OneM2mResponse> {

@@ -11,9 +11,9 @@ use super::{
     connections::{Listener, Registration},
     http_binding,
     originator::{Client, Connected},
-    primitive::Reply,
+    primitive::{REQUEST, RESPONSE, Reply},
 };
-use banyan_codec::onem2m::Primitive;
+use banyan_codec::onem2m::{Primitive, Serialization};
 use banyan_edge_core::{
     inbound::EdgeBinding,
     topics::{Receipt, TopicMessage},
@@ -58,6 +58,7 @@ struct Connection {
     client: Connected,
     credential: CredentialWatch,
     socket: WebSocketStream<Metered>,
+    serialization: Serialization,
     /// The requests that wait, each with the memory that it uses.
     requests: VecDeque<(Primitive, Share)>,
     notifications: (mpsc::Sender<TopicMessage>, mpsc::Receiver<TopicMessage>),
@@ -93,12 +94,13 @@ impl Cse {
         let key = banyan_net::websocket::accept_key(&parts.headers).ok_or_else(|| {
             OneM2mResponse::bad_request("Upgrade: expected a WebSocket handshake of version 13")
         })?;
-        let subprotocol =
-            subprotocols(&parts.headers).find(|name| name.to_ascii_lowercase().ends_with(".json"));
-        let subprotocol = subprotocol.ok_or_else(|| {
+        let offered =
+            subprotocols(&parts.headers).filter_map(|name| Some((name, Serialization::named(name)?)));
+        let subprotocol = offered.min_by_key(|(_, named)| *named != Serialization::Json);
+        let (subprotocol, serialization) = subprotocol.ok_or_else(|| {
             OneM2mResponse::refusal(
                 Code::UNSUPPORTED_MEDIA_TYPE,
-                "Sec-WebSocket-Protocol: only JSON is supported; offer oneM2M.json",
+                "Sec-WebSocket-Protocol: offer oneM2M.json, oneM2M.xml or oneM2M.cbor",
             )
         })?;
         let switch = http::Response::builder()
@@ -114,7 +116,8 @@ impl Cse {
         let client =
             Connected { entity: entity.clone().filter(|_| self.demands_proof), address: peer.address };
         let cse = Arc::clone(self);
-        let serve = move |stream| Connection::serve(cse, stream, client, credential, entity).boxed();
+        let serve =
+            move |stream| Connection::serve(cse, (stream, serialization), client, credential, entity).boxed();
         if !banyan_http::upgrade(parts, serve) {
             return Err(OneM2mResponse::bad_request("Upgrade: a WebSocket needs HTTP/1.1"));
         }
@@ -125,7 +128,7 @@ impl Cse {
 impl Connection {
     async fn serve(
         cse: Arc<Cse>,
-        stream: Box<dyn Stream>,
+        (stream, serialization): (Box<dyn Stream>, Serialization),
         client: Connected,
         credential: CredentialWatch,
         application: Option<Entity>,
@@ -146,6 +149,7 @@ impl Connection {
             client,
             credential,
             socket,
+            serialization,
             requests: VecDeque::new(),
             notifications: mpsc::channel(QUEUED_MAX),
             route: None,
@@ -177,7 +181,7 @@ impl Connection {
                 Some(Reply { text, application, .. }) = OptionFuture::from(current.as_mut()) => {
                     current = None;
                     self.route_to(application.filter(|_| self.client.entity.is_none()));
-                    self.send(Message::text(text)).await?;
+                    self.send_primitive(text, RESPONSE).await?;
                 }
                 Some(notification) = self.notifications.1.recv() => self.notify(notification).await?,
                 _ = pings.tick() => self.ping(is_reading).await?,
@@ -201,8 +205,9 @@ impl Connection {
         let (request, memory) = self.requests.pop_front().filter(|_| !self.cse.stop.is_cancelled())?;
         let cse = Arc::clone(&self.cse);
         let client = self.client.clone();
+        let serialization = self.serialization;
         Some(Box::pin(async move {
-            let reply = cse.execute_primitive(&request, Client::WebSocket(&client)).await;
+            let reply = cse.execute_primitive(&request, serialization, Client::WebSocket(&client)).await;
             drop(memory);
             reply
         }))
@@ -230,16 +235,17 @@ impl Connection {
             Some(Err(_)) => return Err(Some((CloseCode::Protocol, "invalid WebSocket frame"))),
         };
         let memory = self.socket.get_mut().end_message();
-        match Primitive::parse(&message) {
+        self.serialization = self.serialization.of_document(&message);
+        match self.cse.parse_primitive(self.serialization, message).await {
             Ok(response) if response.is_response() => self.cse.connections.settle(&response),
             Ok(request) => self.requests.push_back((request, memory)),
-            Err(error) => self.send(Message::text(self.cse.response_primitive(None, error.into()))).await?,
+            Err(error) => self.send_primitive(self.cse.response_primitive(None, error), RESPONSE).await?,
         }
         Ok(())
     }
 
     async fn notify(&mut self, TopicMessage { payload, receipt, .. }: TopicMessage) -> Result<(), Ending> {
-        self.send(Message::text(String::from_utf8_lossy(&payload).into_owned())).await?;
+        self.send_primitive(String::from_utf8_lossy(&payload).into_owned(), REQUEST).await?;
         // The sender may have timed out.
         let _ = receipt.map(|receipt| receipt.send(Receipt::Sent));
         Ok(())
@@ -254,6 +260,14 @@ impl Connection {
             )));
         }
         self.send(Message::Ping(bytes::Bytes::new())).await
+    }
+
+    async fn send_primitive(&mut self, json: String, root: Option<&str>) -> Result<(), Ending> {
+        let message = match self.serialization.from_json(json, root) {
+            (Serialization::Cbor, bytes) => Message::Binary(bytes),
+            (_, text) => Message::Text(text.try_into().map_err(|_| None)?),
+        };
+        self.send(message).await
     }
 
     async fn send(&mut self, message: Message) -> Result<(), Ending> {

@@ -128,7 +128,7 @@ fn mode(text: &str) -> Mode {
     }
 }
 
-fn rows<const N: usize>(table: &str) -> impl Iterator<Item = [String; N]> {
+pub(in crate::onem2m) fn rows<const N: usize>(table: &str) -> impl Iterator<Item = [String; N]> {
     csv::Reader::from_reader(table.as_bytes()).into_records().map(|row| {
         let row = row.expect("every row has the columns of the header");
         std::array::from_fn(|column| row[column].to_owned())

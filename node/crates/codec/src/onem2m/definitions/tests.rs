@@ -1,4 +1,5 @@
 use super::*;
+use crate::onem2m::Serialization;
 use crate::onem2m::{Element, tests::with};
 use banyan_model::{Refusal, Representation, StatusCode};
 use serde_json::{Map, Value as Json, json};
@@ -154,6 +155,30 @@ fn every_row_is_enforced() {
         }
     }
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults[..faults.len().min(40)].join("\n"));
+}
+
+#[test]
+fn every_attribute_survives_xml_and_cbor() {
+    for of in all() {
+        // XML has no types for the items of such a list.
+        let is_typed = |attribute: &&Arc<AttributeDefinition>| {
+            attribute.value != ValueType::List(Arc::new(ValueType::Any))
+        };
+        let attributes = of
+            .attributes
+            .iter()
+            .filter(is_typed)
+            .filter_map(|attribute| Some((attribute.name.clone(), valid(of, attribute)?)));
+        let body = json!({ &of.element: attributes.collect::<Map<_, _>>() });
+        for serialization in [Serialization::Xml, Serialization::Cbor] {
+            let (actual, document) = serialization.from_json(body.to_string(), None);
+            let json = serialization.to_json(document, &Specializations::default()).unwrap();
+            assert_eq!(
+                (actual, serde_json::from_slice::<Json>(&json).unwrap()),
+                (serialization, body.clone())
+            );
+        }
+    }
 }
 
 #[test]

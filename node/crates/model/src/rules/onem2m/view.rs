@@ -124,7 +124,7 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
 /// This replica cannot read its own state and must stop.
 pub fn contact<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
     let channel = polling_channel(tree, &resource.path.child("notificationChannels"))?;
-    let mut contact = reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC", generic::NAMED]);
+    let mut contact = reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC", "csz", generic::NAMED]);
     if let Some(channel) = channel {
         contact.set(extra::CHANNEL, Value::Text(tree.scl.address(&channel)));
     }
