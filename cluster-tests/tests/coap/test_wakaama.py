@@ -138,6 +138,14 @@ class Wakaama(DeviceTest):
         self.wait_for_temperature("survivor", 30.5, 240)
         self.wait_for_success(execution)
 
+    def test_a_onem2m_update_reboots_the_client(self):
+        self.connect("node")
+        self.wait_for_text("/m2m/scls/node/mgmtObjs/restart/rebootAction", "reboot")
+        administrator = {"X_M2M_Origin": "CAdmin", "X_M2M_RI": "1", "X_M2M_RVI": "3"}
+        self.assertEqual(json.loads(self.ask(200, "GET", "/cse-in/node", **administrator))["m2m:nod"]["ty"], 14)
+        self.ask(200, "PUT", "/cse-in/node/restart", {"m2m:rbo": {"rbo": True}}, **administrator)
+        wait_for("the reboot", lambda: "executed /3/0/4" in self.output.read_text())
+
     def test_the_client_firmware_is_updated(self):
         self.connect("updated")
         self.wait_for_success(self.execute("updated", "download", url="coap://files.invalid/2.0"))

@@ -18,6 +18,7 @@ pub(crate) use transport::{Endpoint, Login};
 
 use std::time::Duration;
 
+use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
 use crate::columns::Column;
@@ -155,6 +156,12 @@ impl Client {
             Protocol::Coap(coap) => within(coap.call(method, path, body)).await,
             _ => unreachable!("{} has no paths", self.column),
         }
+    }
+
+    /// Creates a oneM2M resource over HTTP.
+    pub(crate) async fn create(&mut self, parent: &str, number: u32, resource: &Json) -> Result<(), Failure> {
+        let Protocol::Web(web) = &mut self.protocol else { unreachable!("{} is not HTTP", self.column) };
+        within(web.create(parent, number, resource)).await
     }
 
     /// Creates the channel and the subscription that a poll needs. Other columns need no preparation.

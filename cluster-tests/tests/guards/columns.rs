@@ -35,6 +35,8 @@ pub(crate) enum AccessMethod {
     LongPoll,
     OneM2m,
     OneM2mPoll,
+    /// oneM2M over HTTP, with a CSE as the originator.
+    Mcc,
     OneM2mMqtt,
     /// A subscription with an `mqtt:` target.
     OneM2mMqttNotify,
@@ -59,7 +61,7 @@ pub(crate) enum AccessMethod {
     Admin,
 }
 
-const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll, OneM2mWebSocket];
+const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll, Mcc, OneM2mWebSocket];
 /// The further routes of readings share the code of the other listeners, so only one listener has columns for them.
 const PLAIN_WEB: &[AccessMethod] = &[
     Http,
@@ -72,6 +74,7 @@ const PLAIN_WEB: &[AccessMethod] = &[
     LongPoll,
     OneM2m,
     OneM2mPoll,
+    Mcc,
     OneM2mWebSocket,
     OneM2mWebSocketNotify,
 ];
@@ -168,7 +171,7 @@ impl Column {
     }
 
     pub(crate) fn is_onem2m(self) -> bool {
-        self.has_primitives() || matches!(self.way, OneM2m | OneM2mPoll | CoapOneM2m)
+        self.has_primitives() || matches!(self.way, OneM2m | OneM2mPoll | Mcc | CoapOneM2m)
     }
 
     pub(crate) fn is_managed_device(self) -> bool {
@@ -196,7 +199,7 @@ impl Column {
 
     /// Returns true if a client can request the latest value of a container.
     pub(crate) fn reads(self) -> bool {
-        matches!(self.way, Http | Readings | OneM2m | OneM2mMqtt | OneM2mWebSocket | Coap | CoapOneM2m)
+        matches!(self.way, Http | Readings | OneM2m | Mcc | OneM2mMqtt | OneM2mWebSocket | Coap | CoapOneM2m)
     }
 
     /// Returns true if a client stores values in containers.

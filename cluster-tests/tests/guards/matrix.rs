@@ -44,6 +44,7 @@ pub(crate) enum Guard {
     Host,
     Origin,
     ExistenceHidden,
+    OwnOriginator,
     ValuesDelivered,
 }
 

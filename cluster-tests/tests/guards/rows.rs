@@ -22,6 +22,7 @@ mod counts;
 mod pool;
 mod sizes;
 
+mod delegation;
 mod existence;
 mod host;
 mod origin;
@@ -131,6 +132,7 @@ pub(crate) async fn privacy(matrix: &Matrix) {
     let with_origins = origin::start_edge(&site).await;
     matrix.row(Guard::Origin, async |column| origin::check(&site, &with_origins, column).await).await;
     matrix.row(Guard::ExistenceHidden, async |column| existence::check(&site, column).await).await;
+    matrix.row(Guard::OwnOriginator, async |column| delegation::check(&site, column).await).await;
     site.finish(matrix);
 
     let site =

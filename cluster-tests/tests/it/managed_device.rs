@@ -13,6 +13,7 @@ mod interrupted;
 mod long;
 mod objects;
 mod oma_dm;
+mod onem2m;
 mod proxy;
 mod reassignment;
 mod strangers;

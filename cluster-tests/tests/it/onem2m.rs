@@ -7,6 +7,7 @@ mod faults;
 mod isolation;
 mod operations;
 mod proof;
+mod timers;
 pub(crate) mod transcript;
 
 use std::path::Path;

@@ -93,6 +93,38 @@ def container_cases(_):
     yield Case("container disr", setup, [change(disr=True), state[2], Request("retrieve", f"{CONTAINER}/a")])
 
 
+def series_cases(_):
+    series = f"{AE}/ts"
+
+    def create(**attributes):
+        return Request("create", AE, {"m2m:ts": {"rn": "ts", **attributes}}, 29)
+
+    def point(name, hour):
+        return Request("create", series, {"m2m:tsi": {"rn": name, "dgt": f"20200101T{hour:02}0000", "con": name * 4}}, 30)
+
+    state = [Request("retrieve", f"{series}{suffix}") for suffix in ("", "/ol", "/la")]
+    points = [point(name, hour) for hour, name in enumerate("abc")]
+    for label, limits in {"mni": {"mni": 2}, "mbs": {"mbs": 9}, "mbs-too-small": {"mbs": 3}}.items():
+        yield Case(f"series {label}", [OWNER_AE, create(**limits)], [*points, *state])
+    yield Case("series same-dgt", [OWNER_AE, create(), points[0]], [point("b", 0)], True, ("dgt",))
+    yield Case("series out-of-order", [OWNER_AE, create()], [*reversed(points), *state])
+    yield Case("series la delete", [OWNER_AE, create(), *points], [Request("delete", f"{series}/la"), *state])
+    detection = {"mdd": True, "pei": 60_000, "mdt": 10_000}
+    yield Case("series peid too-large", [OWNER_AE], [create(pei=1000, peid=501)], True, ("peid",))
+    for label, changes in {"off": {"mdd": False}, "again": {"mdd": True}, "pei": {"pei": 30_000}, "mdn": {"mdn": 5}}.items():
+        update = Request("update", series, {"m2m:ts": changes})
+        yield Case(f"series detection {label}", [OWNER_AE, create(**detection, peid=1000)], [update, state[0]])
+
+
+def history_cases(kinds):
+    *setup, created = lineage(kinds["cod:binSh"], kinds, fcied=True, mni=2)
+    created = created.but(release="4")
+    state = [on(created, "retrieve", to=f"{address_of(created)}{suffix}") for suffix in ("", "/ol", "/la")]
+    for label, changes in {"state": {"state": True}, "lbl": {"lbl": ["new"]}, "mni": {"mni": 1}, "off": {"fcied": False}, "removed": {"fcied": None}}.items():
+        steps = [on(created, "update", {"cod:binSh": attributes}) for attributes in ({"state": False}, changes)]
+        yield Case(f"history {label}", [*setup, created], [*steps, *state])
+
+
 def group_cases(_):
     members = [f"{AE}/a", f"{AE}/b"]
     setup = [OWNER_AE, container(AE, "a"), container(AE, "b")]

@@ -33,6 +33,8 @@ GENERATORS = {
     access_cases.rule_cases: 4,
     behavior_cases.notification_cases: 8,
     behavior_cases.container_cases: 3,
+    behavior_cases.series_cases: 3,
+    behavior_cases.history_cases: 2,
     behavior_cases.group_cases: 3,
     behavior_cases.action_cases: 1,
     behavior_cases.registration_cases: 2,

@@ -29,10 +29,8 @@ MGMT_OBJ_ELEMENTS = {
 }
 # The specialization that stands for its type wherever one example is enough.
 EXAMPLES = {MGMT_OBJ: "m2m:bat", FLEX_CONTAINER: "cod:binSh"}
-# An application cannot create a CSEBase, a remoteCSE or a request.
-NOT_CREATED = {5, 16, 17}
-# These attributes belong to the history of a flexContainer, which the test does not cover.
-HISTORY = {"fcied", "mni", "mbs", "mia", "cni", "cbs"}
+# An application cannot create a CSEBase, a remoteCSE, a request or a flexContainerInstance.
+NOT_CREATED = {5, 16, 17, 58}
 
 
 def rows(*files):
@@ -107,7 +105,7 @@ def mgmt_obj_kinds():
 
 
 def flex_container_kinds():
-    common = {name: attribute for name, attribute in attributes_of("flexContainer").items() if name not in HISTORY}
+    common = attributes_of("flexContainer")
     custom = grouped(rows("flex-attributes.csv"), "element")
     for row in rows("flex-containers.csv"):
         own = {}

@@ -96,6 +96,8 @@ SIMPLE = {
     "nodeType": ([1], {"negative": -1}),
 }
 ALIASES = {
+    "anySimpleType": "string",
+    "missingDataList": "list of timestamp",
     "nonNegInteger": "nonNegativeInteger",
     "anyuri": "anyURI",
     "nhURI": "anyURI",

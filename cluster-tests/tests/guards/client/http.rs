@@ -120,7 +120,7 @@ impl Http {
             login => head += &login.header(),
         }
         if endpoint.column.is_onem2m() {
-            head += &format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n", endpoint.name());
+            head += &format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n", endpoint.originator());
         }
         head += &format!("Content-Length: {}\r\n", body.len());
         // Like curl, send `Expect: 100-continue` for a large body, because the server rejects it early and closes the

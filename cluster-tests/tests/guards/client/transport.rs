@@ -73,6 +73,11 @@ impl Endpoint {
         self.entity.rsplit('/').next().unwrap_or_default()
     }
 
+    /// Returns the client's AE-ID or CSE-ID.
+    pub(super) fn originator(&self) -> &str {
+        self.entity.strip_prefix("/m2m/scls").unwrap_or(self.name())
+    }
+
     /// Returns the header lines for Host and Origin.
     pub(super) fn page_headers(&self) -> String {
         let origin = self.origin.as_ref().map(|origin| format!("Origin: {origin}\r\n"));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use cluster_tests::sse::EventStream;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -64,7 +64,7 @@ impl Web {
                 Request { method: "DELETE", ..Request::get(target.path() + "/readings?name=old") }
             }
             AccessMethod::Fleet => Request::get(format!("{}/readings?newest=1", target.owner)),
-            AccessMethod::OneM2m => {
+            AccessMethod::OneM2m | AccessMethod::Mcc => {
                 Request::post(onem2m::address(target), "application/json;ty=4", onem2m::instance(value))
             }
             AccessMethod::Bootstrap => {
@@ -84,7 +84,7 @@ impl Web {
                     self.send(&Request::get(target.path() + "/readings?since=2020-01-01&newest=20")).await?;
                 etsi::parse(&body).map(|_| body)
             }
-            AccessMethod::OneM2m => onem2m::content(&etsi::parse(
+            AccessMethod::OneM2m | AccessMethod::Mcc => onem2m::content(&etsi::parse(
                 &self.send(&Request::get(onem2m::address(target) + "/la")).await?,
             )?),
             _ => self.send(&Request::get(target.path() + "/contentInstances/latest/content")).await,
@@ -93,6 +93,11 @@ impl Web {
 
     pub(super) async fn call(&mut self, method: &'static str, path: &str, body: &str) -> Result<(), Failure> {
         self.send(&Request { method, ..Request::post(path.to_owned(), JSON, body) }).await.map(drop)
+    }
+
+    pub(super) async fn create(&mut self, parent: &str, number: u32, resource: &Json) -> Result<(), Failure> {
+        let media_type = format!("{JSON};ty={number}");
+        self.send(&Request::post(parent.to_owned(), &media_type, resource.to_string())).await.map(drop)
     }
 
     /// Creates a channel for the client, named after the container, and subscribes the channel to the container.

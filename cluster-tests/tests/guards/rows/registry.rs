@@ -64,6 +64,7 @@ impl<'a> Fleet<'a> {
     /// Creates a device for each kind of credential that the column accepts.
     fn new(site: &Site, [first, second]: [&'a Server; 2], column: Column) -> Result<Fleet<'a>, Verdict> {
         exempt(column.is_gateway(), "a gateway has no device registry")?;
+        exempt(column.way == AccessMethod::Mcc, "a CSE has no device record; the next rows block it")?;
         exempt(column.is_mid(), "mId authenticates with root keys, M2M node certificates or addresses")?;
         exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
         let device = |kind, edge, operator| Device {

@@ -101,7 +101,9 @@ impl Site {
             self.create_resources(&account).await?;
             return Ok(account);
         }
-        let (entity, secret, source) = self.listed.take(column.is_managed_device() || column.is_mid());
+        let (entity, secret, source) = self
+            .listed
+            .take(column.is_managed_device() || column.is_mid() || column.way == AccessMethod::Mcc);
         let mut account = Account::new(column, entity).with_secret(&secret);
         account.source = source.unwrap_or(account.source);
         self.create_resources(&account).await?;
@@ -115,16 +117,23 @@ impl Site {
         lifetime: Option<Duration>,
     ) -> Result<Account, Verdict> {
         accepts_cluster_credential(column)?;
-        let is_scl = column.is_managed_device() || column.authenticates_in_handshake();
-        let prefix = if is_scl { "scls/scl" } else { "applications/Capp" };
+        let has_key = column.is_managed_device() || column.authenticates_in_handshake();
+        let prefix =
+            if has_key || column.way == AccessMethod::Mcc { "scls/scl" } else { "applications/Capp" };
         let mut account = Account::new(column, format!("/m2m/{prefix}{}", next_number()));
         self.create_resources(&account).await?;
-        account.login = if is_scl {
+        account.login = if has_key {
             self.import_key(&account, lifetime).await?
         } else {
             self.create_token(&account, lifetime).await?
         };
         Ok(account)
+    }
+
+    /// Creates the token of a CSE that has not registered.
+    pub(crate) async fn unregistered_cse(&self, column: Column) -> Result<Account, Verdict> {
+        let account = Account::new(column, format!("/m2m/scls/cse{}", next_number()));
+        Ok(account.with_login(self.create_token(&account, None).await?))
     }
 
     /// Creates an account with `banyan ctl device add`.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use banyan_codec::onem2m::{Serialization, Specializations};
 use banyan_testkit::mqtt::{PUBLISH, clients::read_packet, publish_packet, split_publish, subscribe_packet};
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::mqtt::{Connection, Login, QoS};
@@ -100,6 +101,49 @@ fn mqtt_requests_get_responses_and_are_not_stored() {
         assert!(deaf.publish("/oneM2M/value", "21.5", QoS::AtLeastOnce).await.is_err());
         let mut administrator = Application::new(&cluster.edges()[0], "CAdmin");
         assert_eq!(administrator.retrieve("cse-in/oneM2M").await.expect("a response").code, 4004);
+    });
+}
+
+#[test]
+fn an_mqtt_client_gets_responses_and_notifications_in_its_serialization() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { edges: 1, ..config() }).await;
+        let mut client = connect(&cluster, 0, "device").await;
+        client.subscribe("/oneM2M/#", QoS::AtLeastOnce).await.expect("a SUBACK");
+        for (id, serialization) in [("Cxml", Serialization::Xml), ("Ccbor", Serialization::HexCbor)] {
+            let name = serialization.name();
+            let subscription =
+                json!({ "m2m:sub": { "enc": { "net": [3] }, "nu": [format!("mqtt://broker/{id}")] } });
+            let (mut topics, mut messages) = (Vec::new(), Vec::new());
+            for (request, count) in [
+                (create(id, "cse-in", 2, ae(id)), 1),
+                (create(id, id, 3, json!({ "m2m:cnt": { "rn": "c" } })), 1),
+                (create(id, &format!("{id}/c"), 23, subscription), 1),
+                (create(id, &format!("{id}/c"), 4, json!({ "m2m:cin": { "con": "on" } })), 2),
+            ] {
+                let (_, payload) = serialization.from_json(request.to_string(), Some("m2m:rqp"));
+                let (topic, payload) =
+                    (format!("/oneM2M/req/{id}/id-in/{name}"), str::from_utf8(&payload).expect("text"));
+                client.publish(&topic, payload, QoS::AtLeastOnce).await.expect("a PUBACK");
+                for _ in 0..count {
+                    let message = client.receive().await.expect("a message");
+                    client.acknowledge(&message).await.expect("the connection is open");
+                    let json = serialization.to_json(message.payload.into(), &Specializations::default());
+                    let json: Json = serde_json::from_slice(&json.expect("a valid document")).expect("JSON");
+                    // nCube Thyme needs this member around a notification in CBOR.
+                    let is_notification = message.topic == format!("/oneM2M/req/id-in/{id}/{name}");
+                    messages.push(if is_notification { json["m2m:rqp"].clone() } else { json });
+                    topics.push(message.topic);
+                }
+            }
+            assert!(topics.iter().all(|topic| topic.ends_with(name)), "{topics:?}");
+            assert_eq!(
+                messages.iter().filter(|message| message.to_string().contains(r#""rsc":2001"#)).count(),
+                4,
+                "{messages:?}"
+            );
+            assert!(messages.iter().any(|message| value_in(message) == "on"), "{messages:?}");
+        }
     });
 }
 

@@ -170,7 +170,7 @@ fn a_rejection_names_the_cause() {
     let rule = |rule: &str| format!(r#"{{"m2m:acp":{{"pv":{{}},"pvs":{{"acr":[{rule}]}}}}}}"#);
     let subscription = |more: &str| format!(r#"{{"m2m:sub":{{"nu":["http://a/n"],{more}}}}}"#);
     for (number, body, cause) in [
-        (29, "{}", "ty=29"),
+        (18, "{}", "ty=18"),
         (3, "", "is missing"),
         (3, r#"{"m2m:cnt":{"rn":"D"#, "truncated JSON"),
         (3, "<cnt/>", "is XML"),
@@ -180,7 +180,7 @@ fn a_rejection_names_the_cause() {
         (3, r#"{"m2m:cnt":{"rn":"la"}}"#, "virtual"),
         (3, r#"{"m2m:cnt":{"mia":-1}}"#, "mia:"),
         (3, r#"{"m2m:cnt":{"cr":"Cother"}}"#, "cr: invalid value"),
-        (3, r#"{"m2m:cnt":{"at":["/gw"]}}"#, "at: not implemented"),
+        (3, r#"{"m2m:cnt":{"daci":["/gw"]}}"#, "daci: not implemented"),
         (3, r#"{"m2m:cnt":{"xyz":1}}"#, "xyz: is not an attribute"),
         (3, r#"{"m2m:cnt":{"lbl":["\u0001"]}}"#, "control character"),
         (2, r#"{"m2m:ae":{"api":"Na","rr":true}}"#, "srv: is missing"),

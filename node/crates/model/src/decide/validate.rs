@@ -184,13 +184,15 @@ impl TargetState {
                     stored.last_modified = resource.representation.datetime("lastModifiedTime");
                     stored.representation = Some(resource.representation);
                 }
-                if let [watched @ .., collection, _] | [watched @ .., collection] = path.segments()
-                    && collection == "subscriptions"
-                {
-                    let watched = Path::from_segments(watched.to_vec());
-                    stored.is_below_series =
-                        tree.inspect(&watched, |own| series::is_series(&own.representation))? == Some(true);
-                }
+                stored.is_below_series = match path.segments() {
+                    [watched @ .., collection, _] | [watched @ .., collection]
+                        if collection == "subscriptions" =>
+                    {
+                        let watched = Path::from_segments(watched.to_vec());
+                        tree.inspect(&watched, |own| series::is_series(&own.representation))? == Some(true)
+                    }
+                    _ => false,
+                };
                 if let Some(parent) = path.parent() {
                     stored.parent = admit::stored_type(tree, &parent)?;
                     stored.subscriptions = subscriptions(tree, &parent, stored.parent)?;

@@ -118,6 +118,10 @@ impl Cse {
         if let Some(category) = notification.category {
             primitive["ec"] = json!(category);
         }
+        if wanted == Serialization::HexCbor {
+            // nCube Thyme crashes on a request without this member.
+            primitive = json!({ "m2m:rqp": primitive });
+        }
         let (serialization, payload) = wanted.from_json(verbatim::to_text(&primitive), REQUEST);
         Message { topic: self.notification_topic(receiver, serialization), request_id, payload }
     }
