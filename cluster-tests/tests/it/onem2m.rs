@@ -1,5 +1,6 @@
 //! oneM2M: the transcripts in `onem2m/cases`, and tests that need fault injection or authentication.
 
+mod approval;
 mod bindings;
 mod contacts;
 mod definitions;

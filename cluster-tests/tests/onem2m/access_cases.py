@@ -40,6 +40,8 @@ def protected(kind, kinds, acop):
     setup = [OWNER_AE, OTHER_AE, *rules, container(AE, "member")]
     if kind.name == "cin":
         return [*setup, container(AE, "cnt", **reference), instance(CONTAINER, "subject")]
+    if kind.name == "tsi":
+        return [*setup, lineage(kinds["ts"], kinds, "ts", **reference)[-1], lineage(kind, kinds)[-1]]
     if "acpi" not in kind.attributes:
         attach = [on(OWNER_AE, "update", {"m2m:ae": reference})] if acop else []
         return [*setup, *attach, lineage(kind, kinds)[-1]]
@@ -49,7 +51,7 @@ def protected(kind, kinds, acop):
 def operations(kind, kinds, created):
     address = address_of(created)
     yield "retrieve", on(created, "retrieve")
-    if kind.name != "cin":
+    if kind.name not in ("cin", "tsi"):
         yield "update", on(created, "update", {kind.element: {"lbl": ["new"]}})
     yield "discover", on(created, "retrieve", to=created.to, query=f"fu=1&ty={kind.number}&rn={address.split('/')[-1]}")
     for child in kinds.values():

@@ -25,7 +25,7 @@ def variants_for(kind, attribute, operation, parent):
         return [Variant("null", None, True), Variant("not-null", "Cother", False)]
     found = attribute_variants(attribute)
     if attribute.name == "at":
-        # ACME runs without announcements, and cannot delete a resource once its `at` names a CSE.
+        # A valid `at` needs a running CSE, which `check --gateway` has.
         found = [variant for variant in found if not variant.is_valid]
     if attribute.name in kind.selector:
         mismatch = 1011 if attribute.name == "mgd" else "org.example.unknown"
@@ -42,13 +42,15 @@ def variants_for(kind, attribute, operation, parent):
 def attribute_case(kind, kinds, attribute, operation, variant):
     # An UPDATE to null must have something to remove.
     is_removal = operation == "update" and variant.value is None and attribute.create == "O" and attribute.name != "at"
-    *setup, created = lineage(kind, kinds, **({attribute.name: valid_value(attribute)} if is_removal else {}))
+    initial = {attribute.name: valid_value(attribute)} if is_removal else {}
+    is_history_limit = kind.number == FLEX_CONTAINER and attribute.name in ("mni", "mbs", "mia")
+    *setup, created = lineage(kind, kinds, **initial, **({"fcied": True} if is_history_limit else {}))
     release = max(kind.release, attribute.release)
     if operation == "create":
         attributes = {name: value for name, value in (created.body[kind.element] | {attribute.name: variant.value}).items() if value is not MISSING}
         step = created.but(body={kind.element: attributes}, release=release)
     else:
-        setup.append(created.but(release=release) if is_removal else created)
+        setup.append(created.but(release=release) if is_removal or is_history_limit else created)
         step = on(created, "update", {kind.element: {attribute.name: variant.value}}, release=release)
     steps = [step]
     if variant.is_valid and attribute.name != "rn":

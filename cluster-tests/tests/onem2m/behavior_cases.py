@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from case import BASE, OWNER, Case, Request
+from case import ADMIN, BASE, OWNER, Case, Request
 from fixtures import (
     AE,
     CONTAINER,
@@ -67,6 +67,11 @@ def notification_cases(kinds):
     yield case("nu changed", [Request("update", SUBSCRIPTION, {"m2m:sub": {"nu": ["<receiver>/b"]}}), instances[0]], enc=created)
     reachable = [register("ae", OWNER, poa=["<receiver>/a"]), container(AE, "cnt")]
     yield case("nu originator", instances[:1], reachable, enc=created, nu=[OWNER])
+    monitored = [Request("retrieve", CONTAINER), change(lbl=["new"]), instances[0], Request("delete", CONTAINER)]
+    for bit in (1, 2, 4, 8):
+        yield case(f"om ops-{bit}", monitored, enc={"om": [{"ops": bit}]})
+    statistics = [step.but(release="4") for step in (subscription(CONTAINER, enc=created, nse=True), instances[0], change(mni=5), Request("retrieve", SUBSCRIPTION))]
+    yield Case("notification nse", list(WATCHED), statistics, compares_notifications=True)
     yield case("evicted", instances[:2], [OWNER_AE, container(AE, "cnt", mni=1)], enc={"net": [4]})
     for kind in kinds.values():
         if kind.is_example and "subscription" in CHILDREN.get(kind.type_name, []):
@@ -154,6 +159,7 @@ def action_cases(kinds):
 
 
 def registration_cases(_):
+    yield Case("registration cse-base", [], [Request("retrieve", BASE, originator=ADMIN, release="4")])
     for label, originator in {"c": "C", "s": "S", "s-with-stem": "Sapp", "missing": None, "wrong-prefix": "app"}.items():
         yield Case(f"registration originator {label}", [], [OWNER_AE.but(headers={"X-M2M-Origin": originator})])
     yield Case("registration same-originator", [OWNER_AE], [register("second", OWNER)], True)

@@ -12,6 +12,7 @@ import json
 from dataclasses import dataclass, field, replace
 
 BASE, ADMIN, OWNER, OTHER = "cse-in", "CAdmin", "Capp", "Cother"
+GATEWAY = "/id-mn"
 PAST = "20200101T000000"
 METHODS = {"create": "POST", "retrieve": "GET", "update": "PUT", "delete": "DELETE", "notify": "POST"}
 

@@ -12,6 +12,7 @@ from collections import Counter, defaultdict
 import access_cases
 import attribute_cases
 import behavior_cases
+import remote_cases
 import request_cases
 import servers
 import standard
@@ -38,6 +39,7 @@ GENERATORS = {
     behavior_cases.group_cases: 3,
     behavior_cases.action_cases: 1,
     behavior_cases.registration_cases: 2,
+    remote_cases.remote_cases: 20,
 }
 
 
@@ -85,7 +87,8 @@ def report(case, found, acme, banyan):
 def run(options, acme, banyan):
     supported = banyan.send(Request("retrieve", BASE, originator=ADMIN)).body["m2m:cb"]["srt"]
     kinds = standard.kinds(supported)
-    print(f"Types in srt without generated cases: {sorted(set(supported) - {kind.number for kind in kinds.values()})}", flush=True)
+    created = {kind.number for kind in (*kinds.values(), *(kind for kind, _ in remote_cases.subjects(kinds)))}
+    print(f"Types in srt that no case creates with a request: {sorted(set(supported) - created)}", flush=True)
     deliberate = DeliberateDifferences()
     counts = Counter()
     for case in selected_cases(kinds, options):

@@ -64,6 +64,8 @@ class Attribute:
     is_required: bool
     release: str = "3"
     is_custom: bool = False
+    # True if a copy at another CSE can have the attribute.
+    is_announced: bool = True
 
 
 @dataclass(frozen=True)
@@ -93,7 +95,8 @@ def attributes_of(type_name):
     for row in ATTRIBUTES[type_name]:
         if row["short"] and not row["data_type"].startswith("See clause"):
             release = "4" if row["source"] == "acme" else "3"
-            result[row["short"]] = Attribute(row["short"], row["data_type"], row["create"], row["update"], row["multiplicity"].startswith("1"), release)
+            is_required, is_announced = row["multiplicity"].startswith("1"), row.get("announced") != "NA"
+            result[row["short"]] = Attribute(row["short"], row["data_type"], row["create"], row["update"], is_required, release, is_announced=is_announced)
     return result
 
 

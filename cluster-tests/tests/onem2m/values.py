@@ -7,7 +7,7 @@ import base64
 import re
 from dataclasses import dataclass
 
-from case import ADMIN, BASE, OTHER, OWNER, PAST
+from case import ADMIN, BASE, GATEWAY, OTHER, OWNER, PAST
 from standard import ENUMS, STRUCTURES
 
 POLICY, MEMBER, NODE = f"{BASE}/ae/policy", f"{BASE}/ae/member", f"{BASE}/host"
@@ -91,13 +91,18 @@ SIMPLE = {
     "nodeLink": ([f"<ri of {NODE}>"], {}),
     "aeLink": ([f"<ri of {BASE}/ae>"], {}),
     "cseID": (["/id-in"], {}),
+    "gatewayID": ([GATEWAY], {"of-another": "/id-other"}),
+    "gatewayBase": ([f"{GATEWAY}/cse-mn"], {}),
+    "descendantID": (["/id-asn"], {}),
+    "originalID": ([f"{GATEWAY}/original"], {}),
+    "SPID": (["//example.com"], {}),
     "attributeName": (["lbl"], {}),
     "coordinate": ([1.5], {}),
     "nodeType": ([1], {"negative": -1}),
 }
 ALIASES = {
-    "anySimpleType": "string",
     "missingDataList": "list of timestamp",
+    "CSEID": "cseID",
     "nonNegInteger": "nonNegativeInteger",
     "anyuri": "anyURI",
     "nhURI": "anyURI",
@@ -126,6 +131,9 @@ NARROWER = {
     "hael": "list of aeLink",
     "hcl": "cseID",
     "at": "list of cseID",
+    "csi": "gatewayID",
+    "cb": "gatewayBase",
+    "dcse": "list of descendantID",
     "nty": "nodeType",
     "cmlk": "list of mgmtLinkRef",
 }
@@ -141,6 +149,7 @@ STARTING_VALUES = {
 }
 FIXED_VARIANTS = {
     "anyType": [Variant(f"valid-{type(value).__name__}", value, True) for value in ("21.5", 21, 21.5, True, [1, "a"], {"a": {"b": 1}})],
+    "anySimpleType": [Variant(f"valid-{type(value).__name__}", value, True) for value in ("21.5", 21)],
     # An absRelTimestamp is a timestamp or a number of milliseconds.
     "absRelTimestamp": [
         Variant("valid", PAST, True),

@@ -8,6 +8,7 @@ mod content;
 mod definitions;
 mod element;
 mod notification;
+mod plain_instance;
 mod policy;
 mod primitive;
 mod represent;

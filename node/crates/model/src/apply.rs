@@ -22,6 +22,7 @@ mod history;
 mod instances;
 mod journal;
 mod measured;
+mod monitor;
 mod name;
 mod online;
 mod patch;

@@ -17,6 +17,7 @@ mod head;
 mod http_binding;
 mod mcc;
 mod members;
+mod monitor;
 mod mqtt;
 mod names;
 mod non_blocking;
@@ -213,6 +214,7 @@ impl Cse {
 }
 
 impl Call {
+    /// Executes the request. Its future is moved several times, so the steps that instances do not need are boxed.
     async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
         if self.parameters.is_forwarded {
@@ -226,10 +228,10 @@ impl Call {
             Box::pin(self.check_attribute_names()).await?;
         }
         if let Some(id) = &address.request {
-            return self.state_of_request(id).await;
+            return Box::pin(self.state_of_request(id)).await;
         }
         if let Some(channel) = address.polling_channel() {
-            return self.poll(&channel).await;
+            return Box::pin(self.poll(&channel)).await;
         }
         match operation {
             Operation::Retrieve => self.retrieve(&address).await,
@@ -237,9 +239,9 @@ impl Call {
             Operation::Update | Operation::Delete if address.is_cse_base() => {
                 Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, "CSEBase cannot be updated or deleted"))
             }
-            Operation::Update => self.update(address).await,
-            Operation::Delete => self.delete(&address).await,
-            Operation::Notify => self.notify(&address).await,
+            Operation::Update => Box::pin(self.update(address)).await,
+            Operation::Delete => Box::pin(self.delete(&address)).await,
+            Operation::Notify => Box::pin(self.notify(&address)).await,
         }
     }
 

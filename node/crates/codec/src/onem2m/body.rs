@@ -11,7 +11,7 @@ use super::{
     values::{not_implemented, text},
 };
 use banyan_model::{
-    Refusal, Representation, StatusCode, Value,
+    Refusal, Representation, ResourceType, StatusCode, Value,
     onem2m::id::{self, NAME_RULE, is_name},
     onem2m::{
         copies, event, extra,
@@ -353,6 +353,12 @@ impl Dialect<'_> {
                 Ok(())
             }
             number::POLICY => self.policy(attributes, resource),
+            // The rules of a copy are only shown. The original is evaluated.
+            copy if copy == number::ANNOUNCED + number::POLICY => {
+                let sent = attributes.iter().filter(|(_, raw)| raw.get() != "null");
+                let sent = sent.map(|(name, raw)| (name.clone(), *raw)).collect();
+                self.policy(&sent, &mut Representation::new(ResourceType::AccessRight))
+            }
             number::SUBSCRIPTION => self.subscription(attributes, resource, is_new),
             number::AE => self.application(resource),
             number::GROUP if is_new => {
@@ -367,7 +373,7 @@ impl Dialect<'_> {
                 resource.set("channelType", Value::Text("LONG_POLLING".to_owned()));
                 Ok(())
             }
-            number::MGMT_OBJ if resource.long(extra::DEFINITION) != of.management_definition => Err(
+            _ if of.management_definition.is_some() && resource.long(extra::DEFINITION) != of.management_definition => Err(
                 Refusal::attribute(extra::DEFINITION, format_args!("does not match the type {}", of.element)),
             ),
             _ => Ok(()),

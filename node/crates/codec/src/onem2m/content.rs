@@ -86,7 +86,7 @@ pub(super) fn shown(instance: &Representation, content: &Content, read: JsonRead
 }
 
 /// Derives `cnf` from the content.
-fn format_of(Content { content_type, bytes, .. }: &Content) -> String {
+pub(super) fn format_of(Content { content_type, bytes, .. }: &Content) -> String {
     let media_type = content_type.as_deref().unwrap_or("application/octet-stream");
     // `cnf` cannot carry media type parameters.
     let media_type = media_type.split([';', ':']).next().unwrap_or_default().trim();

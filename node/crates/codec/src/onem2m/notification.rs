@@ -7,7 +7,7 @@ use banyan_model::{
         event::{Event, EventKind, EventResource},
         extra,
         id::resource_id,
-        series,
+        monitor, series,
     },
 };
 use serde_json::{Value as Json, json};
@@ -42,6 +42,13 @@ impl Dialect<'_> {
         json!({ "m2m:sgn": { "sur": self.reference(subscription, root_name), "vrq": true, "cr": creator } })
     }
 
+    /// Builds the request to approve an UPDATE with this body (`net` 7).
+    pub fn approval_request(&self, subscription: &Path, root_name: Option<&str>, changes: Json) -> Json {
+        let mut event = json!({ "net": monitor::APPROVAL });
+        event["rep"] = changes;
+        json!({ "m2m:sgn": { "sur": self.reference(subscription, root_name), "nev": event } })
+    }
+
     fn of_event(&self, event: &Event, read: JsonReader) -> Json {
         let subscription = &event.subscription;
         let root_name = subscription.text(extra::ROOT_NAME);
@@ -73,7 +80,14 @@ impl Dialect<'_> {
                 json!({ name: attributes })
             }
         };
-        notification["nev"] = json!({ "net": event.kind.number(), "rep": representation });
+        notification["nev"] =
+            match (subscription.long(monitor::OPERATION), subscription.text(monitor::ORIGINATOR)) {
+                (None, _) => json!({ "net": event.kind.number(), "rep": representation }),
+                (Some(_), None) => json!({ "net": monitor::EMPTY_READ, "rep": representation }),
+                (Some(operation), Some(originator)) => {
+                    json!({ "om": { "op": operation, "or": originator }, "rep": representation })
+                }
+            };
         notification
     }
 

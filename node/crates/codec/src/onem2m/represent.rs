@@ -8,6 +8,7 @@ use banyan_model::{
         id::resource_id,
         series,
         shown::ShownResource,
+        statistics,
         types::{Shape, number},
     },
 };
@@ -17,14 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Dialect<'_> {
     /// Formats a time in the oneM2M format: `20261223T130122,153`.
     pub fn time(&self, time: Timestamp) -> String {
-        let mut text = time.in_full().to_string();
-        text.retain(|c| !matches!(c, '-' | ':' | 'Z'));
-        match text.find('.') {
-            Some(point) if self.is_old => text.truncate(point),
-            Some(point) => text.replace_range(point..=point, ","),
-            None => {}
-        }
-        text
+        let basic = time.basic_digits();
+        let length = if self.is_old { "20261223T130122".len() } else { basic.len() };
+        basic[..length].iter().copied().map(char::from).collect()
     }
 
     /// Formats the times in an attribute of a timeSeries or its event.
@@ -130,6 +126,12 @@ impl Dialect<'_> {
                 _ => continue,
             };
             shown.insert(name.to_owned(), value);
+        }
+        let counters = statistics::by_target(view).map(|(target, [events, deliveries])| {
+            json!({ "tg": target, "rqs": deliveries, "rsr": deliveries, "noec": events })
+        });
+        if let counters @ [_, ..] = counters.collect::<Vec<_>>().as_slice() {
+            shown.insert("nsi".to_owned(), counters.into());
         }
         // A generic record has the attributes of its layout, of which its type may lack some.
         if let Some(of) =

@@ -50,6 +50,9 @@ enum Node {
 impl Serialization {
     /// Returns the serialization with this name, such as `xml`, or with a media type or subprotocol that ends with it.
     pub fn named(text: &str) -> Option<Serialization> {
+        if text.starts_with("application/json;") {
+            return Some(Serialization::Json);
+        }
         let name = text.split(';').next()?.trim().rsplit(['/', '+', '.']).next()?;
         let all = [Serialization::Json, Serialization::Xml, Serialization::Cbor, Serialization::HexCbor];
         all.into_iter().find(|known| known.id().eq_ignore_ascii_case(name))

@@ -8,7 +8,7 @@ use super::{
 };
 use banyan_model::{
     Refusal, Representation, Value,
-    onem2m::{extra, filter::Filter, rate_limit, series},
+    onem2m::{event, extra, filter::Filter, id, monitor, rate_limit, series},
 };
 use serde_json::{Map, Value as Json, json};
 
@@ -18,6 +18,12 @@ const CONDITIONS: [&str; 11] = ["crb", "cra", "ms", "us", "sts", "stb", "exb", "
 const BATCH_MAX: i64 = 1_000;
 /// Default batching delay in milliseconds.
 const BATCH_DELAY: i64 = 60_000;
+/// Maximum of `psn`.
+const EARLIER_MAX: i64 = 100;
+/// Maximum number of entries in `om`.
+const MONITORS_MAX: usize = 8;
+/// The bits of CREATE, RETRIEVE, UPDATE and DELETE in `ops`.
+const MONITORED: i64 = 15;
 
 impl Dialect<'_> {
     /// Validates a subscription and adds the attributes derived from `enc`, `bn` and `rl`.
@@ -32,7 +38,16 @@ impl Dialect<'_> {
             return Err(not_implemented("nct: 4"));
         }
         if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
-            self.criteria(&criteria, subscription)?;
+            self.criteria(&criteria, subscription, is_new)?;
+        }
+        match subscription.long(extra::EARLIER_EVENTS) {
+            Some(count) if count > EARLIER_MAX => {
+                return Err(Refusal::attribute("psn", format_args!("must be at most {EARLIER_MAX}")));
+            }
+            Some(_) if !event::asks_for(subscription, event::EventKind::ChildCreated) => {
+                return Err(not_implemented("psn: for events other than new instances (net 3)"));
+            }
+            _ => {}
         }
         if let Some(batch) = sent("bn")? {
             let (size, delay) =
@@ -53,28 +68,53 @@ impl Dialect<'_> {
         Ok(())
     }
 
-    fn criteria(&self, criteria: &Json, subscription: &mut Representation) -> Result<(), Refusal> {
-        let known = [&["net", "atr", "chty", "md"][..], &CONDITIONS].concat();
+    fn criteria(
+        &self,
+        criteria: &Json,
+        subscription: &mut Representation,
+        is_new: bool,
+    ) -> Result<(), Refusal> {
+        let known = [&["net", "atr", "chty", "md", "om"][..], &CONDITIONS].concat();
         let mut criteria = if criteria.is_null() {
             Default::default()
         } else {
-            members("enc", criteria, &known, &["om"])?.clone()
+            members("enc", criteria, &known, &[])?.clone()
         };
+        let monitors = criteria.get("om").map(|monitors| self.monitors(monitors)).transpose()?;
         let events = match criteria.get("net") {
+            Some(_) if monitors.is_some() => {
+                return Err(Refusal::attribute("enc", "om cannot be used together with net"));
+            }
+            None if monitors.is_some() => Vec::new(),
             Some(events) => self.numbers("net", events)?,
             // Most legacy clients were written for a server that reports new instances by default.
             None if self.is_old => vec![1, 3],
             None => vec![1],
         };
-        match events.iter().find(|event| !matches!(event, 1..=4 | 8)) {
-            Some(event @ 5..=7) => return Err(not_implemented(&format!("net: {event}"))),
+        match events.iter().find(|event| !matches!(event, 1..=5 | 7 | 8)) {
+            Some(6) => return Err(not_implemented("net: 6")),
             Some(event) => {
                 return Err(Refusal::attribute("net", format_args!("{event} is not a valid event type")));
             }
-            None if events.is_empty() => return Err(Refusal::attribute("net", "must not be an empty list")),
+            None if events.is_empty() && monitors.is_none() => {
+                return Err(Refusal::attribute("net", "must not be an empty list"));
+            }
             None => {}
         }
-        if !self.is_old && subscription.long("nct") == Some(2) && events != [1] {
+        if events.contains(&monitor::APPROVAL.into()) {
+            let is_plain = criteria.keys().all(|name| name == "net" || name == "atr");
+            if !is_new
+                || events.len() > 1
+                || !is_plain
+                || subscription.long("nct").is_some_and(|nct| nct != 2)
+            {
+                return Err(Refusal::attribute(
+                    "enc",
+                    "net 7 can be set only in a CREATE, with nct 2, and without other events or criteria except atr",
+                ));
+            }
+            subscription.set("nct", Value::Long(2));
+        } else if !self.is_old && subscription.long("nct") == Some(2) && events != [1] {
             return Err(Refusal::attribute(
                 "nct",
                 "2 (modified attributes) can only be used with net 1 (update)",
@@ -104,9 +144,40 @@ impl Dialect<'_> {
         subscription.set(extra::EVENTS, Value::Long(events.iter().fold(0, |bits, event| bits | 1 << event)));
         subscription.set(extra::CRITERIA, list(conditions));
         subscription.set(extra::WATCHED, list(watched));
-        criteria.insert("net".to_owned(), json!(events));
+        match monitors {
+            Some(monitors) => subscription.set(monitor::MONITORS, Value::List(monitors)),
+            None => drop(criteria.insert("net".to_owned(), json!(events))),
+        }
         subscription.set("enc", Value::Text(Json::Object(criteria).to_string()));
         Ok(())
+    }
+
+    /// Returns the entries of `om` in the form of [`monitor::MONITORS`].
+    fn monitors(&self, monitors: &Json) -> Result<Vec<String>, Refusal> {
+        let monitors = self.items("om", monitors)?;
+        if !(1..=MONITORS_MAX).contains(&monitors.len()) {
+            return Err(Refusal::attribute("om", format_args!("must have 1 to {MONITORS_MAX} entries")));
+        }
+        let stored = |monitor: &Json| {
+            // ACME names the originator `org`.
+            let monitor = members("om", monitor, &["ops", "or", "org"], &[])?;
+            let originator = monitor.get("or").or(monitor.get("org")).map(|sent| {
+                let entity = id::entity(self.scl, self.names, text("or", sent)?);
+                let entity = entity.ok_or_else(|| Refusal::attribute("or", "is not an AE-ID or CSE-ID"))?;
+                Ok::<_, Refusal>(id::originator(self.scl, &entity.0))
+            });
+            let bits = match monitor.get("ops").map(|bits| self.number("ops", bits)).transpose()? {
+                None if originator.is_none() => {
+                    return Err(Refusal::attribute("om", "each entry needs ops or or"));
+                }
+                None => MONITORED,
+                Some(bits @ 1..=MONITORED) => bits,
+                Some(16..=63) => return Err(not_implemented("ops: 16 (notify) and 32 (discover) in om")),
+                Some(_) => return Err(Refusal::attribute("ops", "must be from 1 to 63")),
+            };
+            Ok(format!("{bits} {}", originator.transpose()?.unwrap_or_default()))
+        };
+        monitors.iter().map(stored).collect()
     }
 
     /// Adds the threshold and the window of a subscription to missing data.

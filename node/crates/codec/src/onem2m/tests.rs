@@ -193,7 +193,7 @@ fn a_rejection_names_the_cause() {
         (1, &rule(r#"{"acor":["all"],"acop":2,"acco":[{"actw":["* *"]}]}"#), "actw"),
         (1, &rule(r#"{"acor":["all"],"acop":2,"acco":[{"acip":{}}]}"#), "empty condition"),
         (1, &rule(r#"{"acor":["all"],"acop":2,"acco":[{"aclr":{}}]}"#), "aclr: not implemented"),
-        (23, &subscription(r#""enc":{"net":[7]}"#), "not implemented"),
+        (23, &subscription(r#""enc":{"net":[6]}"#), "not implemented"),
         (23, &subscription(r#""enc":{"cra":"soon"}"#), "cra:"),
         (23, &subscription(r#""bn":{"num":0}"#), "num:"),
         (23, &subscription(r#""rl":{"mnn":0,"tww":"PT1S"}"#), "mnn:"),

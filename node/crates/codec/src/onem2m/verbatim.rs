@@ -13,7 +13,14 @@ const MEMBER: &str = "\0";
 /// Returns the placeholder for a JSON text; `None` if the text is not valid JSON.
 pub fn wrap(text: &[u8]) -> Option<Json> {
     let raw: &RawValue = serde_json::from_slice(text).ok()?;
-    Some(Json::Object(Map::from_iter([(MEMBER.to_owned(), raw.get().into())])))
+    Some(placeholder(raw.get().to_owned()))
+}
+
+/// Returns the placeholder for a text that is known to be valid JSON.
+pub(super) fn placeholder(text: String) -> Json {
+    let mut members = Map::new();
+    members.insert(MEMBER.to_owned(), text.into());
+    members.into()
 }
 
 /// Serializes a value, with the original text in place of each placeholder.
@@ -21,7 +28,10 @@ pub fn wrap(text: &[u8]) -> Option<Json> {
 /// # Panics
 /// If a placeholder does not come from [`wrap`].
 pub fn to_text(value: &Json) -> String {
-    serde_json::to_string(&Unwrapped(value)).expect("a placeholder holds valid JSON")
+    match text_of(value) {
+        Some(text) => text.to_owned(),
+        None => serde_json::to_string(&Unwrapped(value)).expect("a placeholder holds valid JSON"),
+    }
 }
 
 /// Returns true if `value`, which may be a placeholder, equals `parsed`.

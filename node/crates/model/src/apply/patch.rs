@@ -1,9 +1,9 @@
 //! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
-use super::{Answer, copies, history, subscription::event, update, writer::CommandContext};
+use super::{Answer, copies, history, monitor, subscription::event, update, writer::CommandContext};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
-    onem2m::{self, condition, extra, generic, series, view},
+    onem2m::{self, condition, extra, generic, series, statistics, view},
     record::Resource,
     tables::Category,
 };
@@ -16,6 +16,9 @@ pub(super) fn patch<V: TreeView>(
 ) -> Answer<V> {
     if let Some(address) = changes.text(onem2m::copies::REJECTED) {
         return copies::forget(writer, path, address);
+    }
+    if let Some(reader) = changes.text(onem2m::monitor::READER) {
+        return monitor::read(writer, path, reader);
     }
     let Some(before) = writer.tree().resource(path)? else { return Ok(Err(Refusal::not_found())) };
     if before.representation.resource_type != changes.resource_type {
@@ -46,6 +49,8 @@ pub(super) fn patch<V: TreeView>(
     let named = changes.attributes.iter().map(|(name, _)| *name);
     let named: Vec<&str> = named.chain(generic::named(changes).map(|(name, _)| name)).collect();
     update::write_named(writer, &before, &mut after, &named)?;
+    monitor::refresh(writer, &before)?;
+    monitor::refresh(writer, &after)?;
     if let Err(refusal) = history::append(writer, &after, Some((&before.representation, changes)))? {
         return Ok(Err(refusal));
     }
@@ -59,8 +64,12 @@ fn change(resource: &mut Representation, changes: &Representation) -> Result<(),
     if is_series {
         series::prepare(resource, changes)?;
     }
+    statistics::prepare(resource, changes);
+    if changes.get(extra::EVENTS).is_some() {
+        resource.remove(onem2m::monitor::MONITORS);
+    }
     generic::patch(resource, changes);
-    resource.remove(condition::NAME);
+    resource.attributes.retain(|(name, _)| ![condition::NAME, onem2m::monitor::IS_APPROVED].contains(name));
     if extra::is_set(resource, generic::HAS_STATE) && resource.get(extra::KEEPS_HISTORY).is_none() {
         let limits = ["maxNrOfInstances", "maxByteSize", "maxInstanceAge"];
         if let Some(limit) =

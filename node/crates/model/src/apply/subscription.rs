@@ -13,7 +13,7 @@
 pub(super) mod event;
 
 use super::{
-    Answer, Effect, queue,
+    Answer, Effect, monitor, queue,
     resource_change::{NotifyDecision, notify_decision},
     writer::{CommandContext, EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget},
 };
@@ -58,6 +58,7 @@ pub(super) fn begin<V: TreeView>(
 ) -> Result<(), V::Error> {
     let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
     register(writer, subscription)?;
+    event::earlier(writer, subscription)?;
     match writer.subscription_target(&path)? {
         Some(watched) => notify_one(writer, &watched, subscription, ResourceChange::First),
         None => Ok(()),
@@ -71,6 +72,7 @@ pub(super) fn register<V: TreeView>(
 ) -> Result<(), V::Error> {
     let Some(path) = watched_path(&subscription.path) else { return Ok(()) };
     writer.count_subscription(&path, true)?;
+    monitor::refresh(writer, subscription)?;
     for key in right_entries(&writer.tree(), &subscription.path)? {
         writer.staged.put(key, Record::Pointer(0));
         writer.effect(Effect::SubscriptionGoverned(subscription.path.clone()));
@@ -98,6 +100,7 @@ pub(super) fn end<V: TreeView>(
     if let Some(watched) = watched_path(path) {
         writer.count_subscription(&watched, false)?;
     }
+    monitor::refresh(writer, subscription)?;
     // Only a DELETE raises a oneM2M child-deleted event. If a termination raised one, that event could terminate a
     // second subscription for which the original change is still queuing events.
     if last.is_none() {

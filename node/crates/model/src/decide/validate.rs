@@ -28,7 +28,7 @@ use crate::{
     group::{self, VerifiedMembers},
     holds::{self, Place},
     key::Key,
-    onem2m::{address, condition, series},
+    onem2m::{address, condition},
     outbox,
     partial::{self, Edit},
     primitive::Conditions,
@@ -108,6 +108,9 @@ pub fn group_command<V: TreeView>(
     let tree = Tree::new(view, scl);
     let mut stored = TargetState::read(&tree, request.method, &admission.target)?;
     stored.read_around(&tree, policy, &request, &admission.target)?;
+    if let (Some(_), Target::Resource { path, .. }) = (&request.onem2m, &admission.target) {
+        stored.watched = onem2m::watched(&tree, path)?;
+    }
     let entity = request.requesting_entity.clone();
     let write = Write { scl, policy, at, stored, verified };
     let hops = request.hops;
@@ -140,8 +143,8 @@ struct TargetState {
     m2m_pocs: usize,
     /// For contentInstances: number of updates to the container.
     updates: u64,
-    /// For a subscription or its collection: true if the subscribed-to resource is a timeSeries.
-    is_below_series: bool,
+    /// For a oneM2M write to a subscription or its collection: the subscribed-to resource.
+    watched: Option<Representation>,
 }
 
 impl TargetState {
@@ -184,15 +187,6 @@ impl TargetState {
                     stored.last_modified = resource.representation.datetime("lastModifiedTime");
                     stored.representation = Some(resource.representation);
                 }
-                stored.is_below_series = match path.segments() {
-                    [watched @ .., collection, _] | [watched @ .., collection]
-                        if collection == "subscriptions" =>
-                    {
-                        let watched = Path::from_segments(watched.to_vec());
-                        tree.inspect(&watched, |own| series::is_series(&own.representation))? == Some(true)
-                    }
-                    _ => false,
-                };
                 if let Some(parent) = path.parent() {
                     stored.parent = admit::stored_type(tree, &parent)?;
                     stored.subscriptions = subscriptions(tree, &parent, stored.parent)?;
@@ -258,6 +252,7 @@ impl Write<'_> {
         if request.method != Method::Create {
             conditions::for_write(&request.conditions, &self.stored.etag, self.stored.last_modified)?;
         }
+        self.check_approval(&request, target)?;
         match (request.method, target) {
             // A POST of a notification is a NOTIFY, even if it was parsed as a CREATE.
             (

@@ -134,6 +134,25 @@ impl<'a, V: TreeView> Tree<'a, V> {
         corrupt.map_or(Ok(first), Err)
     }
 
+    /// Returns the newest instances of a container, at most `count`, oldest first.
+    pub(crate) fn newest_instances(&self, container: &Path, count: usize) -> Result<Vec<Instance>, V::Error> {
+        let mut newest = Vec::new();
+        let mut corrupt = None;
+        self.view.scan(&Range::instances(container, 0, u64::MAX), true, &mut |key, record| {
+            match record {
+                Record::Instance(instance) => newest.push(instance),
+                _ => corrupt = Some(self.view.corrupt(key)),
+            }
+            if newest.len() < count && corrupt.is_none() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        newest.reverse();
+        corrupt.map_or(Ok(newest), Err)
+    }
+
     /// Returns the sequence of the first instance in `from..to` for which `is_before` is false, or `to` if there is
     /// none. Uses binary search, so all instances for which `is_before` is true must come first.
     pub fn first_instance_not(

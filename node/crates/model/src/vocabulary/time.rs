@@ -128,6 +128,14 @@ impl Timestamp {
         self.clamp(Timestamp::FIRST, Timestamp::LAST).0.rem_euclid(1_000) == 0
     }
 
+    /// Returns the time in UTC in the basic format of ISO 8601, as in `20261223T130122,153`.
+    pub fn basic_digits(self) -> [u8; 19] {
+        let extended = self.digits();
+        let mut basic = [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 14, 15, 17, 18, 19, 20, 21, 22].map(|at| extended[at]);
+        basic[15] = b',';
+        basic
+    }
+
     fn digits(self) -> [u8; 23] {
         let Timestamp(at) = self.clamp(Timestamp::FIRST, Timestamp::LAST);
         let days = at.div_euclid(DAY);

@@ -58,8 +58,8 @@ impl Address {
     }
 
     /// Returns the root name, if the address starts with the name of a child of CSEBase.
-    pub(super) fn root_name(&self) -> Option<&String> {
-        self.names.first().filter(|_| self.start.segments().is_empty())
+    pub(super) fn root_name(&self) -> Option<&str> {
+        self.names.first().filter(|_| self.start.segments().is_empty()).map(String::as_str)
     }
 
     /// Returns the address of the polling channel, if this address is a channel's `pcu`.

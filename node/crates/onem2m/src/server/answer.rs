@@ -51,10 +51,12 @@ impl Code {
     pub(super) const NO_MEMBERS: Code = Code::new(4109, HttpStatus::FORBIDDEN);
     pub(super) const MEMBER_TYPE_INCONSISTENT: Code = Code::new(4110, HttpStatus::BAD_REQUEST);
     pub(super) const ALREADY_REGISTERED: Code = Code::new(4117, HttpStatus::FORBIDDEN);
+    pub(super) const DENIED_BY_APPROVER: Code = Code::new(4127, HttpStatus::FORBIDDEN);
     const UNKNOWN_SPECIALIZATION: Code = Code::new(4125, HttpStatus::NOT_IMPLEMENTED);
     pub(super) const INTERNAL_ERROR: Code = Code::new(5000, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const NOT_IMPLEMENTED: Code = Code::new(5001, HttpStatus::NOT_IMPLEMENTED);
     pub(super) const NOT_REACHABLE: Code = Code::new(5103, HttpStatus::NOT_FOUND);
+    pub(super) const APPROVER_NOT_REACHABLE: Code = Code::new(5107, HttpStatus::NOT_FOUND);
     pub(super) const NOT_SUBSCRIBABLE: Code = Code::new(5203, HttpStatus::FORBIDDEN);
     pub(super) const VERIFICATION_FAILED: Code = Code::new(5204, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const NOT_ACCEPTABLE: Code = Code::new(5207, HttpStatus::NOT_ACCEPTABLE);

@@ -9,7 +9,10 @@ use super::{
 };
 use banyan_model::{
     Method, Path, Value,
-    onem2m::address::{is_fan_out_point, parent},
+    onem2m::{
+        address::{is_fan_out_point, parent},
+        monitor,
+    },
     onem2m_request::Purpose,
 };
 use futures_util::{StreamExt, stream};
@@ -78,6 +81,9 @@ impl Call {
             ));
         }
         let view = self.view(self.read(address).await)?;
+        if monitor::reports_read(&view) {
+            Box::pin(self.report_read(&view)).await?;
+        }
         let (path, name, attributes) = self.shown(&view)?;
         Ok(Descendant { path, name, attributes })
     }

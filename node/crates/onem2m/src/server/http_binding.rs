@@ -96,7 +96,7 @@ impl Cse {
         };
         if let Some(body) = &body {
             sent.clone_from(&body.bytes);
-            call.parameters.head.serialization = serialization::of_body(&parts.headers, sent);
+            call.parameters.head.serialization = call.parameters.head.serialization.of_document(sent);
             call.body = self.to_json(call.parameters.head.serialization, body.bytes.clone()).await?;
         }
         call.answer(address).await
@@ -169,7 +169,8 @@ pub(super) fn text<'a>(
     headers: &'a HeaderMap,
     name: &'static str,
 ) -> Result<Option<&'a str>, OneM2mResponse> {
-    let mut values = headers.get_all(name).iter();
+    // A request has few headers, so a scan is faster than parsing and hashing the name.
+    let mut values = headers.iter().filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name)).map(|(_, value)| value);
     let Some(value) = values.next() else { return Ok(None) };
     if name != "accept" && values.any(|other| other != value) {
         return Err(OneM2mResponse::bad_request(format!("{name}: sent more than once")));

@@ -76,6 +76,10 @@ impl Cse {
             }
             self.root_names.remove(name);
         }
+        Box::pin(self.look_up_and_send(name, below, request)).await
+    }
+
+    async fn look_up_and_send(&self, name: &str, below: &[String], request: RequestPrimitive) -> ResponsePrimitive {
         match self.look_up(name).await {
             Ok(root) => self.forwarder.handle(with_target(request, root, Some(name), below)).await,
             // Rejecting a non-blocking request immediately would reveal which names exist. Its stored result reports
@@ -198,11 +202,11 @@ impl Call {
 fn with_target(
     mut request: RequestPrimitive,
     target: Path,
-    root_name: Option<&String>,
+    root_name: Option<&str>,
     names: &[String],
 ) -> RequestPrimitive {
     if let Some(onem2m) = &mut request.onem2m {
-        onem2m.root_name = root_name.cloned();
+        onem2m.root_name = root_name.map(str::to_owned);
         onem2m.names = names.to_vec();
     }
     RequestPrimitive { target, ..request }

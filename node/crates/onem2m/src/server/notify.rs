@@ -24,7 +24,7 @@ use banyan_model::{
         address::{id_of, is_fan_out_point},
         copies,
         event::{self, Event},
-        extra, id, remote,
+        extra, id, monitor, remote,
         types::Type,
     },
     onem2m_request::Purpose,
@@ -39,7 +39,7 @@ use tokio::time::Instant;
 
 /// Timeout for a target's response to a verification request. A single-threaded device needs more than its own timeout
 /// of 5 s.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The event category of a notification that has replaced earlier ones.
 const LATEST: i64 = 4;
@@ -55,6 +55,8 @@ pub(super) struct Notification {
     pub(super) is_for_holder: bool,
     /// True if a client waits for the receiver's status code, so that a PUBACK is not enough.
     pub(super) needs_response: bool,
+    /// True if the receiver decides about a request, so that queuing the notification for it is not enough.
+    pub(super) needs_decision: bool,
     from: String,
     content: Json,
     is_old: bool,
@@ -136,13 +138,14 @@ impl Notification {
 
 impl Cse {
     /// Returns a notification from this CSE, without content.
-    fn notification(&self, limit: Duration) -> Notification {
+    pub(super) fn notification(&self, limit: Duration) -> Notification {
         let from = format!("/{}", self.names.id);
         let deadline = Instant::now() + limit;
         Notification {
             job: 0,
             is_for_holder: false,
             needs_response: true,
+            needs_decision: false,
             from,
             content: Json::Null,
             is_old: false,
@@ -266,7 +269,7 @@ impl Cse {
     }
 
     /// Returns the ID or the URL of a resolved target.
-    fn name_of_target(&self, target: &str) -> String {
+    pub(super) fn name_of_target(&self, target: &str) -> String {
         remote::address(target).map_or_else(|| id::originator(&self.scl, target), str::to_owned)
     }
 
@@ -319,6 +322,13 @@ impl Cse {
     /// Queues a notification in a polling channel, as the request primitive that the application will receive.
     async fn enqueue(&self, channel: &Path, to: &str, notification: &Notification) -> Delivery {
         let job = &notification.job;
+        if notification.needs_decision {
+            return Delivery::failed(
+                *job,
+                "a pollingChannel does not return the response".to_owned(),
+                "unanswered",
+            );
+        }
         let primitive = json!({ "m2m:rqp": notification.primitive(to, &rand::random::<u64>().to_string()) });
         let document = NotifyContent::Document(verbatim::to_text(&primitive).into());
         let request = RequestPrimitive {
@@ -357,6 +367,15 @@ impl Call {
     ) -> Result<(), OneM2mResponse> {
         // Authorize first, so that an unauthorized client cannot cause an outbound request.
         let location = self.authorize(method, address, subscription).await?;
+        if event::asks_for_number(subscription, monitor::APPROVAL) {
+            if is_fan_out_point(&location.path) {
+                return Err(OneM2mResponse::refusal(
+                    Code::NOT_IMPLEMENTED,
+                    "net: 7 cannot be set through fopt",
+                ));
+            }
+            Box::pin(self.authorize_approver(address)).await?;
+        }
         let group = location.path.parent().filter(|_| is_fan_out_point(&location.path));
         let path = match (subscription.text("id").map(|name| id_of("subscriptions", name)), group) {
             (Some(id), Some(group)) => group.child("subscriptions").child(id),

@@ -82,7 +82,7 @@ impl Call {
         match self.parameters.content {
             Content::ResourceAndDescendants | Content::ResourceAndReferences | Content::Descendants => {
                 self.reject_non_blocking()?;
-                self.with_descendants(address).await
+                Box::pin(self.with_descendants(address)).await
             }
             Content::Original => Box::pin(self.original(address)).await,
             Content::Addresses | Content::References => {

@@ -10,7 +10,7 @@ use super::{
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
-    onem2m::{extra, id, remote, shown::ShownResource, types::number},
+    onem2m::{extra, id, monitor, remote, shown::ShownResource, types::number},
     onem2m_request::{HIDDEN_TARGET, LACKS_OPERATION, Purpose},
     value::Struct,
 };
@@ -21,7 +21,7 @@ use serde_json::{Map, Value as Json, json};
 impl Call {
     pub(super) async fn result(&self, response: ResponsePrimitive) -> Result<OneM2mResponse, OneM2mResponse> {
         match &response.body {
-            Body::Message(responses) => self.aggregated(responses).await,
+            Body::Message(responses) => Box::pin(self.aggregated(responses)).await,
             _ => self.single(response).await,
         }
     }
@@ -132,7 +132,7 @@ impl Call {
             return Ok(OneM2mResponse::new(code, Json::Null));
         };
         if view.resource_type == ResourceType::Discovery {
-            return self.discovered(view).await;
+            return Box::pin(self.discovered(view)).await;
         }
         if self.parameters.content == Content::Nothing {
             let reply = OneM2mResponse::new(code, Json::Null);
@@ -140,7 +140,23 @@ impl Call {
         }
         if operation == Operation::Retrieve {
             self.check_conditions(view)?;
+            // The result of a non-blocking request may be built many times.
+            if monitor::reports_read(view) && self.parameters.response_type == ResponseType::Blocking {
+                Box::pin(self.report_read(view)).await?;
+            }
         }
+        if self.parameters.content == Content::Resource
+            && self.parameters.attributes.is_empty()
+            && let Some((path, content)) = self.dialect().plain_instance(view)
+        {
+            return Ok(OneM2mResponse::new(code, content).about(path));
+        }
+        Box::pin(self.with_content(code, view)).await
+    }
+
+    /// Returns the response with the content that `rcn` and `atrl` request.
+    async fn with_content(&self, code: Code, view: &Representation) -> Result<OneM2mResponse, OneM2mResponse> {
+        let operation = self.parameters.head.operation;
         let (path, name, mut attributes) = self.shown(view)?;
         let content = match self.parameters.content {
             Content::Address => json!({ "m2m:uri": self.structured_address(&path).await? }),

@@ -57,9 +57,13 @@ impl Call {
             resource.set("id", Value::Text(format!("{prefix}_{:016x}", banyan_client::number_for_name())));
         }
         if address.is_cse_base() {
-            address = self.below_cse_base(&mut resource).await?.into();
+            address = Box::pin(self.below_cse_base(&mut resource)).await?.into();
         }
-        self.write(Method::Create, address, resource).await
+        if resource.resource_type == ResourceType::ContentInstance && !generic::needs_feature(&resource) {
+            // Such an instance has neither references nor copies.
+            return self.send_resource(Method::Create, &address, resource).await;
+        }
+        Box::pin(self.write(Method::Create, address, resource)).await
     }
 
     pub(super) async fn update(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
@@ -84,7 +88,7 @@ impl Call {
 
     /// Returns the operator's definitions, if the body may need them.
     async fn added_for(&self, element: &Element<'_>) -> Result<Option<Arc<Specializations>>, OneM2mResponse> {
-        if element.is_specialization() { self.cse.added_specializations().await.map(Some) } else { Ok(None) }
+        if element.is_specialization() { Box::pin(self.cse.added_specializations()).await.map(Some) } else { Ok(None) }
     }
 
     /// Deletes the target. Any content for the response is retrieved first.
@@ -124,9 +128,13 @@ impl Call {
         request.group_request.clone_from(&self.parameters.head.group_request);
         self.cse.forwarder.unreached.report_request(&self.originator.entity.0);
         if self.parameters.response_type != ResponseType::Blocking {
-            return self.defer(address, request).await;
+            return Box::pin(self.defer(address, request)).await;
         }
-        self.result(self.cse.send(address, request).await).await
+        let response = match request.method {
+            Method::Update => Box::pin(self.send_update(address, request)).await?,
+            _ => self.cse.send(address, request).await,
+        };
+        self.result(response).await
     }
 
     /// Returns true if `onem2m.own_names` applies to the originator.

@@ -89,6 +89,9 @@ fn create(of: &Definition, attributes: &Map<String, Json>) -> Result<Representat
 
 fn create_with(of: &Definition, name: &str, value: Json) -> Result<Representation, Refusal> {
     let mut attributes = mandatory(of);
+    if name == "psn" {
+        attributes.insert("enc".to_owned(), json!({ "net": [3] }));
+    }
     attributes.insert(name.to_owned(), value);
     create(of, &attributes)
 }

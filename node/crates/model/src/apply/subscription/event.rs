@@ -4,7 +4,9 @@
 //! reference, and at `ENTRIES_MAX` the subscription is terminated.
 
 use crate::apply::{
-    Effect, queue, subscription,
+    Effect,
+    monitor::of_change,
+    queue, subscription,
     writer::{CommandContext, SUBSCRIPTIONS},
 };
 use crate::{
@@ -13,7 +15,7 @@ use crate::{
     onem2m::{
         address,
         event::{self, Event, EventKind, EventResource},
-        extra, generic, rate_limit,
+        extra, generic, monitor, rate_limit, statistics,
         types::{ADDED, Type},
         view,
     },
@@ -85,11 +87,33 @@ pub(in crate::apply) fn notify_all<V: TreeView>(
 ) -> Result<(), V::Error> {
     for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
         let is_itself = || view.text(extra::ADDRESS) == Some(&writer.scl.address(&subscription.path));
-        if event::asks_for(&subscription.representation, kind)
+        let monitored = of_change(writer, &subscription.representation, kind, view);
+        if (monitored.is_some() || event::asks_for(&subscription.representation, kind))
             && !is_itself()
             && event::selects(writer.scl, &subscription.representation, kind, view, changed)
         {
-            notify(writer, subscription, kind, view, changed)?;
+            notify(writer, subscription, kind, monitored.as_ref().unwrap_or(view), changed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Queues the events for the newest instances that existed before a subscription (`psn`).
+pub(in crate::apply) fn earlier<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    new: &Resource,
+) -> Result<(), V::Error> {
+    let Some(count @ 1..) = new.representation.long(extra::EARLIER_EVENTS) else { return Ok(()) };
+    let container = address::parent(&new.path);
+    if view::hides_instances(&writer.tree(), &container)? {
+        return Ok(());
+    }
+    for instance in writer.tree().newest_instances(&container, count.try_into().unwrap_or_default())? {
+        let view = view::of_instance(writer.scl, &container, &instance);
+        // A notification may be the subscription's last.
+        let Some(subscription) = writer.tree().resource(&new.path)? else { break };
+        if event::selects(writer.scl, &subscription.representation, EventKind::ChildCreated, &view, &[]) {
+            notify(writer, subscription, EventKind::ChildCreated, &view, &[])?;
         }
     }
     Ok(())
@@ -107,7 +131,7 @@ pub(in crate::apply) fn notify<V: TreeView>(
     count(writer, subscription, has_room)
 }
 
-/// Counts the delivery of the entry `sequence` of a queue against the rate limit of its subscription.
+/// Counts the delivery of the entry `sequence` of a queue for the rate limit and the statistics of its subscription.
 pub(in crate::apply) fn delivered<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     queue: &Path,
@@ -118,13 +142,16 @@ pub(in crate::apply) fn delivered<V: TreeView>(
     else {
         return Ok(());
     };
-    let address =
-        event.subscription.text(extra::ADDRESS).filter(|_| event.subscription.get(extra::PAUSE).is_some());
+    let is_counted = event.subscription.get(extra::PAUSE).is_some()
+        || extra::is_set(&event.subscription, statistics::IS_ENABLED);
+    let address = event.subscription.text(extra::ADDRESS).filter(|_| is_counted);
     let path = address.and_then(|address| writer.scl.local_path(address));
-    if let Some(mut subscription) = path.map(|path| writer.tree().resource(&path)).transpose()?.flatten()
-        && rate_limit::count(&subscription.path, &mut subscription.representation, queue, writer.at)
-    {
-        writer.put_resource(subscription)?;
+    if let Some(mut subscription) = path.map(|path| writer.tree().resource(&path)).transpose()?.flatten() {
+        let is_limited =
+            rate_limit::count(&subscription.path, &mut subscription.representation, queue, writer.at);
+        if statistics::count(&mut subscription.representation, Some(&event.target)) || is_limited {
+            writer.put_resource(subscription)?;
+        }
     }
     Ok(())
 }
@@ -138,8 +165,11 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
     match status {
         // The creator has unsubscribed, or has lost the permission to receive events.
         None | Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
-        Some(StatusCode::Deleted) if event::asks_for(&subscription.representation, EventKind::Deleted) => {
-            if let Some(view) = view::at(&writer.tree(), &address::parent(&subscription.path))? {
+        Some(StatusCode::Deleted) => {
+            let terms = &subscription.representation;
+            let view = view::at(&writer.tree(), &address::parent(&subscription.path))?;
+            let monitored = view.as_ref().and_then(|view| of_change(writer, terms, EventKind::Deleted, view));
+            if let Some(view) = monitored.or(view.filter(|_| event::asks_for(terms, EventKind::Deleted))) {
                 notify_one(writer, subscription, EventKind::Deleted, &view, &[])?;
             }
         }
@@ -212,8 +242,14 @@ fn notify_one<V: TreeView>(
             Some(instance) => EventResource::Stored(instance),
             None => EventResource::View(view.clone()),
         };
-        let event =
+        let mut event =
             Event { resource, changed: changed.to_vec(), ..event_of(writer, subscription, target, kind)? };
+        // The view may be reduced, or read again when the event is sent.
+        let marks = view
+            .attributes
+            .iter()
+            .filter(|(name, _)| [monitor::OPERATION, monitor::ORIGINATOR].contains(name));
+        event.subscription.attributes.extend(marks.cloned());
         queue::enqueue(writer, &queue, Message::Event(event), None)?;
     }
     Ok(has_room)
@@ -226,6 +262,7 @@ fn count<V: TreeView>(
     mut subscription: Resource,
     has_room: bool,
 ) -> Result<(), V::Error> {
+    let has_statistics = statistics::count(&mut subscription.representation, None);
     match subscription.representation.long(extra::COUNTER) {
         _ if !has_room => {
             writer.effect(Effect::SubscriptionEnded(subscription.path.clone()));
@@ -236,6 +273,7 @@ fn count<V: TreeView>(
             subscription.representation.set(extra::COUNTER, Value::Long(count - 1));
             writer.put_resource(subscription)
         }
+        None if has_statistics => writer.put_resource(subscription),
         None => Ok(()),
     }
 }

@@ -3,19 +3,55 @@
 
 use super::{Write, assigned, body, rules};
 use crate::{
-    Body, Entity, Operation, Path, Refusal, Representation, ResourceType, StatusCode, Value,
+    Body, Entity, Method, Operation, Path, Refusal, Representation, RequestPrimitive, ResourceType,
+    StatusCode, TreeView, Value,
+    admit::Target,
     onem2m::{
         copies, device,
         event::{self, EventKind},
-        extra, generic, series,
+        extra, generic, monitor, series,
+        types::number,
     },
+    tree::Tree,
 };
 
+/// Returns the subscribed-to resource, if the path is that of a subscription or of its collection.
+pub(super) fn watched<V: TreeView>(
+    tree: &Tree<'_, V>,
+    path: &Path,
+) -> Result<Option<Representation>, V::Error> {
+    match path.segments() {
+        [watched @ .., collection, _] | [watched @ .., collection] if collection == "subscriptions" => {
+            Ok(tree.resource(&Path::from_segments(watched.to_vec()))?.map(|resource| resource.representation))
+        }
+        _ => Ok(None),
+    }
+}
+
 impl Write<'_> {
+    /// Rejects a change to a resource whose subscription with `net` 7 has not approved it. The SCL's own ETSI M2M requests store
+    /// what devices report, so they need no approval.
+    pub(super) fn check_approval(&self, request: &RequestPrimitive, target: &Target) -> Result<(), Refusal> {
+        let is_change = matches!(target, Target::Attribute { .. }) || request.method == Method::Update;
+        if !is_change
+            || self.stored.representation.as_ref().is_none_or(|own| own.get(monitor::APPROVER).is_none())
+        {
+            return Ok(());
+        }
+        let is_exempt = match (&request.onem2m, &request.body) {
+            (Some(_), Body::Representation(changes)) => monitor::is_exempt(changes),
+            _ => request.requesting_entity.0 == self.scl.base,
+        };
+        if is_exempt { Ok(()) } else { Err(Refusal::new(StatusCode::Conflict, monitor::NEEDS_APPROVAL)) }
+    }
+
     /// Validates an UPDATE, which changes only the attributes in the request.
     pub(super) fn patch(&self, path: &Path, body: Body) -> Result<Operation, Refusal> {
         let mut after = self.stored.representation.clone().ok_or_else(Refusal::not_found)?;
         let mut changes = body::child(body)?;
+        if changes.get(monitor::READER).is_some() {
+            return Ok(Operation::Patch { path: path.clone(), changes });
+        }
         let own = generic::element(&device::as_node(&after)).unwrap_or_default();
         let sent = generic::element(&changes).unwrap_or_default();
         if own != sent {
@@ -67,18 +103,43 @@ impl Write<'_> {
         if changes.get("nct").is_some() || changes.get(extra::EVENTS).is_some() {
             check_content_type(&after)?;
         }
-        if changes.get(extra::EVENTS).is_some() {
-            self.check_missing_data(&after)?;
-        }
+        self.check_events(&after, path)?;
         Ok(Operation::Patch { path: path.clone(), changes })
     }
 
-    /// Rejects a subscription to missing data whose parent is not a timeSeries.
-    fn check_missing_data(&self, subscription: &Representation) -> Result<(), Refusal> {
-        if event::asks_for_number(subscription, series::EVENT) && !self.stored.is_below_series {
-            return Err(Refusal::attribute("net", "8 (missing data) applies only to a timeSeries"));
-        }
-        Ok(())
+    /// Rejects a subscription to events that its parent cannot have, or with attributes that do not apply to them.
+    fn check_events(&self, subscription: &Representation, path: &Path) -> Result<(), Refusal> {
+        let asks_for = |net| event::asks_for_number(subscription, net);
+        let watched = self.stored.watched.as_ref();
+        let has_other_approver = || {
+            watched.and_then(|own| own.text(monitor::APPROVER)).is_some_and(|name| Some(name) != path.name())
+        };
+        let policy = ["exc", "bn", "rl", "pn", "ln", "nec", extra::EARLIER_EVENTS, "nse"]
+            .into_iter()
+            .find(|name| subscription.get(name).is_some());
+        let why = if asks_for(series::EVENT) && !watched.is_some_and(series::is_series) {
+            "8 (missing data) applies only to a timeSeries".to_owned()
+        } else if asks_for(monitor::EMPTY_READ)
+            && watched.and_then(generic::type_number) != Some(number::CONTAINER)
+        {
+            "5 applies only to a container".to_owned()
+        } else if monitor::watches_requests(subscription) && path.segments().len() <= 2 {
+            return Err(Refusal::new(
+                StatusCode::NotImplemented,
+                "enc: om and net 7 are not implemented for CSEBase",
+            ));
+        } else if !asks_for(monitor::APPROVAL) {
+            return Ok(());
+        } else if let Some(name) = policy {
+            format!("7 cannot be used with {name}")
+        } else if extra::references(subscription, extra::TARGETS).len() != 1 {
+            "7 needs exactly one target in nu".to_owned()
+        } else if has_other_approver() {
+            "the resource already has a subscription with 7".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::attribute("net", why))
     }
 
     /// Limits the named attributes of a resource like the content of an instance.
@@ -110,7 +171,7 @@ impl Write<'_> {
             Operation::Create { path, representation, .. } => {
                 representation.remove(generic::PARENTS);
                 self.check_named_size(representation)?;
-                self.check_missing_data(representation)?;
+                self.check_events(representation, path)?;
                 if series::is_series(representation) {
                     series::check(representation)?;
                 }
@@ -160,7 +221,9 @@ fn check_content_type(subscription: &Representation) -> Result<(), Refusal> {
     if (subscription.long("nct") == Some(5)) != event::asks_for_number(subscription, series::EVENT) {
         return Err(Refusal::attribute("nct", "5 (missing data) and net 8 can only be used together"));
     }
-    let is_of_updates = subscription.long(extra::EVENTS) == Some(1 << EventKind::Updated.number());
+    let is_of_updates = [EventKind::Updated.number(), monitor::APPROVAL]
+        .iter()
+        .any(|net| subscription.long(extra::EVENTS) == Some(1 << net));
     if subscription.long("nct") == Some(2) && !is_of_updates && !extra::is_set(subscription, extra::IS_OLD) {
         return Err(Refusal::attribute(
             "nct",

@@ -6,7 +6,7 @@
 
 pub use crate::record::{Event, EventKind, EventResource};
 
-use super::{extra, filter::Filter, generic, remote, shown::ShownResource, view};
+use super::{extra, filter::Filter, generic, remote, shown::ShownResource, statistics, view};
 use crate::{Path, Representation, Scl, Timestamp, Uri, Value, outbox::OutboxEntry, record::Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -72,7 +72,7 @@ pub fn asks_for(subscription: &Representation, kind: EventKind) -> bool {
 }
 
 /// Like [`asks_for`], with the number of an event type.
-pub(crate) fn asks_for_number(subscription: &Representation, number: u32) -> bool {
+pub fn asks_for_number(subscription: &Representation, number: u32) -> bool {
     subscription.long(extra::EVENTS).unwrap_or(0) >> number & 1 == 1
 }
 
@@ -106,7 +106,16 @@ pub fn selects(
 pub fn terms(view: &Representation) -> Representation {
     let mut terms = view::reduced(
         view,
-        &["nct", "cr", "nec", extra::IS_OLD, extra::BATCH_SIZE, extra::BATCH_DELAY, extra::PAUSE],
+        &[
+            "nct",
+            "cr",
+            "nec",
+            extra::IS_OLD,
+            extra::BATCH_SIZE,
+            extra::BATCH_DELAY,
+            extra::PAUSE,
+            statistics::IS_ENABLED,
+        ],
     );
     if extra::is_set(view, generic::COUNTS_BATCH) && extra::is_set(view, "ln") {
         terms.set("ln", Value::Bool(true));

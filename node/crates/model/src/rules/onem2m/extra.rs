@@ -63,6 +63,8 @@ pub const BATCH_DELAY: &str = "batchDelay";
 pub const PAUSE: &str = "pause";
 /// True if the notifications of a subscription name the originator of the change.
 pub const NAMES_ORIGINATOR: &str = "eeno";
+/// The number of existing instances of which a new subscription is notified.
+pub const EARLIER_EVENTS: &str = "psn";
 /// Marks a subscription from a legacy client (before release 3).
 pub const IS_OLD: &str = "isOld";
 

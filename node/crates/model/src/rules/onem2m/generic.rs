@@ -5,7 +5,7 @@
 //! *named* attribute is an entry of one list, which a resource of any type can have.
 
 use super::{
-    condition, copies, event, extra, rate_limit, remote, series,
+    condition, copies, event, extra, monitor, rate_limit, remote, series, statistics,
     types::{Type, number},
 };
 use crate::{Representation, ResourceType, Value};
@@ -33,7 +33,7 @@ pub const COUNTS_BATCH: &str = "countsBatch";
 pub const FILTER_PREFIX: char = '@';
 
 /// The names above that can occur in a request or a record. They need the feature `onem2m-types`.
-pub(super) const NAMES: [&str; 20] = [
+pub(super) const NAMES: [&str; 28] = [
     ELEMENT,
     NAMED,
     SPECIALIZATION,
@@ -46,6 +46,14 @@ pub(super) const NAMES: [&str; 20] = [
     copies::REJECTED,
     condition::NAME,
     extra::CUSTODIAN,
+    monitor::MONITORS,
+    monitor::REPORTS_READS,
+    monitor::APPROVER,
+    monitor::IS_APPROVED,
+    monitor::READER,
+    monitor::OPERATION,
+    monitor::ORIGINATOR,
+    statistics::COUNTERS,
     rate_limit::COUNT,
     rate_limit::LENGTH,
     rate_limit::WINDOWS,
@@ -59,6 +67,7 @@ pub(super) const NAMES: [&str; 20] = [
 /// Returns true if release 0.3.0 would reject or misread a resource, or the changes to one.
 pub fn needs_feature(resource: &Representation) -> bool {
     resource.resource_type == ResourceType::Scl
+        || monitor::watches_requests(resource)
         || resource.attributes.iter().any(|(name, value)| match value {
             Value::References(references) => references
                 .iter()

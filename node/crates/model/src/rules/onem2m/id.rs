@@ -55,7 +55,7 @@ pub const NAME_RULE: &str =
 /// Returns true if oneM2M allows this text as a name or an id.
 pub fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_'))
 }
 
 /// Returns the AE-ID of an application.

@@ -129,6 +129,8 @@ pub(crate) static ADDED: &[Attribute] = &[
     optional(extra::CUSTODIAN_ID, Shape::Text, ""),
     optional(extra::HIDES_INSTANCES, Shape::Bool, ""),
     optional(extra::NAMES_ORIGINATOR, Shape::Bool, ""),
+    optional(extra::EARLIER_EVENTS, Shape::Number, ""),
+    optional(super::statistics::IS_ENABLED, Shape::Bool, ""),
     optional(extra::KEEPS_HISTORY, Shape::Bool, ""),
     optional(series::DETECTS, Shape::Bool, ""),
     optional(series::PERIOD, Shape::Number, ""),

@@ -1,0 +1,52 @@
+//! An UPDATE takes effect only if the target of the subscription with `net` 7 has approved it.
+
+use std::time::Duration;
+
+use cluster_tests::cluster::Config;
+use cluster_tests::onem2m::Application;
+use cluster_tests::subscriber::Subscriber;
+use serde_json::json;
+
+use crate::support::{beside, cluster};
+
+const JSON: &str = "Content-Type: application/json\r\n";
+
+#[test]
+fn an_update_that_is_not_approved_changes_nothing() {
+    beside(Duration::from_secs(120), || async {
+        let cluster = cluster(Config { onem2m: true, ..Config::single() }).await;
+        let approver = Subscriber::start().await;
+        let [mut owner, mut operator] =
+            ["Cdoor", "CAdmin"].map(|id| Application::new(&cluster.edges()[0], id));
+        let ae = json!({ "m2m:ae": { "api": "Ntest", "rr": false, "srv": ["3"] } });
+        owner.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
+        let subscription = json!({ "rn": "s", "enc": { "net": [7] }, "nu": [approver.contact("/door")] });
+        for (parent, number, resource) in [
+            ("Cdoor", 15, json!({ "m2m:pch": {} })),
+            ("Cdoor", 3, json!({ "m2m:cnt": { "rn": "c", "lbl": ["closed"] } })),
+            ("Cdoor", 9, json!({ "m2m:grp": { "rn": "g", "mnm": 1, "mid": ["Cdoor/c"] } })),
+            ("Cdoor/c", 23, json!({ "m2m:sub": subscription })),
+        ] {
+            owner.create(parent, number, &resource).await.expect("a response").expect(2001);
+        }
+        let open = r#"{"m2m:cnt":{"lbl":["open"]}}"#;
+        approver.respond_with(403);
+        operator.send("PUT", "Cdoor/c", JSON, open).await.expect("a response").expect(4127);
+        let responses =
+            operator.send("PUT", "Cdoor/g/fopt", JSON, open).await.expect("a response").expect(2000);
+        assert_eq!(responses["m2m:agr"]["m2m:rsp"][0]["rsc"], 4105);
+        // A request in a pollingChannel is not an approval.
+        owner
+            .send("PUT", "Cdoor/c/s", JSON, r#"{"m2m:sub":{"nu":["Cdoor"]}}"#)
+            .await
+            .expect("a response")
+            .expect(2004);
+        operator.send("PUT", "Cdoor/c", JSON, open).await.expect("a response").expect(5107);
+        assert_eq!(
+            owner.retrieve("Cdoor/c").await.expect("a response").expect(2000)["m2m:cnt"]["lbl"][0],
+            "closed"
+        );
+        // The target does not approve its own updates.
+        owner.send("PUT", "Cdoor/c", JSON, open).await.expect("a response").expect(2004);
+    });
+}
