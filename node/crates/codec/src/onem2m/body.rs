@@ -373,9 +373,14 @@ impl Dialect<'_> {
                 resource.set("channelType", Value::Text("LONG_POLLING".to_owned()));
                 Ok(())
             }
-            _ if of.management_definition.is_some() && resource.long(extra::DEFINITION) != of.management_definition => Err(
-                Refusal::attribute(extra::DEFINITION, format_args!("does not match the type {}", of.element)),
-            ),
+            _ if of.management_definition.is_some()
+                && resource.long(extra::DEFINITION) != of.management_definition =>
+            {
+                Err(Refusal::attribute(
+                    extra::DEFINITION,
+                    format_args!("does not match the type {}", of.element),
+                ))
+            }
             _ => Ok(()),
         }
     }

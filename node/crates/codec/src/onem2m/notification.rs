@@ -85,7 +85,7 @@ impl Dialect<'_> {
                 (None, _) => json!({ "net": event.kind.number(), "rep": representation }),
                 (Some(_), None) => json!({ "net": monitor::EMPTY_READ, "rep": representation }),
                 (Some(operation), Some(originator)) => {
-                    json!({ "om": { "op": operation, "or": originator }, "rep": representation })
+                    json!({ "net": 0, "om": { "op": operation, "or": originator }, "rep": representation })
                 }
             };
         notification

@@ -11,8 +11,17 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 /// The attributes that the view of a plain instance may have, besides an empty list of labels.
-const PLAIN: [&str; 8] =
-    ["id", extra::ADDRESS, "creationTime", "lastModifiedTime", "expirationTime", "contentSize", "content", extra::STATE_TAG];
+const PLAIN: [&str; 9] = [
+    "id",
+    extra::ADDRESS,
+    "creationTime",
+    "lastModifiedTime",
+    "expirationTime",
+    "contentTypes",
+    "contentSize",
+    "content",
+    extra::STATE_TAG,
+];
 
 #[derive(Serialize)]
 struct Document<'a> {
@@ -39,12 +48,15 @@ impl Dialect<'_> {
     /// Returns the path of an instance with text content, and its document as a placeholder for [`verbatim::to_text`]. Returns
     /// `None` for any other view, which needs [`Dialect::verbatim_representation`].
     pub fn plain_instance(&self, view: &Representation) -> Option<(Path, Json)> {
-        let is_plain = |(name, value): &(&str, Value)| PLAIN.contains(name) || matches!(value, Value::List(texts) if texts.is_empty());
+        let is_plain = |(name, value): &(&str, Value)| {
+            PLAIN.contains(name) || matches!(value, Value::List(texts) if texts.is_empty())
+        };
         if view.resource_type != ResourceType::ContentInstance || !view.attributes.iter().all(is_plain) {
             return None;
         }
         let Some(Value::Content(stored)) = view.get("content") else { return None };
-        let created = view.datetime("creationTime").filter(|time| view.datetime("lastModifiedTime") == Some(*time))?;
+        let created =
+            view.datetime("creationTime").filter(|time| view.datetime("lastModifiedTime") == Some(*time))?;
         let path = self.scl.local_path(view.text(extra::ADDRESS)?)?;
         let (ri, ct) = (resource_id(&path), self.time(created));
         let instance = Instance {
@@ -95,6 +107,7 @@ mod tests {
                     ("creationTime", Value::Datetime(Timestamp(1_800_000_000_120))),
                     ("lastModifiedTime", Value::Datetime(Timestamp(1_800_000_000_120))),
                     ("searchStrings", Value::List(Vec::new())),
+                    ("contentTypes", Value::List(vec!["text/plain".to_owned()])),
                     ("contentSize", Value::Long(7)),
                     ("content", Value::Content(Content { content_type: media_type, bytes: content.into(), form: ContentForm::Text })),
                 ];

@@ -57,8 +57,11 @@ pub fn duration(text: &str) -> Option<Duration> {
 /// Returns true if a string can be served to ETSI clients as XML, which forbids most control characters.
 pub(super) fn is_writable(text: &str) -> bool {
     // Without an early exit, the compiler checks many bytes at once.
-    let is_printable_ascii = text.bytes().fold(true, |is_printable, byte| is_printable & (b' '..0x80).contains(&byte));
-    is_printable_ascii || !text.contains(|c| c < ' ' && !matches!(c, '\t' | '\n' | '\r') || matches!(c, '\u{fffe}' | '\u{ffff}'))
+    let is_printable_ascii =
+        text.bytes().fold(true, |is_printable, byte| is_printable & (b' '..0x80).contains(&byte));
+    is_printable_ascii
+        || !text
+            .contains(|c| c < ' ' && !matches!(c, '\t' | '\n' | '\r') || matches!(c, '\u{fffe}' | '\u{ffff}'))
 }
 
 pub(super) fn text<'v>(name: &str, value: &'v Json) -> Result<&'v str, Refusal> {

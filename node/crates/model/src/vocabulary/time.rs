@@ -131,7 +131,8 @@ impl Timestamp {
     /// Returns the time in UTC in the basic format of ISO 8601, as in `20261223T130122,153`.
     pub fn basic_digits(self) -> [u8; 19] {
         let extended = self.digits();
-        let mut basic = [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 14, 15, 17, 18, 19, 20, 21, 22].map(|at| extended[at]);
+        let mut basic =
+            [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 14, 15, 17, 18, 19, 20, 21, 22].map(|at| extended[at]);
         basic[15] = b',';
         basic
     }

@@ -1,4 +1,4 @@
-//! Announces resources to other CSEs (docs/standard/onem2m/procedures.md 8; docs/decisions/0105).
+//! Announces resources to other CSEs (docs/decisions/0105).
 //!
 //! A request only chooses the addresses of the copies. The nodes queue each change, and an edge then sends it. Sending a
 //! change twice has the same effect as sending it once.

@@ -1,5 +1,5 @@
 //! Turns an UPDATE of a managed device's management object into the ETSI M2M action that the device executes
-//! (docs/standard/onem2m/procedures.md 10). The originator needs the same permission as for that action.
+//! (docs/onem2m.md). The originator needs the same permission as for that action.
 
 use super::{
     Call,

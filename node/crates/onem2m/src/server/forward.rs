@@ -1,4 +1,4 @@
-//! Forwards the requests for resources at other CSEs (docs/standard/onem2m/procedures.md 9). Nothing is written to the log,
+//! Forwards the requests for resources at other CSEs (docs/decisions/0105). Nothing is written to the log,
 //! and the hosting CSE checks the permissions.
 
 use super::{

@@ -170,7 +170,8 @@ pub(super) fn text<'a>(
     name: &'static str,
 ) -> Result<Option<&'a str>, OneM2mResponse> {
     // A request has few headers, so a scan is faster than parsing and hashing the name.
-    let mut values = headers.iter().filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name)).map(|(_, value)| value);
+    let mut values =
+        headers.iter().filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name)).map(|(_, value)| value);
     let Some(value) = values.next() else { return Ok(None) };
     if name != "accept" && values.any(|other| other != value) {
         return Err(OneM2mResponse::bad_request(format!("{name}: sent more than once")));

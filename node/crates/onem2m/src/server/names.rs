@@ -79,7 +79,12 @@ impl Cse {
         Box::pin(self.look_up_and_send(name, below, request)).await
     }
 
-    async fn look_up_and_send(&self, name: &str, below: &[String], request: RequestPrimitive) -> ResponsePrimitive {
+    async fn look_up_and_send(
+        &self,
+        name: &str,
+        below: &[String],
+        request: RequestPrimitive,
+    ) -> ResponsePrimitive {
         match self.look_up(name).await {
             Ok(root) => self.forwarder.handle(with_target(request, root, Some(name), below)).await,
             // Rejecting a non-blocking request immediately would reveal which names exist. Its stored result reports

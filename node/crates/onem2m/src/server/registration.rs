@@ -1,5 +1,4 @@
-//! The registration of other CSEs, and the originators for which a CSE may act (docs/standard/onem2m/procedures.md 9;
-//! docs/decisions/0105).
+//! The registration of other CSEs, and the originators for which a CSE may act (docs/decisions/0105).
 
 use super::{
     Call, Cse,

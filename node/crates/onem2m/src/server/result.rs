@@ -155,7 +155,11 @@ impl Call {
     }
 
     /// Returns the response with the content that `rcn` and `atrl` request.
-    async fn with_content(&self, code: Code, view: &Representation) -> Result<OneM2mResponse, OneM2mResponse> {
+    async fn with_content(
+        &self,
+        code: Code,
+        view: &Representation,
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
         let (path, name, mut attributes) = self.shown(view)?;
         let content = match self.parameters.content {

@@ -88,7 +88,11 @@ impl Call {
 
     /// Returns the operator's definitions, if the body may need them.
     async fn added_for(&self, element: &Element<'_>) -> Result<Option<Arc<Specializations>>, OneM2mResponse> {
-        if element.is_specialization() { Box::pin(self.cse.added_specializations()).await.map(Some) } else { Ok(None) }
+        if element.is_specialization() {
+            Box::pin(self.cse.added_specializations()).await.map(Some)
+        } else {
+            Ok(None)
+        }
     }
 
     /// Deletes the target. Any content for the response is retrieved first.

@@ -1,4 +1,4 @@
-//! The announced types, which are derived from their originals (docs/standard/onem2m/procedures.md 8).
+//! The announced types, which are derived from their originals (docs/decisions/0105).
 
 use super::{AttributeDefinition, Definition, FLEX_CONTAINER, Layout, Rules};
 use crate::onem2m::value_type::ValueType;

@@ -1,4 +1,4 @@
-//! Announcements: the copies of a resource at other CSEs (docs/standard/onem2m/procedures.md 8; docs/decisions/0105).
+//! Announcements: the copies of a resource at other CSEs (docs/decisions/0105).
 //!
 //! The edge chooses the address of each copy before the resource is written, so a retry finds a copy whose response was
 //! lost. A subtree has one event queue for each CSE, which makes the copy of a parent precede those of its children.

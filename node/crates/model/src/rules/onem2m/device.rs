@@ -1,5 +1,5 @@
 //! Presents a managed device as a node, and its ETSI management objects with the attributes of oneM2M
-//! (docs/standard/onem2m/procedures.md 10).
+//! (docs/onem2m.md).
 //!
 //! Only reads use this module. Events keep the stored types, so that replicas of all releases queue the same ones.
 
