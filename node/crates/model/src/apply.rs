@@ -22,7 +22,6 @@ mod history;
 mod instances;
 mod journal;
 mod measured;
-mod monitor;
 mod name;
 mod online;
 mod patch;

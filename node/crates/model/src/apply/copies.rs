@@ -1,8 +1,8 @@
 //! Queues the changes to the copies of an announced oneM2M resource (docs/decisions/0105).
 
-use super::{Answer, queue, subscription::event, writer::CommandContext};
+use super::{queue, subscription::event, writer::CommandContext};
 use crate::{
-    Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
+    Path, Refusal, Representation, StatusCode, TreeView,
     onem2m::{
         copies,
         event::{Event, EventKind},
@@ -88,27 +88,6 @@ pub(super) fn of_instance<V: TreeView>(
         let event = copies::event(writer.scl, address, kind, view.clone());
         queue::enqueue(writer, &copies::queue(container, address), Message::Event(event), None)
     })
-}
-
-/// Removes the address of a copy that its CSE has rejected. Idempotent.
-pub(super) fn forget<V: TreeView>(
-    writer: &mut CommandContext<'_, V>,
-    path: &Path,
-    address: &str,
-) -> Answer<V> {
-    let is_listed =
-        |resource: &Resource| copies::of(&resource.representation).iter().any(|own| own == address);
-    if let Some(before) = writer.tree().resource(path)?.filter(is_listed) {
-        let mut after = before.clone();
-        let others: Vec<String> =
-            copies::of(&before.representation).iter().filter(|own| *own != address).cloned().collect();
-        after.representation.remove(copies::ADDRESSES);
-        if !others.is_empty() {
-            after.representation.set(copies::ADDRESSES, Value::List(others));
-        }
-        super::update::write_named(writer, &before, &mut after, &[])?;
-    }
-    Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
 fn delete<'a, V: TreeView>(

@@ -1,6 +1,11 @@
 //! oneM2M UPDATE, which changes only the attributes in the request (docs/standard/onem2m/resources.md 1).
 
-use super::{Answer, copies, history, monitor, subscription::event, update, writer::CommandContext};
+use super::{
+    Answer, copies, history,
+    subscription::{event, monitor},
+    update,
+    writer::CommandContext,
+};
 use crate::{
     Body, Path, Refusal, Representation, ResponsePrimitive, StatusCode, TreeView, Value,
     onem2m::{self, condition, extra, generic, series, statistics, view},
@@ -15,7 +20,7 @@ pub(super) fn patch<V: TreeView>(
     changes: &Representation,
 ) -> Answer<V> {
     if let Some(address) = changes.text(onem2m::copies::REJECTED) {
-        return copies::forget(writer, path, address);
+        return forget_copy(writer, path, address);
     }
     if let Some(reader) = changes.text(onem2m::monitor::READER) {
         return monitor::read(writer, path, reader);
@@ -56,6 +61,26 @@ pub(super) fn patch<V: TreeView>(
     }
     let body = Body::Representation(view::of_resource(&writer.tree(), after)?);
     Ok(Ok(ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }))
+}
+
+/// Removes the address of a copy that its CSE has rejected. Idempotent.
+fn forget_copy<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path, address: &str) -> Answer<V> {
+    let is_listed =
+        |resource: &Resource| onem2m::copies::of(&resource.representation).iter().any(|own| own == address);
+    if let Some(before) = writer.tree().resource(path)?.filter(is_listed) {
+        let mut after = before.clone();
+        let others: Vec<String> = onem2m::copies::of(&before.representation)
+            .iter()
+            .filter(|own| *own != address)
+            .cloned()
+            .collect();
+        after.representation.remove(onem2m::copies::ADDRESSES);
+        if !others.is_empty() {
+            after.representation.set(onem2m::copies::ADDRESSES, Value::List(others));
+        }
+        update::write_named(writer, &before, &mut after, &[])?;
+    }
+    Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
 /// Applies the changes, and checks the rules that involve several attributes.

@@ -11,9 +11,10 @@
 //! - A subscription that still reaches `ENTRIES_MAX` entries is terminated, and a final entry reports this.
 
 pub(super) mod event;
+pub(super) mod monitor;
 
 use super::{
-    Answer, Effect, monitor, queue,
+    Answer, Effect, queue,
     resource_change::{NotifyDecision, notify_decision},
     writer::{CommandContext, EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget},
 };

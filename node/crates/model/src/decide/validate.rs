@@ -28,7 +28,7 @@ use crate::{
     group::{self, VerifiedMembers},
     holds::{self, Place},
     key::Key,
-    onem2m::{address, condition},
+    onem2m::address,
     outbox,
     partial::{self, Edit},
     primitive::Conditions,
@@ -118,7 +118,7 @@ pub fn group_command<V: TreeView>(
     let mut operation = write.operation(request, &admission.target);
     if let Some(filter) = onem2m_filter {
         operation = operation.and_then(|mut operation| {
-            condition::attach(&mut operation, &filter);
+            onem2m::add_conditions(&mut operation, &filter);
             write.complete(&mut operation, &entity).map(|()| operation)
         });
     }

@@ -3,10 +3,9 @@
 //! An event queue has the same limits as a notification queue: above `COPIES_MAX` entries a new instance is queued by
 //! reference, and at `ENTRIES_MAX` the subscription is terminated.
 
+use super::monitor::of_change;
 use crate::apply::{
-    Effect,
-    monitor::of_change,
-    queue, subscription,
+    Effect, queue, subscription,
     writer::{CommandContext, SUBSCRIPTIONS},
 };
 use crate::{

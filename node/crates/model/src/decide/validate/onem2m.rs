@@ -7,13 +7,27 @@ use crate::{
     StatusCode, TreeView, Value,
     admit::Target,
     onem2m::{
-        copies, device,
+        condition, copies, device,
         event::{self, EventKind},
         extra, generic, monitor, series,
         types::number,
     },
     tree::Tree,
 };
+
+/// Makes an operation depend on filter criteria.
+pub(super) fn add_conditions(operation: &mut Operation, filter: &[(String, String)]) {
+    match operation {
+        _ if filter.is_empty() => {}
+        Operation::Patch { changes, .. } => {
+            changes.set(condition::NAME, Value::List(condition::criteria("", filter)))
+        }
+        Operation::Delete { conditions, .. } => {
+            conditions.if_match = condition::criteria(condition::TAG_PREFIX, filter)
+        }
+        _ => {}
+    }
+}
 
 /// Returns the subscribed-to resource, if the path is that of a subscription or of its collection.
 pub(super) fn watched<V: TreeView>(

@@ -1,26 +1,18 @@
 //! The filter criteria of an UPDATE or a DELETE, which the state machine evaluates together with the write.
 
 use super::{filter::Filter, shown::ShownResource, view};
-use crate::{Operation, Path, Refusal, StatusCode, TreeView, Value, tree::Tree};
+use crate::{Path, Refusal, StatusCode, TreeView, tree::Tree};
 
 /// In the changes of a `Patch`: the criteria, each as `name=value`.
 pub const NAME: &str = "conditions";
 /// The error text for a resource that does not match.
 const NO_MATCH: &str = "the resource does not match the filter criteria";
 /// The prefix of a criterion among the entity tags of a `Delete`. No HTTP header can contain it.
-const TAG_PREFIX: &str = "\nfilter ";
+pub(crate) const TAG_PREFIX: &str = "\nfilter ";
 
-/// Makes an operation depend on filter criteria.
-pub(crate) fn attach(operation: &mut Operation, filter: &[(String, String)]) {
-    let criteria = filter.iter().map(|(name, value)| format!("{name}={value}"));
-    match operation {
-        _ if filter.is_empty() => {}
-        Operation::Patch { changes, .. } => changes.set(NAME, Value::List(criteria.collect())),
-        Operation::Delete { conditions, .. } => {
-            conditions.if_match = criteria.map(|criterion| [TAG_PREFIX, &criterion].concat()).collect();
-        }
-        _ => {}
-    }
+/// Returns the criteria of a filter, each with a prefix: none for [`NAME`], or [`TAG_PREFIX`].
+pub(crate) fn criteria(prefix: &str, filter: &[(String, String)]) -> Vec<String> {
+    filter.iter().map(|(name, value)| format!("{prefix}{name}={value}")).collect()
 }
 
 /// Returns the criteria among the entity tags of a `Delete`.

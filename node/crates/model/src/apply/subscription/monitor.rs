@@ -1,8 +1,8 @@
 //! The events of subscriptions that watch requests, and their marks on the subscribed-to resource (docs/decisions/0108).
 
-use super::{
+use super::event;
+use crate::apply::{
     Answer,
-    subscription::event,
     writer::{CommandContext, SUBSCRIPTIONS},
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Recomputes the marks on the parent of a subscription that was created, changed or removed.
-pub(super) fn refresh<V: TreeView>(
+pub(in crate::apply) fn refresh<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
 ) -> Result<(), V::Error> {
@@ -53,7 +53,11 @@ pub(super) fn of_change<V: TreeView>(
 }
 
 /// Queues the events for a read that an edge reports.
-pub(super) fn read<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path, reader: &str) -> Answer<V> {
+pub(in crate::apply) fn read<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    path: &Path,
+    reader: &str,
+) -> Answer<V> {
     if let Some(view) = view::at(&writer.tree(), path)? {
         for subscription in writer.tree().children(&path.child(SUBSCRIPTIONS))? {
             let terms = &subscription.representation;
