@@ -75,6 +75,7 @@ edge:
   mqtt.subscriptions_max: 0.3.0
   mqtt.topics.from: 0.3.0
   mqtt.topics.to: 0.3.0
+  onem2m.any_descendants: 0.4.0
   onem2m.enabled: 0.3.0
   onem2m.id: 0.3.0
   onem2m.name: 0.3.0
