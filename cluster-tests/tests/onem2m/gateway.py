@@ -11,7 +11,7 @@ from case import ADMIN, Request
 from client import Client
 from receiver import Receiver
 
-TIMEOUT = 60
+TIMEOUT, ACME_WRITES_WITHIN = 60, 2
 # The AE Capp is registered at Banyan, and Cdev at ACME. Each has a container `data` that the other may use.
 APP, DEVICE = "cse-in/app", "cse-mn/dev"
 REMOTE_APP, REMOTE_DEVICE = f"~/id-in/{APP}", f"~/id-mn/{DEVICE}"
@@ -146,6 +146,10 @@ class Scenario:
                 self.values_flow_both_ways()
 
     def acme_restarts(self):
+        # ACME saves its database in the background, and may leave the last change unsaved until the next one.
+        time.sleep(ACME_WRITES_WITHIN)
+        self.device.create(DEVICE, 3, "m2m:cnt", rn="last-change")
+        time.sleep(ACME_WRITES_WITHIN)
         with self.acme.killed(0):
             self.app.expect("5103", "retrieve", f"{REMOTE_DEVICE}/data")
             value = self.write(self.app, APP, "/id-mn")
