@@ -35,6 +35,11 @@ fn an_update_that_is_not_approved_changes_nothing() {
         let responses =
             operator.send("PUT", "Cdoor/g/fopt", JSON, open).await.expect("a response").expect(2000);
         assert_eq!(responses["m2m:agr"]["m2m:rsp"][0]["rsc"], 4105);
+        // Only a change to the access control alone needs no approval.
+        let mixed = r#"{"m2m:cnt":{"lbl":["open"],"cstn":null}}"#;
+        operator.send("PUT", "Cdoor/c", JSON, mixed).await.expect("a response").expect(4127);
+        let custodian = r#"{"m2m:cnt":{"cstn":"Cdoor"}}"#;
+        operator.send("PUT", "Cdoor/c", JSON, custodian).await.expect("a response").expect(2004);
         // A request in a pollingChannel is not an approval.
         owner
             .send("PUT", "Cdoor/c/s", JSON, r#"{"m2m:sub":{"nu":["Cdoor"]}}"#)

@@ -5,7 +5,7 @@
 
 use super::{
     event::{EventKind, asks_for_number},
-    extra,
+    extra, generic,
 };
 use crate::{Representation, Value};
 
@@ -42,11 +42,29 @@ pub fn reports_read(view: &Representation) -> bool {
     }
 }
 
-/// Returns true if these changes need no approval. An approver cannot prevent the revocation of its own permission.
+/// The attributes that control access, as they are sent and as they are stored.
+const ACCESS: [&str; 10] = [
+    extra::POLICIES,
+    "accessRightID",
+    extra::CUSTODIAN_ID,
+    extra::CUSTODIAN,
+    "pv",
+    "pvs",
+    extra::RULES,
+    extra::SELF_RULES,
+    "permissions",
+    "selfPermissions",
+];
+/// The attributes that only identify the type in the changes of an UPDATE.
+const OF_TYPE: [&str; 4] = [extra::TYPE, extra::DEFINITION, generic::ELEMENT, generic::SPECIALIZATION];
+
+/// Returns true if these changes need no approval. An approver cannot prevent the revocation of its own permission, so that
+/// includes changes to the access control alone.
 pub(crate) fn is_exempt(changes: &Representation) -> bool {
-    [IS_APPROVED, READER, extra::POLICIES, extra::CUSTODIAN, "pv", "pvs"]
-        .iter()
-        .any(|name| changes.get(name).is_some())
+    let mut changed =
+        changes.attributes.iter().map(|(name, _)| name).filter(|name| !OF_TYPE.contains(name)).peekable();
+    changes.get(IS_APPROVED).or(changes.get(READER)).is_some()
+        || changed.peek().is_some() && changed.all(|name| ACCESS.contains(name))
 }
 
 /// Returns true if a subscription is one of this module.
