@@ -15,6 +15,7 @@ mod lwm2m;
 mod meters;
 mod mqtt_clients;
 mod mqtt_subscriber;
+mod onem2m;
 mod registers;
 mod report;
 mod restores;
@@ -53,6 +54,7 @@ use instances::Instances;
 use lwm2m::Lwm2m;
 use meters::Meters;
 use mqtt_clients::ProtocolErrors;
+use onem2m::OneM2m;
 use registers::Registers;
 pub use registers::STEPS_MAX;
 pub use report::{Report, Tally, Violation};
@@ -212,6 +214,7 @@ impl Run<'_> {
         let group = Group::start(&context).await;
         let rights = Rights::start(&context).await;
         let meters = Meters::start(&context).await;
+        let onem2m = OneM2m::start(&context).await;
         let devices = Devices::start(&context);
         let lwm2m = Lwm2m::start(&context).await;
         let wills = Wills::start(&context).await;
@@ -224,6 +227,7 @@ impl Run<'_> {
             "few",
             "keeper",
             meters::APPLICATIONS[0],
+            onem2m::APPLICATION,
             streams::APPLICATION,
             wills::APPLICATION,
         ]
@@ -251,6 +255,7 @@ impl Run<'_> {
         feeds.end(self, &subscriber).await;
         streams.end(self).await;
         meters.end(self).await;
+        onem2m.end(self).await;
         devices.end(self).await;
         lwm2m.end(self).await;
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.

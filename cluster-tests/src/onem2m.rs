@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::http::{Connection, Error};
 
@@ -77,6 +77,18 @@ impl Application {
     /// No response.
     pub async fn retrieve(&mut self, address: &str) -> Result<Response, Error> {
         self.send("GET", address, "", "").await
+    }
+
+    /// Polls a pollingChannel, responds to the request that it returns, and returns that request.
+    ///
+    /// # Panics
+    /// The poll or the response fails.
+    pub async fn respond_to_next(&mut self, channel: &str, code: u16, content: &Json) -> Json {
+        let uri = format!("{channel}/pcu");
+        let request = self.retrieve(&uri).await.expect("a response").expect(2000)["m2m:rqp"].take();
+        let response = json!({ "m2m:rsp": { "rsc": code, "rqi": request["rqi"], "pc": content } });
+        self.send("POST", &uri, "", &response.to_string()).await.expect("a response").expect(2000);
+        request
     }
 
     /// Sends a request with additional header lines. `address` has no leading slash.

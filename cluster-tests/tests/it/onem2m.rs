@@ -7,7 +7,9 @@ mod definitions;
 mod faults;
 mod isolation;
 mod operations;
+mod polling;
 mod proof;
+mod spelling;
 mod timers;
 pub(crate) mod transcript;
 

@@ -113,6 +113,20 @@ def rule_cases(_):
         setup = [OWNER_AE, OTHER_AE, *members, policy(granting(63, **condition)), container(AE, "cnt", acpi=[POLICY])]
         for operation, step in steps.items():
             yield Case(f"access {label} {operation}", setup, [step.but(originator=OTHER)])
+    rules = policy(granting(63, aca=["lbl", "mni", "rn", "cnf", "con"])).but(release="4")
+    partial = {
+        "retrieve": Request("retrieve", CONTAINER),
+        "retrieve-listed": Request("retrieve", CONTAINER, query="atrl=rn+mni"),
+        "retrieve-unlisted": Request("retrieve", CONTAINER, query="atrl=rn+cni"),
+        "update-listed": Request("update", CONTAINER, {"m2m:cnt": {"mni": 6}}),
+        "update-unlisted": Request("update", CONTAINER, {"m2m:cnt": {"mni": 6, "mbs": 6}}),
+        "create-listed": instance(CONTAINER, "a"),
+        "create-unlisted": instance(CONTAINER, "a", cr=None),
+        "delete": Request("delete", CONTAINER),
+    }
+    for label, step in partial.items():
+        setup = [OWNER_AE, OTHER_AE, rules, container(AE, "cnt", acpi=[POLICY], mni=5)]
+        yield Case(f"access aca {label}", setup, [step.but(originator=OTHER, release="5")])
     setup = [OWNER_AE, policy([{"acor": [OTHER], "acop": 63}]), container(AE, "cnt", acpi=[POLICY])]
     yield Case("access creator not-in-policy retrieve", setup, [Request("retrieve", CONTAINER)], True)
     yield Case("access creator deleted-policy retrieve", [*setup, Request("delete", POLICY)], [Request("retrieve", CONTAINER)])

@@ -60,6 +60,7 @@ def notification_cases(kinds):
     yield case("su deleted", [Request("delete", SUBSCRIPTION)], su="<receiver>/b")
     yield case("su parent-deleted", [Request("delete", CONTAINER)], su="<receiver>/b")
     yield case("su absent", [Request("delete", SUBSCRIPTION)])
+    yield case("nfu", instances[:1], enc=created, nfu=["<receiver>/b"])
     yield case("cr", instances[:1], enc=created, cr=None)
     yield case("nu two", instances[:1], enc=created, nu=["<receiver>/a", "<receiver>/b"])
     yield case("nu rejecting", [], nu=["<receiver>/rejecting"])
@@ -95,6 +96,8 @@ def container_cases(_):
         yield Case(f"container {name} create", setup, [instance(target, "d")], True)
         yield Case(f"container {name} as-name", setup, [container(CONTAINER, name)], True)
         yield Case(f"container {name} empty", setup[:2], [Request("retrieve", target), Request("delete", target)], True)
+    counted = instance(CONTAINER, "d", dcnt=2).but(release="4")
+    yield Case("container dcnt", setup, [counted, *(Request("retrieve", f"{CONTAINER}/d", release="4") for _ in range(3)), *state])
     yield Case("container disr", setup, [change(disr=True), state[2], Request("retrieve", f"{CONTAINER}/a")])
 
 
@@ -144,6 +147,7 @@ def group_cases(_):
     yield Case("group mnm lowered", setup, [Request("update", f"{AE}/grp", {"m2m:grp": {"mnm": 1}})], True)
     yield Case("group member deleted", setup, [Request("delete", members[1]), Request("retrieve", f"{AE}/grp")])
     yield Case("group fopt retrieve", setup, [Request("retrieve", fan_out)])
+    yield Case("group fopt descendants", [*setup, instance(members[0], "new")], [Request("retrieve", fan_out, query="rcn=4")])
     yield Case("group fopt create", setup, [instance(fan_out, "new"), Request("retrieve", f"{fan_out}/la")])
     yield Case("group fopt update", setup, [Request("update", fan_out, {"m2m:cnt": {"mni": 5}})])
     yield Case("group fopt delete", setup, [Request("delete", fan_out), Request("retrieve", members[0])])

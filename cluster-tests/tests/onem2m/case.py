@@ -54,3 +54,5 @@ class Case:
     compares_notifications: bool = False
     # ACME sends notifications before it responds, except those of timers. A case with a timer states how many notifications to wait for.
     awaited_notifications: int = 0
+    # If ACME cannot run the case, only the tables decide whether Banyan must accept the first step.
+    runs_on_acme: bool = True

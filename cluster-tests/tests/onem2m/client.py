@@ -112,7 +112,8 @@ class Client:
             resource = response.body["m2m:req"]
             if resource["rs"] != PENDING or time.monotonic() > deadline:
                 result = resource.get("ors", {})
-                return {"rs": resource["rs"], "rsc": result.get("rsc"), "pc": result.get("pc")}
+                shown = {name: resource.get(name) for name in ("ty", "op", "org", "pc")} | {"mi": resource["mi"].get("ty")}
+                return {"request": shown, "rs": resource["rs"], "rsc": result.get("rsc"), "pc": result.get("pc")}
             time.sleep(0.05)
 
     def clean_up(self, case):

@@ -54,6 +54,16 @@ def diagnostic_faults(case, banyan):
                     yield Difference(case.name, "m2m:dbg", f"names {case.culprits[-1]}", text, index)
 
 
+def deviations_from_tables(case, banyan):
+    """Checks that Banyan accepts the first step of a case exactly if it is valid."""
+    if banyan.setup_failure:
+        yield Difference(case.name, "setup", "none", banyan.setup_failure.status)
+        return
+    yield from diagnostic_faults(case, banyan)
+    if banyan.responses[0].is_success == case.is_invalid:
+        yield Difference(case.name, "validation", "none", banyan.responses[0].status, 0)
+
+
 def differences(case, acme, banyan):
     if acme.setup_failure or banyan.setup_failure:
         yield Difference(case.name, "setup", *(outcome.setup_failure.status if outcome.setup_failure else "success" for outcome in (acme, banyan)))

@@ -18,7 +18,7 @@ import servers
 import standard
 from case import ADMIN, BASE, Request
 from client import Client
-from compare import differences
+from compare import deviations_from_tables, differences
 from deliberate import DeliberateDifferences
 from receiver import Receiver
 
@@ -92,11 +92,15 @@ def run(options, acme, banyan):
     deliberate = DeliberateDifferences()
     counts = Counter()
     for case in selected_cases(kinds, options):
-        expected = acme.run(case, case.awaited_notifications)
-        actual = banyan.run(case, len(expected.notifications))
-        found = list(differences(case, expected, actual))
+        if case.runs_on_acme:
+            expected = acme.run(case, case.awaited_notifications)
+            actual = banyan.run(case, len(expected.notifications))
+            found = list(differences(case, expected, actual))
+        else:
+            expected = actual = banyan.run(case, 0)
+            found = list(deviations_from_tables(case, actual))
         unlisted = [difference for difference in found if not deliberate.lists(difference)]
-        counts["failed" if unlisted else "listed" if found else "equal"] += 1
+        counts["failed" if unlisted else "listed" if found else "equal" if case.runs_on_acme else "alone"] += 1
         if options.only is not None:
             print(case.name, *(f"  setup: {request}" for request in case.setup), *(f"  step: {request}" for request in case.steps), sep="\n")
         if unlisted:
@@ -104,7 +108,7 @@ def run(options, acme, banyan):
     stale = deliberate.unused() if options.all and options.only is None else {}
     for line, entry in stale.items():
         print(f"FAILED differences.csv:{line} matches no difference; remove or correct it: {entry['case']}")
-    print(f"{counts.total()} cases: {counts['equal']} equal, {counts['listed']} with listed differences, {counts['failed']} failed")
+    print(f"{counts.total()} cases: {counts['equal']} equal, {counts['listed']} with listed differences, {counts['alone']} without ACME, {counts['failed']} failed")
     print(f"{banyan.requests} requests to Banyan, {acme.requests} to ACME")
     return counts.total() > 0 and not counts["failed"] and not stale
 

@@ -16,8 +16,6 @@ LINK = Attribute("lnk", "originalID", "M", "NP", True)
 REMOTE_CSE = Kind("m2m:csr", 16, "remoteCSE", attributes_of("remoteCSE"), {})
 # A copy of any other type is a child of the remoteCSE.
 PARENTS = {"contentInstance": "cnt", "timeSeriesInstance": "ts", "mgmtObj": "nod"}
-# These attributes refer to resources of the gateway, which does not run. `check --gateway` covers them.
-REFERENCES = ("acpi", "macp", "mid", "nl", "hael")
 
 
 def announced(kind):
@@ -46,13 +44,17 @@ def subjects(kinds):
     yield REMOTE_CSE, []
     yield Kind("m2m:cbA", ANNOUNCED + 5, "CSEBaseAnnc", {"lnk": LINK}, {}), [registration]
     for kind in (*kinds.values(), REMOTE_CSE):
-        # ACME cannot delete the copy of an areaNwkDeviceInfo.
-        if "at" in kind.attributes and kind.name != "andi" and (kind.is_example or kind.element.startswith("m2m:")):
+        if "at" in kind.attributes and (kind.is_example or kind.element.startswith(("m2m:", "dcfg:"))):
             parents = [creation(announced(kinds[name]), address_of(registration)) for type_name, name in PARENTS.items() if type_name == kind.type_name]
             yield announced(kind), [registration, *parents]
 
 
 def remote_cases(kinds):
+    # ACME cannot read or delete the copy of an areaNwkDeviceInfo once it has stored one.
+    return (replace(case, runs_on_acme=not case.name.startswith("remote andiA ")) for case in all_cases(kinds))
+
+
+def all_cases(kinds):
     for kind, setup in subjects(kinds):
         parent = address_of(setup[-1]) if setup and kind.name != "cbA" else BASE
         created = creation(kind, parent)
@@ -60,7 +62,7 @@ def remote_cases(kinds):
         yield Case(f"remote {kind.name} lifecycle", setup, steps)
         for operation in ("create", "update"):
             for attribute in kind.attributes.values():
-                if getattr(attribute, operation) != "NA" and attribute.name not in REFERENCES:
+                if getattr(attribute, operation) != "NA":
                     for variant in variants_for(kind, attribute, operation, parent):
                         yield attribute_case(kind, setup, created, (attribute, operation, variant))
 

@@ -13,7 +13,7 @@ use crate::work::{HttpWorker, Work, set_up};
 use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 
-const TURNS: usize = 7;
+const TURNS: usize = 21;
 const CONNECTIONS: usize = 64;
 const CONTAINERS: usize = 64;
 const CONTENT_BYTES: usize = 256;

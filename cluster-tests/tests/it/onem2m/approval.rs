@@ -22,7 +22,7 @@ fn an_update_that_is_not_approved_changes_nothing() {
         owner.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
         let subscription = json!({ "rn": "s", "enc": { "net": [7] }, "nu": [approver.contact("/door")] });
         for (parent, number, resource) in [
-            ("Cdoor", 15, json!({ "m2m:pch": {} })),
+            ("Cdoor", 15, json!({ "m2m:pch": { "rn": "h" } })),
             ("Cdoor", 3, json!({ "m2m:cnt": { "rn": "c", "lbl": ["closed"] } })),
             ("Cdoor", 9, json!({ "m2m:grp": { "rn": "g", "mnm": 1, "mid": ["Cdoor/c"] } })),
             ("Cdoor/c", 23, json!({ "m2m:sub": subscription })),
@@ -40,13 +40,19 @@ fn an_update_that_is_not_approved_changes_nothing() {
         operator.send("PUT", "Cdoor/c", JSON, mixed).await.expect("a response").expect(4127);
         let custodian = r#"{"m2m:cnt":{"cstn":"Cdoor"}}"#;
         operator.send("PUT", "Cdoor/c", JSON, custodian).await.expect("a response").expect(2004);
-        // A request in a pollingChannel is not an approval.
+        // A target that polls must respond too.
         owner
             .send("PUT", "Cdoor/c/s", JSON, r#"{"m2m:sub":{"nu":["Cdoor"]}}"#)
             .await
             .expect("a response")
             .expect(2004);
         operator.send("PUT", "Cdoor/c", JSON, open).await.expect("a response").expect(5107);
+        let nothing = json!(null);
+        for (decision, body, code) in [(4103, open, 4127), (2000, r#"{"m2m:cnt":{"mni":5}}"#, 2004)] {
+            let update = operator.send("PUT", "Cdoor/c", JSON, body);
+            let (response, _) = tokio::join!(update, owner.respond_to_next("Cdoor/h", decision, &nothing));
+            response.expect("a response").expect(code);
+        }
         assert_eq!(
             owner.retrieve("Cdoor/c").await.expect("a response").expect(2000)["m2m:cnt"]["lbl"][0],
             "closed"

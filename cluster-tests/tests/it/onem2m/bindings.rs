@@ -96,11 +96,43 @@ fn mqtt_requests_get_responses_and_are_not_stored() {
                 "{primitive}: {response}"
             );
         }
+        // The response to the next request is the first to arrive.
+        let mut silent = create("Cm", "cse-in/m/d", 4, json!({ "m2m:cin": { "con": "silent" } }));
+        silent["rt"] = json!({ "rtv": 5 });
+        let topic = "/oneM2M/req/Cm/id-in/json";
+        client.publish(topic, &silent.to_string(), QoS::AtLeastOnce).await.expect("a PUBACK");
+        let latest = json!({ "op": 2, "fr": "Cm", "to": "Cm/d/la", "rqi": "next", "rvi": "3" });
+        let (_, response) = request(&mut client, topic, &latest).await;
+        assert_eq!((&response["rqi"], &response["pc"]["m2m:cin"]["con"]), (&json!("next"), &json!("silent")));
         // A client that cannot receive the reason for a failure gets no acknowledgement.
         let mut deaf = connect(&cluster, 0, "deaf").await;
         assert!(deaf.publish("/oneM2M/value", "21.5", QoS::AtLeastOnce).await.is_err());
         let mut administrator = Application::new(&cluster.edges()[0], "CAdmin");
         assert_eq!(administrator.retrieve("cse-in/oneM2M").await.expect("a response").code, 4004);
+    });
+}
+
+#[test]
+fn a_time_series_stores_a_published_reading_once() {
+    beside(LIMIT, || async {
+        let cluster = cluster(Config { edges: 1, ..config() }).await;
+        let mut owner = Application::new(&cluster.edges()[0], "Cm");
+        owner.create("cse-in", 2, &ae("m")).await.expect("a response").expect(2001);
+        owner.create("Cm", 29, &json!({ "m2m:ts": { "rn": "s" } })).await.expect("a response").expect(2001);
+        let reading = |value: u8| json!({ "time": "2026-03-01T11:00:00Z", "value": value }).to_string();
+        for (payload, is_accepted) in
+            [(reading(1), true), (reading(1), true), (reading(2), false), ("3".to_owned(), false)]
+        {
+            let mut client = connect(&cluster, 0, "meter").await;
+            assert_eq!(
+                client.publish("Cm/s", &payload, QoS::AtLeastOnce).await.is_ok(),
+                is_accepted,
+                "{payload}"
+            );
+        }
+        let series = owner.retrieve("Cm/s?rcn=4").await.expect("a response").expect(2000);
+        assert_eq!(series["m2m:ts"]["cni"], 1, "{series}");
+        assert_eq!(series["m2m:ts"]["m2m:tsi"][0]["dgt"], "20260301T110000,000", "{series}");
     });
 }
 

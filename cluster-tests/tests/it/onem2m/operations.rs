@@ -63,14 +63,16 @@ fn resource(of: &str, name: &str, contact: &str) -> (u32, Json) {
 
 /// Returns the outcomes that differ from the standard.
 async fn check(edge: &str, contact: &str, (of, parents, children): Case, grant: u8) -> Vec<String> {
-    let mut administrator = Application::new(edge, "CAdmin");
     let name = format!("{of}{grant}");
-    let mut address = "cse-in".to_owned();
+    let (mut address, mut application) = ("cse-in".to_owned(), None);
     for (step, name) in
         parents.iter().map(|parent| (*parent, format!("above-{name}"))).chain([(of, name.clone())])
     {
         let (number, body) = resource(step, &name, contact);
-        administrator.create(&address, number, &body).await.expect("a response").expect(2001);
+        // Only its AE can create a pollingChannel.
+        let mut creator = Application::new(edge, application.as_deref().unwrap_or("CAdmin"));
+        let created = creator.create(&address, number, &body).await.expect("a response").expect(2001);
+        application = created["m2m:ae"]["aei"].as_str().map(str::to_owned);
         address = format!("{address}/{name}");
     }
 

@@ -57,7 +57,7 @@ fn an_origin_is_accepted_only_with_matching_credentials() {
 }
 
 #[test]
-fn an_open_poll_fails_when_its_token_is_revoked() {
+fn an_open_poll_and_a_delayed_request_fail_when_their_token_is_revoked() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { onem2m: true, tokens: true, edges: 1, ..Config::default() }).await;
         let output = cluster
@@ -66,7 +66,8 @@ fn an_open_poll_fails_when_its_token_is_revoked() {
             .expect("a token");
         let token = output.split_whitespace().find(|word| word.starts_with("bny_")).expect("a token");
         let headers = format!("X-M2M-Origin: Cown\r\nX-M2M-RVI: 3\r\nAuthorization: Bearer {token}\r\n");
-        let mut client = Application::with_headers(&cluster.edges()[0], headers);
+        let [mut client, mut patient] =
+            [(); 2].map(|()| Application::with_headers(&cluster.edges()[0], headers.clone()));
         let ae = json!({ "m2m:ae": { "api": "Ntest", "rr": false, "srv": ["3"] } });
         client.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
         client
@@ -75,10 +76,17 @@ fn an_open_poll_fails_when_its_token_is_revoked() {
             .expect("a response")
             .expect(2001);
 
-        let mut poll = std::pin::pin!(client.send("GET", "Cown/h/pcu", "X-M2M-RET: 20000\r\n", ""));
-        assert!(tokio::time::timeout(Duration::from_secs(2), &mut poll).await.is_err(), "the poll is open");
+        let poll = client.send("GET", "Cown/h/pcu", "X-M2M-RET: 20000\r\n", "");
+        let delayed = patient.send("DELETE", "Cown", "X-M2M-OET: 20000\r\n", "");
+        let mut both = std::pin::pin!(futures_util::future::join_all([poll, delayed]));
+        assert!(
+            tokio::time::timeout(Duration::from_secs(2), &mut both).await.is_err(),
+            "the requests are open"
+        );
         cluster.ctl(&["token", "revoke", "poller"], 0).await.expect("the token is revoked");
-        poll.await.expect("a response").expect(4106);
+        for response in both.await {
+            response.expect("a response").expect(4106);
+        }
     });
 }
 

@@ -28,6 +28,8 @@ struct Timers<'a> {
     due: Instant,
     /// The time at which the timeSeries expects its second instance.
     expected: String,
+    /// The address of a request resource.
+    result: String,
 }
 
 /// Formats a time since 1970 as oneM2M does.
@@ -38,11 +40,18 @@ fn timestamp(time: Duration) -> String {
 impl<'a> Timers<'a> {
     async fn prepare(edge: &str, id: String, receiver: &'a Subscriber) -> Timers<'a> {
         let client = Application::new(edge, &id);
-        let mut timers = Timers { id, client, receiver, due: Instant::now(), expected: String::new() };
+        let mut timers = Timers {
+            id,
+            client,
+            receiver,
+            due: Instant::now(),
+            expected: String::new(),
+            result: String::new(),
+        };
         let ae = json!({ "m2m:ae": { "api": "Ntest", "rr": false, "srv": ["3"] } });
         timers.client.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
         let (seconds, half) = (LENGTH.as_secs(), LENGTH.as_millis() as u64 / 2);
-        for name in ["expiring", "batched", "limited"] {
+        for name in ["expiring", "batched", "limited", "scheduled"] {
             timers.create("", 3, json!({ "m2m:cnt": { "rn": name } })).await;
         }
         timers.create("", 3, json!({ "m2m:cnt": { "rn": "aging", "mia": seconds } })).await;
@@ -53,6 +62,7 @@ impl<'a> Timers<'a> {
             ("expiring", json!({ "enc": { "net": [4] } })),
             ("batched", json!({ "enc": { "net": [3] }, "bn": { "num": 9, "dur": length } })),
             ("limited", json!({ "enc": { "net": [3] }, "rl": { "mnn": 1, "tww": length } })),
+            ("scheduled", json!({ "enc": { "net": [3] } })),
             ("silent", json!({ "enc": { "net": [8], "md": { "num": 1, "dur": "PT1H" } } })),
         ] {
             subscription["nu"] = json!([receiver.contact(&format!("/{}/{name}", timers.id))]);
@@ -72,6 +82,12 @@ impl<'a> Timers<'a> {
         let expiry = timestamp(now + LENGTH);
         self.expected = timestamp(now + LENGTH / 2);
         self.create("/silent", 30, json!({ "m2m:tsi": { "dgt": timestamp(now), "con": 1 } })).await;
+        let headers = format!("X-M2M-OET: {expiry}\r\nContent-Type: application/json;ty=4\r\n");
+        let (address, instance) = (format!("{}/scheduled?rt=1", self.id), r#"{"m2m:cin":{"con":"due"}}"#);
+        self.client.send("POST", &address, &headers, instance).await.expect("a response").expect(1001);
+        let accepted = self.client.retrieve(&format!("{}?rt=1&rp={expiry}", self.id)).await;
+        let accepted = accepted.expect("a response").expect(1001);
+        self.result = accepted["m2m:uri"].as_str().expect("an address").to_owned();
         self.create("/expiring", 3, json!({ "m2m:cnt": { "rn": "inner", "et": expiry } })).await;
         self.create("/expiring", 4, json!({ "m2m:cin": { "con": "brief", "et": expiry } })).await;
         for (name, content) in
@@ -100,8 +116,22 @@ impl<'a> Timers<'a> {
         assert!(Instant::now() >= self.due, "{address} is emptied early");
     }
 
+    async fn assert_result_expires(&self, edge: &str) {
+        let mut client = Application::new(edge, &self.id);
+        while client.retrieve(&self.result).await.expect("a response").code != 4004 {
+            assert!(Instant::now() < self.due + TIMEOUT, "the result of {} is kept", self.id);
+            sleep(Duration::from_millis(250)).await;
+        }
+        assert!(Instant::now() >= self.due, "the result of {} is deleted early", self.id);
+    }
+
     async fn verify(&self, edge: &str) {
-        tokio::join!(self.assert_emptied(edge, "aging"), self.assert_emptied(edge, "expiring"));
+        tokio::join!(
+            self.assert_emptied(edge, "aging"),
+            self.assert_emptied(edge, "expiring"),
+            self.assert_result_expires(edge)
+        );
+        self.assert_notified("scheduled", "due").await;
         self.assert_notified("expiring", "inner").await;
         self.assert_notified("batched", "m2m:agn").await;
         self.assert_notified("limited", "two").await;

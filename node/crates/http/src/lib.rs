@@ -38,6 +38,7 @@ mod readings;
 mod relay;
 mod response;
 mod server;
+mod spelling;
 mod tap;
 mod upgrade;
 
@@ -60,6 +61,7 @@ pub use outgoing::{Caller, response, status_code};
 pub use relay::{Hop, Relay};
 pub use response::{ErrorText, http_status, refusal, response_notify};
 pub use server::{Server, ServerConfig, Service};
+pub use spelling::HeaderSpelling;
 pub use tap::{RequestDetails, RequestTap};
 pub use upgrade::upgrade;
 

@@ -372,7 +372,7 @@ impl RequestRouter {
 
     /// Executes a request whose target is a path.
     fn dispatch(&self, mut routed: RoutedRequest) {
-        if channel::answered_at(&routed.request.target).is_some() {
+        if channel::is_response_uri(&routed.request.target) {
             let Some(open) = self.open(routed, Kind::Write) else { return };
             return self.accept_channel_response(open);
         }

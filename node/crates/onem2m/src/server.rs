@@ -8,6 +8,7 @@ mod address;
 mod announce;
 mod answer;
 mod api;
+mod channel;
 mod connections;
 mod copies;
 mod descendants;
@@ -30,9 +31,11 @@ mod push;
 mod read;
 mod references;
 mod registration;
+mod request_resource;
 mod result;
 mod serialization;
 mod specializations;
+mod timing;
 mod websocket;
 mod write;
 
@@ -55,7 +58,7 @@ use connections::Connections;
 use head::Head;
 use names::RootNames;
 use originator::{Client, Originator};
-use parameters::{Operation, Parameters};
+use parameters::{Operation, Parameters, ResponseType};
 use specializations::SpecializationCache;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -101,7 +104,8 @@ struct Cse {
 /// A oneM2M request that is being processed.
 struct Call {
     cse: Arc<Cse>,
-    parameters: Parameters,
+    /// Boxed, because a call is moved several times.
+    parameters: Box<Parameters>,
     originator: Originator,
     /// The content in JSON.
     body: Bytes,
@@ -148,7 +152,7 @@ impl Cse {
         if self.remote_address(&head.to).is_some() && !self.is_legacy_resource_id(&head) {
             return Box::pin(self.admit_forwarded(head, client)).await;
         }
-        let mut parameters = Parameters::new(head)?;
+        let mut parameters = Box::new(Parameters::new(head)?);
         parameters.check(&self.names)?;
         let address = match self.address(&parameters.head.to) {
             Err(_) if self.is_legacy_resource_id(&parameters.head) => {
@@ -161,8 +165,9 @@ impl Cse {
             return Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, why));
         }
         // CSEBase is readable by everyone, because clients retrieve it first.
-        let is_anonymous =
-            parameters.reads_cse_base(&address) && (parameters.is_old || !parameters.head.from.is_empty());
+        let is_anonymous = parameters.reads_cse_base(&address)
+            && (parameters.is_old || !parameters.head.from.is_empty())
+            && parameters.head.timing.start.is_none();
         let originator = if is_anonymous {
             Originator::nobody()
         } else {
@@ -214,11 +219,25 @@ impl Cse {
 }
 
 impl Call {
-    /// Executes the request. Its future is moved several times, so the steps that instances do not need are boxed.
+    /// Executes the request. Its future is moved several times, so only the creation of a plain instance is not boxed.
     async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
+        let omits_response = self.parameters.omits_response;
+        let response = match self.create_plain_instance(&address).await {
+            Some(response) => response?,
+            None => Box::pin(self.dispatch(address)).await?,
+        };
+        Ok(if omits_response { response.omitted() } else { response })
+    }
+
+    async fn dispatch(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let operation = self.parameters.head.operation;
         if self.parameters.is_forwarded {
             return Box::pin(self.forward(&self.parameters.head.to)).await;
+        }
+        if self.parameters.head.timing.start.is_some()
+            && self.parameters.response_type == ResponseType::Blocking
+        {
+            Box::pin(self.wait_for_start()).await?;
         }
         if self.parameters.reads_cse_base(&address) {
             return self.cse_base();
@@ -228,14 +247,14 @@ impl Call {
             Box::pin(self.check_attribute_names()).await?;
         }
         if let Some(id) = &address.request {
-            return Box::pin(self.state_of_request(id)).await;
+            return Box::pin(self.access_request(id)).await;
         }
         if let Some(channel) = address.polling_channel() {
             return Box::pin(self.poll(&channel)).await;
         }
         match operation {
             Operation::Retrieve => self.retrieve(&address).await,
-            Operation::Create => self.create(address).await,
+            Operation::Create => Box::pin(self.create(address)).await,
             Operation::Update | Operation::Delete if address.is_cse_base() => {
                 Err(OneM2mResponse::refusal(Code::NOT_ALLOWED, "CSEBase cannot be updated or deleted"))
             }

@@ -6,7 +6,8 @@
 use super::{Applied, Context, rejection, result};
 use crate::records::{self, WRITER};
 use banyan_model::{
-    Content, Path, TreeView, apply::NewMessage, envelope::Annotations, key::Key, value::ContentForm,
+    Content, Path, StatusCode, TreeView, apply::NewMessage, envelope::Annotations, key::Key,
+    value::ContentForm,
 };
 use banyan_proto::v1::{self, BrokerStatus};
 use bytes::Bytes;
@@ -49,6 +50,7 @@ impl<V: TreeView> Context<'_, V> {
         message.names = publish.names.map(Into::into).unwrap_or_default();
         match self.tree.append(container, message)? {
             Ok(sequence) => self.hints.stored.push((container.clone(), sequence)),
+            Err(error) if error.status == StatusCode::NotModified => {}
             Err(refusal) => return Ok(rejection(refusal)),
         }
         if let Some(writer) = writer.as_mut().filter(|_| packet_id != 0) {

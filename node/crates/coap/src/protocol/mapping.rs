@@ -22,7 +22,7 @@ pub(super) const ETSI_HEADERS: &str = "x-etsi-";
 
 /// The oneM2M string options (TS-0008 6.2.2.4) and their headers. nCube uses the last two, which are from an old draft.
 pub(super) const TEXT_OPTIONS: [(u16, &str); 13] = [
-    (259, "x-m2m-ot"),
+    (ORIGINATING_TIME, "x-m2m-ot"),
     (263, "x-m2m-rtu"),
     (271, "x-m2m-rvi"),
     (279, "x-m2m-origin"),
@@ -41,6 +41,7 @@ pub(super) const NUMBER_OPTIONS: [(u16, &str); 4] =
     [(303, "x-m2m-ec"), (307, "x-m2m-rsc"), (319, "x-m2m-cto"), (323, "x-m2m-cts")];
 /// The option with the type of the resource that a oneM2M request creates.
 const RESOURCE_TYPE: u16 = 267;
+const ORIGINATING_TIME: u16 = 259;
 /// The options of an old draft. A client that names its originator in the first one expects the other two.
 const OLD_ORIGINATOR: u16 = 256;
 const OLD_REQUEST_ID: u16 = 257;
@@ -237,7 +238,7 @@ pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// Translates the HTTP response to a request from [`to_http`] back to CoAP.
 pub async fn from_http(request: &Message, response: Response) -> Answer {
-    let (head, mut body) = response.into_parts();
+    let (mut head, mut body) = response.into_parts();
     let on_sent = body.take_confirmation();
     let payload = match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
         Ok(payload) => payload.to_bytes(),
@@ -248,6 +249,10 @@ pub async fn from_http(request: &Message, response: Response) -> Answer {
             return Message::diagnostic(Code::INTERNAL_SERVER_ERROR, why).into();
         }
     };
+    if !request.options().any(|(number, _)| number == ORIGINATING_TIME) {
+        // The option is critical, so a client that does not know it would reject the response.
+        head.headers.remove("x-m2m-ot");
+    }
     let headers = &head.headers;
     let onem2m_code = text(headers, "x-m2m-rsc").and_then(|code| code.parse().ok());
     let mut message = Message::new(code_of(head.status, request.code, onem2m_code));

@@ -54,6 +54,21 @@ impl<'a> Element<'a> {
         &self.name
     }
 
+    /// Returns the names of the attributes.
+    pub fn attribute_names(&self) -> Vec<String> {
+        self.attributes.keys().map(|name| name.clone().into_owned()).collect()
+    }
+
+    /// Returns the JSON text of an attribute.
+    pub fn attribute(&self, name: &str) -> Option<&'a str> {
+        self.attributes.get(name).map(|value| value.get())
+    }
+
+    /// Sets an attribute.
+    pub fn set_attribute(&mut self, name: &'a str, value: &'a RawValue) {
+        self.attributes.insert(name.into(), value);
+    }
+
     /// Returns true if only a specialization of flexContainer can have this name.
     pub fn is_specialization(&self) -> bool {
         self.name.split_once(':').is_some_and(|(prefix, _)| prefix != "m2m" && prefix != "dcfg")

@@ -56,6 +56,9 @@ impl Dialect<'_> {
         if let Some(creator) = subscription.text("cr") {
             notification["cr"] = creator.into();
         }
+        if let Some(target) = extra::texts(subscription, extra::FORWARDING_TARGETS).first() {
+            notification["nfu"] = target.as_str().into();
+        }
         let EventResource::View(view) = &event.resource else {
             notification["sud"] = true.into();
             return notification;

@@ -49,7 +49,7 @@ impl Dialect<'_> {
     }
 
     fn rule(&self, rule: &Json) -> Result<Rule, Refusal> {
-        let rule = members("acr", rule, &["acor", "acop", "acco", "acod", "acaf"], &["aca"])?;
+        let rule = members("acr", rule, &["acor", "acop", "acco", "acod", "acaf", "aca"], &[])?;
         let needed =
             |name| rule.get(name).ok_or_else(|| Refusal::attribute(name, "is required in every rule"));
         let listed = |name| rule.get(name).map_or(Ok(&[][..]), |items| self.items(name, items));
@@ -77,7 +77,14 @@ impl Dialect<'_> {
                     .map(|child| parent.map_or(child.to_string(), |parent| format!("{parent}/{child}"))),
             );
         }
-        Ok(Rule {
+        let attributes = rule.get("aca").map(|names| self.texts("aca", names)).transpose()?;
+        if attributes
+            .as_ref()
+            .is_some_and(|names| names.is_empty() || !names.iter().all(|name| id::is_name(name)))
+        {
+            return Err(Refusal::attribute("aca", "must list the short names of attributes, such as lbl"));
+        }
+        let mut parsed = Rule {
             originators: self
                 .texts("acor", needed("acor")?)?
                 .iter()
@@ -90,7 +97,9 @@ impl Dialect<'_> {
                 .collect::<Result<_, _>>()?,
             child_types,
             needs_proof: rule.get("acaf").map_or(Ok(false), |flag| self.truth("acaf", flag))?,
-        })
+        };
+        parsed.restrict_to(&attributes.unwrap_or_default());
+        Ok(parsed)
     }
 
     fn context(&self, context: &Json) -> Result<Context, Refusal> {

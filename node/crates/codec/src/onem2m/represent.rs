@@ -55,7 +55,7 @@ impl Dialect<'_> {
                         .collect::<BTreeSet<_>>()
                 ),
             ),
-            ("srv", json!(["2a", "3"])),
+            ("srv", json!(["2a", "3", "4"])),
             ("poa", json!([address])),
         ];
         attributes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()

@@ -40,6 +40,9 @@ impl Dialect<'_> {
         if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
             self.criteria(&criteria, subscription, is_new)?;
         }
+        if extra::texts(subscription, extra::FORWARDING_TARGETS).len() > 1 {
+            return Err(not_implemented("nfu: more than one address"));
+        }
         match subscription.long(extra::EARLIER_EVENTS) {
             Some(count) if count > EARLIER_MAX => {
                 return Err(Refusal::attribute("psn", format_args!("must be at most {EARLIER_MAX}")));
@@ -161,6 +164,9 @@ impl Dialect<'_> {
         let stored = |monitor: &Json| {
             // ACME names the originator `org`.
             let monitor = members("om", monitor, &["ops", "or", "org"], &[])?;
+            if monitor.contains_key("or") && monitor.contains_key("org") {
+                return Err(Refusal::attribute("om", "org is another name for or; send only one of them"));
+            }
             let originator = monitor.get("or").or(monitor.get("org")).map(|sent| {
                 let entity = id::entity(self.scl, self.names, text("or", sent)?);
                 let entity = entity.ok_or_else(|| Refusal::attribute("or", "is not an AE-ID or CSE-ID"))?;
@@ -204,8 +210,12 @@ impl Dialect<'_> {
                         format_args!("num must be from 1 to {}", series::LISTED_MAX),
                     ));
                 }
+                let length = self.millis("dur", needed("dur")?)?;
+                if length == 0 {
+                    return Err(Refusal::attribute("md", "dur must be longer than zero"));
+                }
                 subscription.set(series::THRESHOLD, Value::Long(threshold));
-                subscription.set(series::WINDOW_LENGTH, Value::Long(self.millis("dur", needed("dur")?)?));
+                subscription.set(series::WINDOW_LENGTH, Value::Long(length));
                 subscription.set(series::WINDOW, Value::Empty);
                 subscription.set("nct", Value::Long(5));
                 Ok(())

@@ -44,8 +44,8 @@ impl Guard {
         self.take(&self.pools.streams, entity, 1).ok_or_else(full)
     }
 
-    /// Acquires the permit for a long poll.
-    pub(crate) fn take_poll(&self, entity: &Entity) -> Grant {
+    /// Acquires the permit for a long poll, or for another request that waits.
+    pub fn take_poll(&self, entity: &Entity) -> Grant {
         let full = || full(&self.metrics.full.polls, "too many concurrent long polls", RETRY_SOON_MS);
         self.take(&self.pools.polls, entity, 1).ok_or_else(full)
     }

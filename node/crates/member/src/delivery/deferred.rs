@@ -26,6 +26,7 @@ use banyan_http::response_notify;
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
     deferred::{self, DeferredRequest, WINDOW_MS},
+    onem2m::options::Schedule,
     outbox::OutboxEntry,
     primitive::NotifyMedia,
 };
@@ -60,7 +61,25 @@ pub(super) async fn carry_out<S: Source>(
         let stored = StoredRequest { place, entry, request, deferred: &deferred, forwarding, octets_max };
         return forward(source, context, stored, failures).await;
     }
-    let response = match outcome(source, context, &deferred, entry, request).await {
+    let request = convert::request_from_bytes(request.clone());
+    if let Some(start) = request.as_ref().ok().and_then(|request| Schedule::of(request).start) {
+        let delay = source.until(start);
+        if !delay.is_zero() {
+            return Ok(QueueAction::Held(delay));
+        }
+        // This entry changes nothing. Once it is applied, so is every recall that came in time.
+        source.operate(Operation::Acknowledge { queue: place.clone(), up_to: 0 }).await?;
+        if source.deferred(place)?.is_none() {
+            return Ok(QueueAction::Again(Duration::ZERO));
+        }
+    }
+    let outcome = match request {
+        Ok(request) => outcome(source, context, &deferred, entry, request).await,
+        // This cluster accepted the request, so it should be readable. If this release cannot read it, do not retry
+        // forever.
+        Err(error) => Ok(Refusal::new(StatusCode::InternalServerError, error.to_string()).into()),
+    };
+    let response = match outcome {
         Ok(response) => response,
         Err(why) => {
             tracing::debug!(shard = shard.0, %place, ?why, "asynchronous request has an unknown outcome, will retry");
@@ -92,23 +111,22 @@ async fn outcome<S: Source>(
     context: &DispatcherContext,
     deferred: &DeferredRequest,
     entry: &OutboxEntry,
-    request: &Bytes,
+    mut request: RequestPrimitive,
 ) -> Result<ResponsePrimitive, ResponsePrimitive> {
-    let tolerated = convert::request_from_bytes(request.clone()).ok().and_then(|request| tolerated(&request));
-    let until = tolerated.map_or(0, |delay| delay.deadline(entry.at).0 - entry.at.0).max(WINDOW_MS);
-    if source.since(entry.at) >= Duration::from_millis(until.unsigned_abs()) {
+    let schedule = Schedule::of(&request);
+    let start = schedule.start.unwrap_or(entry.at).max(entry.at);
+    let until = tolerated(&request).map_or(0, |delay| delay.deadline(start).0 - start.0).max(WINDOW_MS);
+    if source.since(start) >= Duration::from_millis(until.unsigned_abs())
+        || schedule.expiry.is_some_and(|expiry| source.until(expiry).is_zero())
+    {
         let info = "the request timed out; it may or may not have been executed";
         return Ok(Refusal::new(StatusCode::RequestTimeout, info).into());
     }
-    match convert::request_from_bytes(request.clone()) {
-        Ok(request) => {
-            let id = deferred::request_id(source.accepted_by(&entry.queue, deferred.number), deferred);
-            source.carry_out(id, request, Instant::now() + context.config.timeout).await
-        }
-        // This cluster accepted the request, so it should be readable. If this release cannot read it, do not retry
-        // forever.
-        Err(error) => Ok(Refusal::new(StatusCode::InternalServerError, error.to_string()).into()),
+    if let Some(onem2m) = &mut request.onem2m {
+        Schedule::default().write(onem2m);
     }
+    let id = deferred::request_id(source.accepted_by(&entry.queue, deferred.number), deferred);
+    source.carry_out(id, request, Instant::now() + context.config.timeout).await
 }
 
 /// Encodes the response for storage. An oversized response loses its body; an oversized RETRIEVE response becomes an

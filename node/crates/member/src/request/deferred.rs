@@ -10,10 +10,12 @@ use super::{
 };
 use crate::clock;
 use banyan_model::{
-    Body, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp, Value,
+    Body, Method, Operation, Refusal, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
+    Value,
     deferred::{self, Deferral, DeferredRequest},
+    onem2m::options::Schedule,
     onem2m_request::Purpose,
-    primitive::Correlation,
+    primitive::{Conditions, Correlation},
     saf::{self, REMEMBERED_MS, Trpdt},
 };
 use banyan_proto::{convert, release::Feature, v1::answer::What};
@@ -37,10 +39,21 @@ impl RequestRouter {
         let entity = request.requesting_entity.clone();
         let place = deferred::place(&entity, &correlation.id);
         if request.purpose() == Some(Purpose::Result) {
-            return answer(match shard.deferred(&place) {
-                Ok(known) => response_of(&state(known.filter(|known| known.entity == entity.0))),
-                Err(error) => responsible.encode(Err(error)),
+            let known = match shard.deferred(&place) {
+                Ok(known) => known.filter(|known| known.entity == entity.0 && !known.note.is_empty()),
+                Err(error) => return answer(responsible.encode(Err(error))),
+            };
+            if known.is_none() || request.method != Method::Delete {
+                return answer(response_of(&known.map_or_else(|| Refusal::not_found().into(), state)));
+            }
+            let Some(ticket) = self.register(place.slot(), deadline, Kind::Write, answer) else { return };
+            let conditions =
+                Conditions { if_unmodified_since: Schedule::of(&request).start, ..Conditions::default() };
+            crate::task::spawn(async move {
+                let outcome = shard.operate_for(entity, Operation::Delete { path: place, conditions }).await;
+                ticket.answer(responsible.encode(outcome.map(convert::response_into_bytes)));
             });
+            return;
         }
         let note = request.onem2m.as_mut().map(|onem2m| std::mem::take(&mut onem2m.note)).unwrap_or_default();
         let digest = deferred::digest(&request);
@@ -96,6 +109,11 @@ impl RequestRouter {
     ) -> (u64, Option<Timestamp>) {
         let lifetime = self.inner.config.async_lifetime.as_millis();
         let lifetime_ms = u64::try_from(lifetime).unwrap_or(u64::MAX);
+        if let Schedule { start, result_expiry: Some(wanted), .. } = Schedule::of(request)
+            && wanted.0 <= start.unwrap_or(now).0.saturating_add_unsigned(lifetime_ms)
+        {
+            return (0, Some(wanted));
+        }
         let after = |at: Timestamp| Timestamp(at.0.saturating_add(REMEMBERED_MS));
         let keep_until = request.trpdt.map(|trpdt| after(trpdt.deadline(now)));
         let passed_on = !request.via.is_empty() && correlation.contact.is_none();
@@ -153,12 +171,10 @@ impl RequestRouter {
 }
 
 /// Returns the state of a oneM2M non-blocking request: the data that the edge stored with it (`note`) as `info`, its
-/// time, and its encoded response, if any.
-fn state(request: Option<DeferredRequest>) -> ResponsePrimitive {
-    let Some(request) = request.filter(|request| !request.note.is_empty()) else {
-        return Refusal::not_found().into();
-    };
+/// time, the milliseconds of its expiration time as `etag`, and its encoded response, if any.
+fn state(request: DeferredRequest) -> ResponsePrimitive {
     ResponsePrimitive {
+        etag: request.expires.or(request.keep_until).map(|at| at.0.to_string()),
         info: String::from_utf8_lossy(&request.note).into_owned(),
         last_modified: Some(request.at),
         body: request.answer.map_or(Body::None, |bytes| Body::Raw {

@@ -6,6 +6,7 @@ use crate::{
     Path, Refusal, ResponsePrimitive, StatusCode, TreeView, channel,
     command::QueueLimits,
     key::Key,
+    onem2m::extra,
     record::{ChannelState, QueuedMessage, Record},
     value::Struct,
 };
@@ -51,21 +52,32 @@ pub(super) fn enqueue<V: TreeView>(
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
-/// Removes a message that the owner has received. Idempotent.
+/// Removes a message that the owner has received, and with `rqag` the earlier ones that came with it. Idempotent.
 pub(super) fn remove_message<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     path: &Path,
     sequence: u64,
 ) -> Answer<V> {
-    let key = Key::queued(path, sequence);
-    let (Some(Record::Queued(queued)), Some(mut state)) =
-        (writer.staged.get(&key)?, channel::state(&writer.staged, path)?)
+    let (true, Some(mut state)) =
+        (writer.staged.has(&Key::queued(path, sequence))?, channel::state(&writer.staged, path)?)
     else {
         return Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)));
     };
-    writer.staged.delete(key);
-    state.waiting = state.waiting.saturating_sub(1);
-    state.octets = state.octets.saturating_sub(channel::octets(&queued.message));
+    let is_merged =
+        writer.tree().inspect(path, |own| extra::is_set(&own.representation, extra::AGGREGATES_REQUESTS))?;
+    let first = match is_merged {
+        Some(true) => {
+            channel::first_queued(&writer.staged, path, |_| false)?.map_or(sequence, |(first, _)| first)
+        }
+        _ => sequence,
+    };
+    for key in (first..=sequence).map(|sequence| Key::queued(path, sequence)) {
+        if let Some(Record::Queued(queued)) = writer.staged.get(&key)? {
+            writer.staged.delete(key);
+            state.waiting = state.waiting.saturating_sub(1);
+            state.octets = state.octets.saturating_sub(channel::octets(&queued.message));
+        }
+    }
     writer.staged.put(Key::channel(path), Record::Channel(state));
     writer.effect(Effect::ChannelChanged(path.clone()));
     Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))

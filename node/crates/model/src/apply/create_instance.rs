@@ -15,9 +15,9 @@ use crate::{
     forwarded,
     key::Key,
     name_index::{self, NameSet},
-    onem2m::{event::EventKind, extra, generic, types::number, view},
+    onem2m::{event::EventKind, extra, generic, series::is_series, types::number, view},
     readings::{MeasuredSpan, NewReadings},
-    record::{Instance, InstancesState, Record, instance_id, instance_sequence},
+    record::{Instance, InstancesState, Record, Resource, instance_id, instance_sequence},
     repetition, represent,
 };
 
@@ -166,6 +166,7 @@ pub(super) struct Target<'a> {
     limits: Limits,
     /// Number of subscriptions to the container itself.
     subscriptions: u32,
+    pub(super) is_series: bool,
     pub(super) state: InstancesState,
     /// The state as it is stored.
     before: InstancesState,
@@ -177,13 +178,15 @@ impl<'a> Target<'a> {
         container: &'a Path,
     ) -> Result<Option<Target<'a>>, V::Error> {
         let tree = writer.tree();
-        let terms = tree
-            .inspect(container, |resource| (Limits::of(&resource.representation), resource.subscriptions))?;
+        let terms = tree.inspect(container, |Resource { representation, subscriptions, .. }| {
+            (Limits::of(representation), *subscriptions, is_series(representation))
+        })?;
         let found = terms.zip(tree.instances(container)?);
-        Ok(found.map(|((limits, subscriptions), state)| Target {
+        Ok(found.map(|((limits, subscriptions, is_series), state)| Target {
             container,
             limits,
             subscriptions,
+            is_series,
             before: state.clone(),
             state,
         }))
@@ -207,7 +210,7 @@ impl<'a> Target<'a> {
         annotations: Annotations,
         names: NameSet,
     ) -> Result<(), V::Error> {
-        let Target { container, limits, subscriptions, mut state, before } = self;
+        let Target { container, limits, subscriptions, mut state, before, .. } = self;
         let event_view = (subscriptions > 0).then(|| view::of_instance(writer.scl, container, &instance));
         let notified_instance = (state.subscriptions > 0).then(|| {
             let mut copy = instance.clone();

@@ -2,7 +2,7 @@
 
 use super::{Answer, Effect, queue, writer::CommandContext};
 use crate::{
-    Entity, Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
+    Entity, Path, Refusal, ResponsePrimitive, StatusCode, Timestamp, TreeView,
     command::QueueLimits,
     deferred::{self, Deferral, DeferredRequest, RequestTotals},
     key::Key,
@@ -141,6 +141,35 @@ pub(super) fn forget<V: TreeView>(
     else {
         return Ok(());
     };
+    remove(writer, place, &record)
+}
+
+/// Deletes a oneM2M request that has its response, or that is not executed before `start`.
+pub(super) fn recall<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    place: &Path,
+    start: Option<Timestamp>,
+) -> Answer<V> {
+    let Some(record) = deferred::find(&writer.staged, place)? else { return Ok(Err(Refusal::not_found())) };
+    if record.answer.is_none() && start.is_none_or(|start| writer.at >= start) {
+        return Ok(Err(Refusal::new(
+            StatusCode::Conflict,
+            "the request is being executed; delete it when it has its result",
+        )));
+    }
+    for own in std::iter::once(place.clone()).chain(deferred::answers(place)) {
+        queue::drop_queue(writer, &own)?;
+    }
+    writer.reschedule_expiry(place, record.expires, None);
+    remove(writer, place, &record)?;
+    Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
+}
+
+fn remove<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    place: &Path,
+    record: &DeferredRequest,
+) -> Result<(), V::Error> {
     writer.staged.delete(Key::deferred(place));
     let totals = Totals::read(writer, place)?;
     let next = totals.of_shard.next;

@@ -9,10 +9,10 @@ use super::{
     writer::{CommandContext, INSTANCES, expiry, instances_of},
 };
 use crate::{
-    Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, channel, conditions,
-    envelope, index,
+    Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, Value, channel,
+    conditions, deferred, envelope, index,
     key::{Key, Range},
-    onem2m::{condition, event::EventKind, view},
+    onem2m::{address, condition, event::EventKind, extra, options, view},
     primitive::Conditions,
     record::{Record, Resource},
     represent,
@@ -26,7 +26,13 @@ pub(super) fn delete<V: TreeView>(
     path: &Path,
     conditions: &Conditions,
 ) -> Answer<V> {
-    if let criteria @ [_, ..] = condition::in_tags(&conditions.if_match).as_slice() {
+    if deferred::is_place(path) {
+        return super::deferred::recall(writer, path, conditions.if_unmodified_since);
+    }
+    if let criteria @ [first, ..] = condition::in_tags(&conditions.if_match).as_slice() {
+        if first.starts_with(options::COUNTED_READ) {
+            return count_read(writer, path);
+        }
         return match condition::check(&writer.tree(), path, criteria)? {
             Ok(()) => delete(writer, path, &Conditions::default()),
             Err(refusal) => Ok(Err(refusal)),
@@ -53,6 +59,22 @@ pub(super) fn delete<V: TreeView>(
         Some((container, id)) => delete_instance(writer, &container, id, conditions),
         None => Ok(Err(Refusal::not_found())),
     }
+}
+
+/// Counts one of the reads that an instance allows, and deletes the instance with the last one.
+fn count_read<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path) -> Answer<V> {
+    let Some((container, id)) = address::in_container(path) else { return Ok(Err(Refusal::not_found())) };
+    let Some(mut instance) = instances::find(writer, &container, id)? else {
+        return Ok(Err(Refusal::not_found()));
+    };
+    match instance.extras.iter_mut().find(|(name, _)| *name == extra::READS_LEFT) {
+        Some((_, Value::Long(left @ 2..))) => *left -= 1,
+        Some(_) => return delete_instance(writer, &container, id, &Conditions::default()),
+        // Another instance has taken the name.
+        None => return Ok(Err(Refusal::not_found())),
+    }
+    writer.staged.put(Key::instance(&container, instance.sequence), Record::Instance(instance));
+    Ok(Ok(ResponsePrimitive::status(StatusCode::Ok)))
 }
 
 pub(super) fn delete_instance<V: TreeView>(

@@ -2,7 +2,7 @@
 
 use super::{
     Answer, create,
-    subscription::{self, ResourceChange},
+    subscription::{self, ResourceChange, event},
     writer::CommandContext,
 };
 use crate::{
@@ -67,8 +67,10 @@ fn begin<V: TreeView>(writer: &mut CommandContext<'_, V>, path: &Path, attribute
     let action = Value::Text(writer.scl.address(&path.child(attribute)));
     let running =
         Struct { name: "ActionStatus", fields: vec![("action", action), ("progress", Value::Long(0))] };
+    let before = reporting.representation.clone();
     reporting.representation.set(status.field.name, Value::Struct(running));
     write(writer, &mut reporting)?;
+    event::part_updated(writer, &before, &reporting)?;
     let response = writer.response_with(StatusCode::Ok, &reporting);
     Ok(Ok(ResponsePrimitive { body: Body::None, ..response }))
 }

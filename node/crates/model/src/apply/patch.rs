@@ -54,8 +54,10 @@ pub(super) fn patch<V: TreeView>(
     let named = changes.attributes.iter().map(|(name, _)| *name);
     let named: Vec<&str> = named.chain(generic::named(changes).map(|(name, _)| name)).collect();
     update::write_named(writer, &before, &mut after, &named)?;
-    monitor::refresh(writer, &before)?;
-    monitor::refresh(writer, &after)?;
+    monitor::refresh(
+        writer,
+        if onem2m::monitor::watches_requests(&before.representation) { &before } else { &after },
+    )?;
     if let Err(refusal) = history::append(writer, &after, Some((&before.representation, changes)))? {
         return Ok(Err(refusal));
     }

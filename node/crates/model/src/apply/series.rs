@@ -5,12 +5,13 @@ use super::{
     writer::{CommandContext, SUBSCRIPTIONS},
 };
 use crate::{
-    Path, Refusal, Representation, StatusCode, Timestamp, TreeView, Value, envelope,
+    Content, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, TreeView, Value, envelope,
     onem2m::{
         event::{EventKind, asks_for_number},
         series::{self, Detection, LISTED_MAX},
         view,
     },
+    readings::MeasuredSpan,
     record::Resource,
     repetition,
 };
@@ -18,6 +19,8 @@ use crate::{
 /// Maximum number of notifications that a subscription gets for the times that are found missing in one step. More are
 /// found together only after an outage or a restore.
 const NOTIFICATIONS_MAX: usize = 10;
+
+type Extras = Vec<(&'static str, Value)>;
 
 /// Rejects a timeSeriesInstance whose `dgt` is taken, and otherwise records its arrival. `generated` is that time.
 pub(super) fn admit<V: TreeView>(
@@ -38,6 +41,25 @@ pub(super) fn admit<V: TreeView>(
         )));
     }
     update(writer, path, Some(generated))
+}
+
+/// Like [`admit`], for an MQTT message. Returns the attributes that make it a timeSeriesInstance.
+pub(super) fn admit_message<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    path: &Path,
+    content: &Content,
+    span: Option<MeasuredSpan>,
+) -> Result<Result<Extras, Refusal>, V::Error> {
+    let mut instance = Representation::new(ResourceType::ContentInstance);
+    let span = match series::adopt(&mut instance, span) {
+        Ok(span) => span,
+        Err(error) => return Ok(Err(error)),
+    };
+    // A client repeats a message whose acknowledgement it has not received.
+    if repetition::newest(&writer.tree(), path, span, content)?.is_some() {
+        return Ok(Err(Refusal::new(StatusCode::NotModified, "the series already has this message")));
+    }
+    Ok(admit(writer, path, &instance, span.first)?.map(|()| instance.attributes))
 }
 
 /// Reports the missing data of a timeSeries whose timer was due at `at`. Returns false if there is no such timer.

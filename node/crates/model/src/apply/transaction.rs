@@ -1,7 +1,8 @@
 //! A log entry whose steps another crate defines. The MQTT broker, the device registry and restores use it.
 
 use super::{
-    Journal, Outcome, create_instance::Target, delete, measured, reply, restore, writer::CommandContext,
+    Journal, Outcome, create_instance::Target, delete, measured, reply, restore, series,
+    writer::CommandContext,
 };
 use crate::{
     Content, Path, Refusal, RequestId, ResponsePrimitive, Scl, Timestamp, TreeView,
@@ -88,6 +89,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
     }
 
     /// Stores a message as the newest instance of a container, and returns its sequence number. A rejection changes nothing.
+    /// It has the status NOT_MODIFIED if a timeSeries already has the same message.
     ///
     /// # Errors
     /// This replica cannot read its own state and must stop.
@@ -104,6 +106,13 @@ impl<'a, V: TreeView> Transaction<'a, V> {
             Ok(size) => size,
             Err(refusal) => return Ok(Err(refusal)),
         };
+        let mut extras = Vec::new();
+        if target.is_series {
+            match series::admit_message(&mut self.writer, container, &content, span)? {
+                Ok(attributes) => extras = attributes,
+                Err(error) => return Ok(Err(error)),
+            }
+        }
         let state = &mut target.state;
         let created = super::creation_time::arrival_time(self.writer.at, state, self.writer.at);
         let sequence = self.writer.journal.names.sequence(state.next);
@@ -120,7 +129,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
             span,
             behind: measured::place(state, span, created),
             is_retained,
-            extras: Vec::new(),
+            extras,
         };
         target.insert(&mut self.writer, instance, annotations, names)?;
         Ok(Ok(sequence))

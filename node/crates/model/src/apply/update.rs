@@ -225,6 +225,7 @@ pub(super) fn write_named<V: TreeView>(
         subscription::reindex_subscriptions(writer, path)?;
     }
     subscription::notify(writer, path, ResourceChange::Changed)?;
+    event::part_updated(writer, &before.representation, after)?;
     event::updated(writer, (before, after), named)
 }
 

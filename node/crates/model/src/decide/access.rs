@@ -259,11 +259,34 @@ pub fn judge_in<'a, E>(
     flag: Flag,
     find: HolderResolver<'_, E>,
 ) -> Result<Decision<'a>, E> {
+    judge_attributes(scl, governing, resolved, (entity, circumstances), (flag, Vec::new()), find)
+}
+
+/// Decides like [`judge_in`], for a request that reads or writes only these attributes. Without attributes, a rule with `aca`
+/// grants nothing.
+///
+/// # Errors
+/// Returns any error from `find`.
+pub fn judge_attributes<'a, E>(
+    scl: &Scl,
+    governing: &'a GoverningRight,
+    resolved: Option<&'a Representation>,
+    (entity, circumstances): (&Entity, &Circumstances),
+    (flag, attributes): (Flag, Vec<&str>),
+    find: HolderResolver<'_, E>,
+) -> Result<Decision<'a>, E> {
     let entity = canonical_entity(scl, &entity.0);
     if entity == scl.base {
         return Ok(Decision::granted(DecisionReason::Scl));
     }
-    let mut check = RightsCheck { scl, entity: &entity, circumstances, find, lookups_left: HOLDERS_MAX };
+    let mut check = RightsCheck {
+        scl,
+        entity: &entity,
+        circumstances,
+        find,
+        lookups_left: HOLDERS_MAX,
+        uncovered: attributes,
+    };
     let decision = check.decide(governing, resolved, flag)?;
     // oneM2M requires CREATE and RETRIEVE for a new subscription (TS-0004 7.4.8.2.1). ETSI M2M requires only READ.
     let subscribes =
@@ -272,6 +295,8 @@ pub fn judge_in<'a, E>(
         return Ok(decision);
     }
     check.lookups_left = HOLDERS_MAX;
+    // Notifications contain whole resources.
+    check.uncovered.clear();
     check.decide(governing, resolved, Flag::Read)
 }
 
@@ -360,6 +385,8 @@ struct RightsCheck<'a, E> {
     circumstances: &'a Circumstances,
     find: HolderResolver<'a, E>,
     lookups_left: usize,
+    /// The attributes of the request that no rule with `aca` has allowed yet.
+    uncovered: Vec<&'a str>,
 }
 
 impl<E> RightsCheck<'_, E> {

@@ -642,7 +642,7 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
                     })
                 }
                 Some((endpoint, []))
-                    if resource_type == ResourceType::CommunicationChannel && endpoint == channel::ANSWER =>
+                    if endpoint == channel::ANSWER && takes_responses(&resource.representation) =>
                 {
                     let target = Target::Answer { channel: stored };
                     Some(TargetMethods { target, methods: Methods::NotifyOnly })
@@ -672,6 +672,14 @@ fn locate<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<TargetM
         }
     }
     Ok(None)
+}
+
+/// Returns true for a communicationChannel or a oneM2M pollingChannel.
+fn takes_responses(channel: &Representation) -> bool {
+    match channel.resource_type {
+        ResourceType::NotificationChannel => channel.get(extra::TYPE).is_some(),
+        other => other == ResourceType::CommunicationChannel,
+    }
 }
 
 fn whole(path: Path, resource_type: ResourceType) -> TargetMethods {

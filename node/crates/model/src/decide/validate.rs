@@ -28,7 +28,7 @@ use crate::{
     group::{self, VerifiedMembers},
     holds::{self, Place},
     key::Key,
-    onem2m::address,
+    onem2m::{address, options, series},
     outbox,
     partial::{self, Edit},
     primitive::Conditions,
@@ -114,7 +114,7 @@ pub fn group_command<V: TreeView>(
     let entity = request.requesting_entity.clone();
     let write = Write { scl, policy, at, stored, verified };
     let hops = request.hops;
-    let onem2m_filter = request.onem2m.as_ref().map(|onem2m| onem2m.filter.clone());
+    let onem2m_filter = request.onem2m.as_deref().map(options::conditions);
     let mut operation = write.operation(request, &admission.target);
     if let Some(filter) = onem2m_filter {
         operation = operation.and_then(|mut operation| {
@@ -388,13 +388,17 @@ impl Write<'_> {
         if resource_type == ResourceType::ContentInstance {
             rules::entries(&representation)?;
             rules::media_type(&mut representation)?;
-            rules::content(self.policy, self.stored.representation.as_ref(), &mut representation)?;
             let readings = match request.readings {
                 Some(ReadingsRequest::Store { span, once, is_retained }) if span.is_some() || is_retained => {
                     Some(NewReadings { span, once, is_retained })
                 }
                 _ => None,
             };
+            let container = self.stored.representation.as_ref();
+            if request.onem2m.is_none() && container.is_some_and(series::is_series) {
+                series::adopt(&mut representation, readings.and_then(|readings| readings.span))?;
+            }
+            rules::content(self.policy, container, &mut representation)?;
             return Ok(Operation::CreateInstance {
                 container: collection.parent().unwrap_or_default(),
                 id,

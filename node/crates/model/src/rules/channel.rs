@@ -24,6 +24,10 @@ pub const POLL: &str = "poll";
 /// Segment to which the owner of a communicationChannel posts its responses.
 pub const ANSWER: &str = "answer";
 
+/// Maximum number of messages that one poll receives, and their maximum size in bytes.
+const MERGED_MAX: usize = 100;
+const MERGED_BYTES_MAX: u64 = 1 << 20;
+
 /// Returns true for the types notificationChannel and communicationChannel.
 pub fn is_channel(resource_type: ResourceType) -> bool {
     matches!(resource_type, ResourceType::NotificationChannel | ResourceType::CommunicationChannel)
@@ -42,6 +46,11 @@ pub fn contacted_at(path: &Path) -> Option<Path> {
 /// Returns the communicationChannel if `path` has the form of its response URI. The channel may not exist.
 pub fn answered_at(path: &Path) -> Option<Path> {
     below_channel(path, ANSWER).filter(carries_requests)
+}
+
+/// Returns true if `path` has the form of the response URI of a communicationChannel or a oneM2M pollingChannel.
+pub fn is_response_uri(path: &Path) -> bool {
+    below_channel(path, ANSWER).is_some()
 }
 
 /// Returns true if a channel carries requests.
@@ -75,6 +84,32 @@ pub fn first_queued<V: TreeView>(
         ControlFlow::Break(())
     })?;
     corrupt.map_or(Ok(first), Err)
+}
+
+/// Returns the first messages of a queue as one, which has the fields of all, with the sequence number of the last.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn first_merged<V: TreeView>(view: &V, channel: &Path) -> Result<Option<(u64, QueuedMessage)>, V::Error> {
+    let mut merged: Option<(u64, QueuedMessage)> = None;
+    let (mut count, mut bytes, mut corrupt) = (0, 0, None);
+    view.scan(&Range::queued(channel), false, &mut |key, record| {
+        let (Some(sequence), Record::Queued(next)) = (Key::number(key), record) else {
+            corrupt = Some(view.corrupt(key));
+            return ControlFlow::Break(());
+        };
+        (count, bytes) = (count + 1, bytes + octets(&next.message));
+        match &mut merged {
+            None => merged = Some((sequence, next)),
+            Some(_) if count > MERGED_MAX || bytes > MERGED_BYTES_MAX => return ControlFlow::Break(()),
+            Some((last, all)) => {
+                *last = sequence;
+                all.message.fields.extend(next.message.fields);
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    corrupt.map_or(Ok(merged), Err)
 }
 
 /// Returns the size and the next sequence of a channel's queue.

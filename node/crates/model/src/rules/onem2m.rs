@@ -17,6 +17,7 @@ pub mod generic;
 pub mod hidden;
 pub mod id;
 pub mod monitor;
+pub mod options;
 pub mod policy;
 pub mod rate_limit;
 pub mod remote;

@@ -19,7 +19,7 @@ pub struct OneM2mRequest {
     pub root_name: Option<String>,
     /// Names below the target. Only the target's leader knows which collections contain them.
     pub names: Vec<String>,
-    /// Filter criteria of a search, as names and values.
+    /// Filter criteria as names and values, and the options of `onem2m::options`.
     pub filter: Vec<(String, String)>,
     /// The client's address.
     pub source: Option<IpAddr>,
@@ -30,7 +30,7 @@ pub struct OneM2mRequest {
     pub note: Bytes,
 }
 
-/// The kind of a oneM2M request. All kinds except `Operation` and `Location` always use RETRIEVE.
+/// The kind of a oneM2M request. All kinds except `Operation`, `Location` and `Result` always use RETRIEVE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Purpose {
     /// Applies the method to the target.
@@ -45,7 +45,7 @@ pub enum Purpose {
     Name,
     /// Returns an application's points of access to an entity that may notify it.
     Contact,
-    /// Returns the state of the non-blocking request with this correlationID.
+    /// Returns the state of the non-blocking request with this correlationID. A DELETE removes the request.
     Result,
 }
 

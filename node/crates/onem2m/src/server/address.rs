@@ -3,7 +3,10 @@
 use super::answer::{Code, OneM2mResponse};
 use banyan_model::{
     Path,
-    onem2m::id::{self, CseNames},
+    onem2m::{
+        address::is_fan_out_point,
+        id::{self, CseNames},
+    },
 };
 
 /// Prefix of the resource-ID of a non-blocking request.
@@ -60,6 +63,14 @@ impl Address {
     /// Returns the root name, if the address starts with the name of a child of CSEBase.
     pub(super) fn root_name(&self) -> Option<&str> {
         self.names.first().filter(|_| self.start.segments().is_empty()).map(String::as_str)
+    }
+
+    /// Returns the names after a group's `fopt`; `None` if the address has none.
+    pub(super) fn after_fan_out_point(&self) -> Option<&[String]> {
+        if is_fan_out_point(&self.start) {
+            return Some(&self.names);
+        }
+        self.names.iter().position(|name| name == "fopt").map(|at| &self.names[at + 1..])
     }
 
     /// Returns the address of the polling channel, if this address is a channel's `pcu`.

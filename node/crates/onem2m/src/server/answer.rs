@@ -1,6 +1,9 @@
 //! Responses with oneM2M response status codes, and their HTTP encoding.
 
-use super::http_binding::{RELEASE, REQUEST_ID};
+use super::{
+    http_binding::{RELEASE, REQUEST_ID, RESPONSE_SPELLING},
+    timing,
+};
 use banyan_codec::onem2m::{Serialization, verbatim};
 use banyan_edge_core::metrics::OneM2mOutcome;
 use banyan_http::{Response, handler::SentCallback};
@@ -61,6 +64,7 @@ impl Code {
     pub(super) const VERIFICATION_FAILED: Code = Code::new(5204, HttpStatus::INTERNAL_SERVER_ERROR);
     pub(super) const NOT_ACCEPTABLE: Code = Code::new(5207, HttpStatus::NOT_ACCEPTABLE);
     pub(super) const MEMBERS_NOT_RESPONDED: Code = Code::new(5209, HttpStatus::INTERNAL_SERVER_ERROR);
+    pub(super) const UNABLE_TO_RECALL: Code = Code::new(5220, HttpStatus::CONFLICT);
     pub(super) const TOO_MANY_MEMBERS: Code = Code::new(6010, HttpStatus::BAD_REQUEST);
     /// oneM2M has no codes for these three conditions. Load balancers and libraries act on the HTTP status.
     const BUSY: Code = Code::new(5000, HttpStatus::SERVICE_UNAVAILABLE);
@@ -73,6 +77,24 @@ impl Code {
 
     /// Returns the code of another CSE's response.
     pub(super) fn relayed(number: u16, http: HttpStatus) -> Code {
+        Code::new(number, http)
+    }
+
+    /// Returns the code of a response that has not arrived over HTTP.
+    pub(super) fn of_number(number: u16) -> Code {
+        let http = match number {
+            ..2000 => HttpStatus::ACCEPTED,
+            2001 => HttpStatus::CREATED,
+            ..4000 => HttpStatus::OK,
+            4004 | 5103 | 5107 => HttpStatus::NOT_FOUND,
+            4005 => HttpStatus::METHOD_NOT_ALLOWED,
+            4008 => HttpStatus::GATEWAY_TIMEOUT,
+            4101 | 4103 | 4106..=4109 | 4117 | 4127 | 5105 | 5203 => HttpStatus::FORBIDDEN,
+            4104 | 4105 => HttpStatus::CONFLICT,
+            5001 => HttpStatus::NOT_IMPLEMENTED,
+            ..=4999 => HttpStatus::BAD_REQUEST,
+            _ => HttpStatus::INTERNAL_SERVER_ERROR,
+        };
         Code::new(number, http)
     }
 
@@ -106,6 +128,8 @@ struct Details {
     next_offset: Option<usize>,
     retry_after_ms: Option<u32>,
     on_sent: Option<SentCallback>,
+    /// True if the client wants no response.
+    is_omitted: bool,
 }
 
 impl OneM2mResponse {
@@ -151,6 +175,16 @@ impl OneM2mResponse {
         OneM2mResponse { code, ..self }
     }
 
+    /// Reduces the response to what the binding requires (`rt` 5).
+    pub(super) fn omitted(self) -> OneM2mResponse {
+        OneM2mResponse::new(Code::new(self.code.number, HttpStatus::NO_CONTENT), Json::Null)
+            .with(|details| details.is_omitted = true)
+    }
+
+    pub(super) fn is_omitted(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_omitted)
+    }
+
     pub(super) fn resource(&self) -> Option<&Path> {
         self.details.as_ref()?.resource.as_ref()
     }
@@ -172,7 +206,7 @@ impl OneM2mResponse {
     /// Builds the HTTP response to a request with the given headers.
     pub(super) fn into_response(self, request: &HeaderMap, wanted: Serialization) -> Response {
         let OneM2mResponse { code, content, details } = self;
-        let Details { resource, next_offset, retry_after_ms, on_sent } =
+        let Details { resource, next_offset, retry_after_ms, on_sent, .. } =
             details.map(|details| *details).unwrap_or_default();
         let has_content = !content.is_null();
         let (serialization, body) = if has_content {
@@ -182,8 +216,13 @@ impl OneM2mResponse {
         };
         let mut response = Response::new(body.into());
         *response.status_mut() = code.http;
+        RESPONSE_SPELLING.apply(response.extensions_mut());
         let headers = response.headers_mut();
-        headers.insert("x-m2m-rsc", code.number.into());
+        headers.reserve(8);
+        headers.insert(HeaderName::from_static("x-m2m-rsc"), code.number.into());
+        if let Ok(now) = HeaderValue::from_bytes(&timing::now().basic_digits()) {
+            headers.insert(HeaderName::from_static("x-m2m-ot"), now);
+        }
         headers.insert(
             REQUEST_ID,
             request.get(REQUEST_ID).cloned().unwrap_or_else(|| rand::random::<u32>().into()),

@@ -3,16 +3,13 @@
 use super::{
     Call,
     address::Address,
-    answer::{Code, OneM2mResponse},
-    parameters::Content,
+    answer::OneM2mResponse,
+    parameters::{Content, Operation},
     read::{CONCURRENT_READS_MAX, Matches},
 };
 use banyan_model::{
-    Method, Path, Value,
-    onem2m::{
-        address::{is_fan_out_point, parent},
-        monitor,
-    },
+    Body, Method, Path, Refusal, Representation, ResourceType, Value,
+    onem2m::{address::parent, extra, monitor},
     onem2m_request::Purpose,
 };
 use futures_util::{StreamExt, stream};
@@ -36,8 +33,34 @@ struct Descendant {
 
 impl Call {
     pub(super) async fn with_descendants(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
-        let Descendant { path, name, mut attributes } = self.own(address).await?;
-        let matches = self.descendants(&path).await?;
+        if address.is_cse_base() {
+            let mut view = Representation::new(ResourceType::SclBase);
+            view.set(extra::ADDRESS, Value::Text(self.cse.scl.base.clone()));
+            return self.add_descendants(view, 1).await;
+        }
+        let mut request = self.request(Method::Retrieve, Purpose::Operation);
+        request.group_request.clone_from(&self.parameters.head.group_request);
+        let response = self.cse.send(address, request).await;
+        match &response.body {
+            Body::Message(responses) => Box::pin(self.aggregated(responses)).await,
+            _ => self.add_descendants(self.view(response)?, 1).await,
+        }
+    }
+
+    /// Returns a resource with its descendants. The limits of the response are divided among this many `targets`.
+    pub(super) async fn add_descendants(
+        &self,
+        view: Representation,
+        targets: usize,
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
+        if monitor::reports_read(&view) {
+            Box::pin(self.report_read(&view)).await?;
+        }
+        if !self.may_return(&view).await? {
+            return Err(Refusal::not_found().into());
+        }
+        let (path, name, mut attributes) = self.shown(&view)?;
+        let matches = self.descendants(&path, DESCENDANTS_MAX.div_ceil(targets)).await?;
         if self.parameters.content == Content::ResourceAndReferences {
             let Matches { all, next_offset } = matches.with_roots_first();
             attributes.insert("ch".to_owned(), self.references(&all).into());
@@ -48,11 +71,14 @@ impl Call {
         let mut reads = reads.buffered(CONCURRENT_READS_MAX).enumerate();
         let (mut descendants, mut bytes) = (Vec::new(), 0);
         while let Some((at, view)) = reads.next().await {
-            if bytes > CONTENT_BYTES_MAX {
+            if bytes > CONTENT_BYTES_MAX / targets {
                 next_offset = Some(self.parameters.filter.skipped + at + 1);
                 break;
             }
             let Some(view) = view? else { continue };
+            if !self.may_return(&view).await? {
+                continue;
+            }
             if let Some(Value::Content(content)) = view.get("content") {
                 bytes += content.bytes.len();
             }
@@ -69,26 +95,15 @@ impl Call {
         Ok(OneM2mResponse::ok(content).about(path).continued_at(next_offset))
     }
 
-    async fn own(&self, address: &Address) -> Result<Descendant, OneM2mResponse> {
-        if address.is_cse_base() {
-            let attributes = self.cse.attributes(self.parameters.is_old);
-            return Ok(Descendant { path: Path::scl_base(), name: "m2m:cb".to_owned(), attributes });
+    /// Counts the read of an instance with `dcnt`, and returns false if none was left.
+    async fn may_return(&self, view: &Representation) -> Result<bool, OneM2mResponse> {
+        if view.get(extra::READS_LEFT).is_none() || self.parameters.head.operation != Operation::Retrieve {
+            return Ok(true);
         }
-        if address.names.iter().any(|name| name == "fopt") || is_fan_out_point(&address.start) {
-            return Err(OneM2mResponse::refusal(
-                Code::NOT_IMPLEMENTED,
-                "rcn: only 1, 6 and discovery are supported through fopt",
-            ));
-        }
-        let view = self.view(self.read(address).await)?;
-        if monitor::reports_read(&view) {
-            Box::pin(self.report_read(&view)).await?;
-        }
-        let (path, name, attributes) = self.shown(&view)?;
-        Ok(Descendant { path, name, attributes })
+        Box::pin(self.count_read(view)).await
     }
 
-    async fn descendants(&self, path: &Path) -> Result<Matches, OneM2mResponse> {
+    async fn descendants(&self, path: &Path, most: usize) -> Result<Matches, OneM2mResponse> {
         let filter = &self.parameters.filter;
         let mut search = self.request(Method::Retrieve, Purpose::Search);
         if let Some(onem2m) = &mut search.onem2m {
@@ -96,7 +111,7 @@ impl Call {
             if self.parameters.is_old && !is_paged {
                 onem2m.filter.push(("la".to_owned(), OLD_INSTANCES.to_string()));
             }
-            let most = filter.results_max.unwrap_or(usize::MAX).min(DESCENDANTS_MAX);
+            let most = filter.results_max.unwrap_or(usize::MAX).min(most);
             onem2m.filter.push(("lim".to_owned(), most.to_string()));
         }
         self.matches(&self.view(self.cse.send(&path.clone().into(), search).await)?).await

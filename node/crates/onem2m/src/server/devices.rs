@@ -5,8 +5,9 @@ use super::{
     Call,
     address::Address,
     answer::{Code, OneM2mResponse},
-    parameters::Content,
+    parameters::{Content, Operation, ResponseType},
 };
+use banyan_codec::onem2m::{Element, Specializations};
 use banyan_http::Handler;
 use banyan_model::{
     Body, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode,
@@ -14,8 +15,11 @@ use banyan_model::{
 };
 use serde_json::Value as Json;
 
+/// The only attribute of a mgmtCmd that can be written. Its changes carry no attribute, because the nodes do not know it.
+const EXECUTES: &str = "exe";
 /// Each attribute that starts an action when it is true, with its management object and the path of the action below it.
-const ACTIONS: [(&str, ResourceType, &[&str]); 3] = [
+const ACTIONS: [(&str, ResourceType, &[&str]); 4] = [
+    (EXECUTES, ResourceType::MgmtCmd, &["execEnable"]),
     ("rbo", ResourceType::EtsiReboot, &["rebootAction", "reboot"]),
     ("far", ResourceType::EtsiReboot, &["rebootAction", "factoryReset"]),
     ("ud", ResourceType::EtsiFirmware, &[CURRENT, "firmwareAction", "fwDownloadAndUpdate"]),
@@ -25,11 +29,50 @@ const URL: (&str, [&str; 2]) = ("url", [CURRENT, "firmwareURL"]);
 
 /// Returns true if the changes are for a kind of management object that a device acts on.
 pub(super) fn may_have_actions(changes: &Representation) -> bool {
-    changes.get(extra::DEFINITION).is_some()
-        && matches!(generic::element(changes).as_deref(), Some("m2m:rbo" | "m2m:fwr"))
+    changes.resource_type == ResourceType::MgmtCmd
+        || changes.get(extra::DEFINITION).is_some()
+            && matches!(generic::element(changes).as_deref(), Some("m2m:rbo" | "m2m:fwr"))
 }
 
 impl Call {
+    /// Returns the changes for the body that executes a mgmtCmd; `None` for the body of another type.
+    pub(super) fn command_execution(
+        &self,
+        element: &Element<'_>,
+    ) -> Result<Option<Representation>, OneM2mResponse> {
+        if element.name() != "m2m:mgc" {
+            return Ok(None);
+        }
+        let is_true = element.attribute(EXECUTES).is_some_and(|value| value.trim_matches('"') == "true");
+        if !is_true || element.attribute_names().len() > 1 {
+            let why = r#"m2m:mgc: only {"exe": true} is implemented; change the command through ETSI M2M"#;
+            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
+        }
+        self.cse.check_types_feature()?;
+        Ok(Some(Representation::new(ResourceType::MgmtCmd)))
+    }
+
+    /// Queues the command for a member of a group, whose node has rejected it as a change to a device. Returns `None` if the
+    /// request is not such a command.
+    pub(super) async fn update_member_device(
+        &self,
+        member: &str,
+    ) -> Result<Option<OneM2mResponse>, OneM2mResponse> {
+        let head = &self.parameters.head;
+        let is_update =
+            head.operation == Operation::Update && self.parameters.response_type == ResponseType::Blocking;
+        let Some(start) = self.cse.scl.local_path(member).filter(|_| is_update) else { return Ok(None) };
+        let element = Element::parse(&self.body)?;
+        let changes = match self.command_execution(&element)? {
+            None if element.is_specialization() => return Ok(None),
+            None => self.dialect().update(element, None, &Specializations::default())?,
+            Some(execution) => execution,
+        };
+        let names = self.cse.address(&head.to)?.after_fan_out_point().unwrap_or_default().to_vec();
+        let address = Address { start, names, request: None };
+        if may_have_actions(&changes) { self.update_device(&address, &changes).await } else { Ok(None) }
+    }
+
     /// Queues the command for a device, which may be asleep. Returns `None` if the target is not an object of a device.
     pub(super) async fn update_device(
         &self,
@@ -61,7 +104,7 @@ impl Call {
             let body = Body::Attribute { name: URL.1[1].to_owned(), value: url.clone() };
             self.send_to_device(Method::Update, below(&URL.1), body).await?;
         }
-        for (.., action) in actions().filter(|(name, ..)| extra::is_set(changes, name)) {
+        for (.., action) in actions().filter(|(name, ..)| *name == EXECUTES || extra::is_set(changes, name)) {
             self.send_to_device(Method::Execute, below(action), Body::None).await?;
         }
         let view = match self.parameters.content {

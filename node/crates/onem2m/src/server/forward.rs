@@ -8,7 +8,8 @@ use super::{
     head::Head,
     mcc::MccRequest,
     originator::Client,
-    parameters::{Operation, Parameters},
+    parameters::{Operation, Parameters, ResponseType},
+    timing,
 };
 use banyan_model::onem2m::{copies, remote, types::number};
 use bytes::Bytes;
@@ -35,7 +36,7 @@ impl Cse {
             let why = "forwarding loop detected: the CSE that lists the target's CSE in dcse has sent the request back";
             return Err(OneM2mResponse::refusal(Code::NOT_FOUND, why));
         }
-        let mut parameters = Parameters::forwarded(head)?;
+        let mut parameters = Box::new(Parameters::forwarded(head)?);
         let originator = self.originator(client, &parameters, &Address::default()).await?;
         self.check_feature()?;
         parameters.head.from.clone_from(&originator.id);
@@ -56,11 +57,16 @@ impl Call {
         let hop = self.cse.next_hop(cse).await?;
         let from = self.remote_originator();
         let mut request = MccRequest::new(head.operation, to, &from);
-        request.query = &head.query;
+        // This CSE needs the response even if the client wants none.
+        let query = head.query.split('&').filter(|field| *field != "rt=5").collect::<Vec<_>>().join("&");
+        request.query = &query;
         request.number = head.number;
         request.body = self.body.clone();
         request.release = head.release.as_deref().unwrap_or("2a");
-        request.limit = head.timing.time_left.unwrap_or(request.limit).min(TIMEOUT_MAX);
+        let is_blocking = self.parameters.response_type == ResponseType::Blocking;
+        let delay = if is_blocking { head.timing.blocking_delay()? } else { Duration::ZERO };
+        let time_left = head.timing.time_left();
+        request.limit = time_left.unwrap_or(request.limit + delay).min(TIMEOUT_MAX);
         if let Some(id) = &head.request_id {
             request.request_id.clone_from(id);
         }
@@ -68,7 +74,8 @@ impl Call {
             request.request_id.insert_str(0, &self.cse.forwarded_prefix());
         }
         let headers = [
-            ("x-m2m-ret", head.timing.time_left.map(|left| left.as_millis().to_string())),
+            ("x-m2m-ret", time_left.map(|left| left.as_millis().to_string())),
+            ("x-m2m-oet", head.timing.start.map(|start| timing::until(start).as_millis().to_string())),
             ("x-m2m-ec", head.timing.category.map(|category| category.to_string())),
             ("x-m2m-gid", head.group_request.clone()),
             ("x-m2m-nm", head.name.clone()),

@@ -1,17 +1,9 @@
 //! The parameters of a request in any binding, as they were sent (docs/standard/onem2m/requests.md 3).
 
-use super::{
-    answer::{Code, OneM2mResponse},
-    parameters::Operation,
-};
-use banyan_codec::onem2m::{Serialization, duration};
-use banyan_model::{
-    Timestamp,
-    onem2m::{filter::parse_time, id::CseNames},
-};
-use banyan_program::clock;
+use super::{answer::OneM2mResponse, parameters::Operation, timing::Timing};
+use banyan_codec::onem2m::Serialization;
+use banyan_model::onem2m::id::CseNames;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
 /// Marker that follows the CSE-ID in the request identifier of a notification.
 const NOTIFICATION: &str = ".notify.";
@@ -42,21 +34,19 @@ pub(super) struct Head {
     pub(super) serialization: Serialization,
 }
 
-/// The parameters that apply only while a request is being handled.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Timing {
-    /// The time until the request or its result expires.
-    pub(super) time_left: Option<Duration>,
-    /// True if the request limits the lifetime of its result.
-    pub(super) limits_result: bool,
-    /// The event category, which only matters to the next CSE.
-    pub(super) category: Option<u16>,
-}
-
 impl Head {
     /// Returns true for a legacy client, which specifies no release or a release before 3.
     pub(super) fn is_old(&self) -> bool {
         matches!(self.release.as_deref(), None | Some("1" | "2" | "2a"))
+    }
+
+    /// Returns the release of the request, lowered to one that this CSE announces.
+    pub(super) fn supported_release(&self) -> &'static str {
+        match self.release.as_deref() {
+            Some("3") => "3",
+            Some("4" | "5") => "4",
+            _ => "2a",
+        }
     }
 
     /// Rejects a request that breaks a rule which all bindings share.
@@ -76,54 +66,7 @@ impl Head {
     }
 }
 
-impl Timing {
-    /// Validates the parameters about time and priority. `sent` returns one by the name of its HTTP header.
-    pub(super) fn read<'a>(
-        sent: impl Fn(&'static str) -> Result<Option<&'a str>, OneM2mResponse>,
-    ) -> Result<Timing, OneM2mResponse> {
-        for (header, feature) in [("X-M2M-OET", "delayed execution"), ("X-M2M-AS", "dynamic authorization")] {
-            if sent(header)?.is_some() {
-                return Err(OneM2mResponse::refusal(
-                    Code::NOT_IMPLEMENTED,
-                    format!("{header}: {feature} is not supported"),
-                ));
-            }
-        }
-        if sent("X-M2M-OT")?.is_some_and(|time| parse_time(time).is_none()) {
-            return Err(OneM2mResponse::bad_request("X-M2M-OT: expected a time such as 20261223T130122"));
-        }
-        // Every request is executed immediately, which satisfies all categories.
-        if sent("X-M2M-EC")?.is_some_and(|category| !matches!(category.parse(), Ok(2..=4 | 100..=999_u16))) {
-            return Err(OneM2mResponse::bad_request(
-                "X-M2M-EC: expected 2, 3, 4, or a number from 100 to 999",
-            ));
-        }
-        let left = |header| sent(header)?.map(|expiry| time_left(header, expiry)).transpose();
-        let of_result = left("X-M2M-RST")?;
-        let time_left = left("X-M2M-RET")?.into_iter().chain(of_result).min();
-        let category = sent("X-M2M-EC")?.and_then(|category| category.parse().ok());
-        Ok(Timing { time_left, limits_result: of_result.is_some(), category })
-    }
-}
-
 /// Returns a new request identifier for a notification of this CSE.
 pub(super) fn notification_id(names: &CseNames) -> String {
     format!("{}{NOTIFICATION}{:016x}", names.id, rand::random::<u64>())
-}
-
-/// Parses an expiration into the remaining time. It is a timestamp, milliseconds from now, or a duration.
-fn time_left(header: &str, expiry: &str) -> Result<Duration, OneM2mResponse> {
-    let until = |Timestamp(at): Timestamp| at.saturating_sub(clock::now_ms());
-    let millis = expiry.parse().ok().or_else(|| parse_time(expiry).map(until));
-    let left = millis.map(|millis: i64| Duration::from_millis(millis.try_into().unwrap_or(0)));
-    match left.or_else(|| duration(expiry)) {
-        None => Err(OneM2mResponse::bad_request(format!(
-            "{header}: expected milliseconds or a time such as 20261223T130122"
-        ))),
-        Some(Duration::ZERO) => Err(OneM2mResponse::refusal(
-            Code::TIMEOUT,
-            format!("{header}: the request has already expired; times are in UTC"),
-        )),
-        Some(left) => Ok(left),
-    }
 }

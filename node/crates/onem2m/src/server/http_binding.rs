@@ -3,23 +3,50 @@
 use super::{
     Cse,
     answer::{Code, OneM2mResponse},
-    head::{Head, Timing},
+    head::Head,
     originator::Client,
     parameters::Operation,
-    serialization, websocket,
+    serialization,
+    timing::Timing,
+    websocket,
 };
 use banyan_codec::onem2m::Serialization;
 use banyan_edge_core::inbound::EdgeBinding;
-use banyan_http::{RequestBody, Response};
+use banyan_http::{HeaderSpelling, RequestBody, Response};
 use banyan_model::onem2m::id::CseNames;
 use banyan_net::Peer;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, header, request::Parts};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 pub(super) const ORIGINATOR: HeaderName = HeaderName::from_static("x-m2m-origin");
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-m2m-ri");
 pub(super) const RELEASE: HeaderName = HeaderName::from_static("x-m2m-rvi");
+/// Many clients and receivers look for the headers in the spelling of the standard.
+pub(super) static RESPONSE_SPELLING: LazyLock<HeaderSpelling> = LazyLock::new(|| {
+    HeaderSpelling::new(&[
+        "X-M2M-RSC",
+        "X-M2M-RI",
+        "X-M2M-RVI",
+        "X-M2M-OT",
+        "X-M2M-VSI",
+        "X-M2M-CTS",
+        "X-M2M-CTO",
+    ])
+});
+pub(super) static REQUEST_SPELLING: LazyLock<HeaderSpelling> = LazyLock::new(|| {
+    HeaderSpelling::new(&[
+        "X-M2M-Origin",
+        "X-M2M-RI",
+        "X-M2M-RVI",
+        "X-M2M-EC",
+        "X-M2M-RET",
+        "X-M2M-OET",
+        "X-M2M-GID",
+        "X-M2M-NM",
+        "X-M2M-RTU",
+    ])
+});
 /// Size up to which the body of a rejected request is read, so that its connection stays open.
 const DISCARDED_BYTES_MAX: usize = 16 << 10;
 
@@ -111,7 +138,14 @@ pub(super) fn via(names: &CseNames) -> String {
 fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
     let headers = &parts.headers;
     let owned = |name| Ok::<_, OneM2mResponse>(text(headers, name)?.map(str::to_owned));
-    serialization::of_response(headers, &[])?;
+    // Most requests have only the three usual headers of oneM2M, which saves a scan for each of the others.
+    let is_usual =
+        |name: &str| name.strip_prefix("x-m2m-").is_none_or(|own| matches!(own, "origin" | "ri" | "rvi"));
+    let has_others = !headers.keys().all(|name| is_usual(name.as_str()));
+    let other = |name| if has_others { text(headers, name) } else { Ok(None) };
+    if headers.contains_key(header::ACCEPT) {
+        serialization::of_response(headers, &[])?;
+    }
     if headers.get_all(header::VIA).iter().any(|via| via.as_bytes() == self::via(names).as_bytes()) {
         return Err(OneM2mResponse::bad_request(
             "Via: loop detected: this CSE received its own notification or forwarded request",
@@ -136,7 +170,7 @@ fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
             ));
         }
     };
-    let targets = text(headers, "x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
+    let targets = other("x-m2m-rtu")?.into_iter().flat_map(|targets| targets.split('&'));
     let head = Head {
         operation,
         to: address(parts.uri.path()),
@@ -145,10 +179,10 @@ fn read_head(parts: &Parts, names: &CseNames) -> Result<Head, OneM2mResponse> {
         request_id: owned("x-m2m-ri")?,
         release: owned("x-m2m-rvi")?,
         number,
-        name: owned("x-m2m-nm")?,
-        group_request: owned("x-m2m-gid")?,
+        name: other("x-m2m-nm")?.map(str::to_owned),
+        group_request: other("x-m2m-gid")?.map(str::to_owned),
         result_targets: targets.map(str::to_owned).collect(),
-        timing: Timing::read(|name| text(headers, name))?,
+        timing: Timing::read(other)?,
         serialization: serialization::of_body(headers, &[]),
     };
     let is_text = !head.is_old()

@@ -1,4 +1,4 @@
-//! Requests to other CSEs over HTTP, and the route to each CSE (docs/decisions/0105).
+//! Requests to other CSEs, and the route to each CSE (docs/decisions/0105).
 
 use super::{
     Cse,
@@ -36,9 +36,9 @@ pub(super) struct NextHop {
 
 /// A request to another CSE.
 pub(super) struct MccRequest<'a> {
-    operation: Operation,
-    to: &'a str,
-    from: &'a str,
+    pub(super) operation: Operation,
+    pub(super) to: &'a str,
+    pub(super) from: &'a str,
     pub(super) query: &'a str,
     pub(super) request_id: String,
     pub(super) release: &'a str,
@@ -53,7 +53,7 @@ pub(super) struct MccRequest<'a> {
 pub(super) struct MccResponse {
     pub(super) code: Code,
     pub(super) body: Bytes,
-    next_offset: Option<usize>,
+    pub(super) next_offset: Option<usize>,
 }
 
 impl<'a> MccRequest<'a> {
@@ -145,22 +145,27 @@ impl Cse {
             |why: &str| OneM2mResponse::refusal(Code::NOT_REACHABLE, format!("/{}: {why}", hop.id));
         let to = self.remote_address(request.to);
         let to = to.ok_or_else(|| OneM2mResponse::bad_request("the address is malformed or too long"))?;
+        let _permit = self
+            .calling
+            .try_acquire()
+            .map_err(|_| OneM2mResponse::busy("too many requests are being forwarded"))?;
         let mut points = hop.points.iter().map(|point| split_credentials(point));
-        let (first, authorization) = points
-            .next()
-            .ok_or_else(|| unreachable("the CSE needs rr true and an http or https URL in poa"))?;
+        let Some((first, authorization)) = points.next() else {
+            let channel = hop.channel.as_ref().ok_or_else(|| {
+                unreachable("the CSE needs a pollingChannel, or rr true and an http or https URL in poa")
+            })?;
+            let request = MccRequest { to: &to, ..request };
+            return self.exchange_through(channel, request.primitive()?, request.limit).await;
+        };
         let url = |point: &str| format!("{}/~{to}", point.trim_end_matches('/'));
         // A credential is sent only to the points of access that have it.
         let others: Vec<String> =
             points.filter(|(_, own)| *own == authorization).map(|(point, _)| url(&point)).collect();
         let limit = request.limit;
         let request = self.http_request(&url(&first), authorization, request);
-        let request = request
+        let mut request = request
             .map_err(|error| OneM2mResponse::bad_request(format!("cannot forward the request: {error}")))?;
-        let _permit = self
-            .calling
-            .try_acquire()
-            .map_err(|_| OneM2mResponse::busy("too many requests are being forwarded"))?;
+        http_binding::REQUEST_SPELLING.apply(request.extensions_mut());
         let response =
             self.contacts.send_to_any(request, &others, limit).await.map_err(|error| match error {
                 SendError::Timeout { .. } => OneM2mResponse::refusal(

@@ -1,15 +1,16 @@
-//! Reports reads to the subscriptions that watch them, and asks for the approval of an UPDATE (docs/decisions/0108).
+//! Counts and reports reads, and asks for the approval of an UPDATE (docs/decisions/0108).
 
 use super::{
     Call,
     address::Address,
     answer::{Code, OneM2mResponse},
-    notify::RESPONSE_TIMEOUT,
+    notify::{RESPONSE_TIMEOUT, release_of},
+    parameters::ResponseType,
 };
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResponsePrimitive, StatusCode, Value,
-    onem2m::{event, extra, monitor},
+    onem2m::{event, extra, monitor, options},
     onem2m_request::Purpose,
 };
 use serde_json::Value as Json;
@@ -27,6 +28,23 @@ impl Call {
         let response = self.cse.send(&self.path_of(view).unwrap_or_default().into(), report).await;
         match response.status {
             StatusCode::Ok | StatusCode::NotFound => Ok(()),
+            _ => Err(response.into()),
+        }
+    }
+
+    /// Counts the read of an instance with `dcnt`. Returns false if no read was left, so that the instance must not be returned.
+    pub(super) async fn count_read(&self, view: &Representation) -> Result<bool, OneM2mResponse> {
+        if self.parameters.response_type != ResponseType::Blocking {
+            // The result of a non-blocking request can be read any number of times.
+            let why = "rt: an instance with dcnt can be read only by a blocking request";
+            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
+        }
+        let mut request =
+            RequestPrimitive { method: Method::Delete, ..self.cse.question(Purpose::Operation) };
+        request.onem2m.iter_mut().for_each(|onem2m| options::count_read(onem2m));
+        let response = self.cse.send(&self.path_of(view).unwrap_or_default().into(), request).await;
+        match response.status {
+            StatusCode::Ok | StatusCode::NotFound => Ok(response.status == StatusCode::Ok),
             _ => Err(response.into()),
         }
     }
@@ -101,7 +119,8 @@ impl Call {
         let root = self.locate_by(&path.clone().into(), self.cse.question(Purpose::Location)).await?.view;
         let changes = verbatim::wrap(&self.body).unwrap_or_default();
         let content = self.cse.dialect(is_old).approval_request(path, root.text(extra::ROOT_NAME), changes);
-        let mut notification = self.cse.notification(RESPONSE_TIMEOUT).with(content, is_old);
+        let mut notification =
+            self.cse.notification(RESPONSE_TIMEOUT).with(content, release_of(subscription));
         notification.needs_decision = true;
         let subscriber = subscription
             .text(extra::OWNER)

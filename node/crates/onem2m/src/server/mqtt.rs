@@ -99,7 +99,8 @@ impl State {
         {
             Ok(request) => {
                 let reply = cse.execute_primitive(request, serialization, Client::Mqtt(&self.client)).await;
-                (reply.text, reply.failure)
+                let Some(text) = reply.text else { return Ok(()) };
+                (text, reply.failure)
             }
             Err(error) => {
                 let why = error.reason().to_owned();

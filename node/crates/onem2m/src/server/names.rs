@@ -9,7 +9,7 @@ use super::{
 use banyan_http::Handler;
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResponsePrimitive, StatusCode,
-    onem2m::{address::UNKNOWN_NAME, claim},
+    onem2m::{address::UNKNOWN_NAME, claim, options},
     onem2m_request::{OneM2mRequest, Purpose},
 };
 use parking_lot::Mutex;
@@ -79,6 +79,20 @@ impl Cse {
         Box::pin(self.look_up_and_send(name, below, request)).await
     }
 
+    /// Like [`Cse::send`], but without the copy of the request that a retry needs. Returns `None` if the request has had no
+    /// effect, because the cache lacks its root name or is stale.
+    pub(super) async fn send_if_cached(
+        &self,
+        address: &Address,
+        request: RequestPrimitive,
+    ) -> Option<ResponsePrimitive> {
+        let request = match address.root_name() {
+            Some(name) => with_target(request, self.root_names.get(name)?, Some(name), &address.names[1..]),
+            None => with_target(request, address.start.clone(), None, &address.names),
+        };
+        Some(self.forwarder.handle(request).await).filter(|response| response.info != UNKNOWN_NAME)
+    }
+
     async fn look_up_and_send(
         &self,
         name: &str,
@@ -134,12 +148,17 @@ impl Call {
         } else {
             Vec::new()
         };
-        let onem2m = OneM2mRequest {
+        let mut onem2m = OneM2mRequest {
             filter,
             source: self.originator.source,
             is_proved: self.cse.demands_proof,
             ..purpose.into()
         };
+        let is_the_operation =
+            purpose == Purpose::Operation || purpose == Purpose::Location && method != Method::Retrieve;
+        if is_the_operation && method == self.parameters.head.operation.method() {
+            options::declare_attributes(&mut onem2m, self.parameters.touched_attributes());
+        }
         RequestPrimitive {
             onem2m: Some(Box::new(onem2m)),
             ..RequestPrimitive::new(method, Path::scl_base(), self.originator.entity.clone())

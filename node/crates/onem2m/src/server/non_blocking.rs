@@ -8,13 +8,14 @@ use super::{
     head::Head,
     notify::Notification,
     originator::Originator,
-    parameters::{Operation, Parameters, ResponseType},
+    parameters::{Parameters, ResponseType},
+    timing,
 };
 use banyan_edge_core::outbound::Delivery;
-use banyan_http::{Handler, identity::CredentialWatch};
+use banyan_http::identity::CredentialWatch;
 use banyan_model::{
-    Body, Entity, Method, RequestPrimitive, StatusCode,
-    onem2m::{event, types::number},
+    Entity, Method, RequestPrimitive, StatusCode,
+    onem2m::{event, options::Schedule},
     onem2m_request::Purpose,
     primitive::Correlation,
 };
@@ -22,23 +23,36 @@ use banyan_proto::{convert, v1::OneM2mResult};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::sync::Arc;
 
 /// Maximum number of notification targets for one result.
 const TARGETS_MAX: usize = 8;
-/// Values of `rs`.
-const COMPLETED: u8 = 1;
-const FAILED: u8 = 2;
-const PENDING: u8 = 3;
+/// Maximum size of a body that the request resource shows. The limits on stored requests do not count the note.
+const CONTENT_BYTES_MAX: usize = 4 << 10;
 
 /// The record that is stored with a request. No field may be renamed.
 #[derive(Serialize, Deserialize)]
-struct Note {
+pub(super) struct Note {
     head: Head,
     entity: String,
     /// URLs and applications that receive the result.
     targets: Vec<String>,
+    /// The body in JSON, unless it is large.
+    #[serde(default)]
+    content: String,
+    /// The execution time, in milliseconds since 1970.
+    #[serde(default)]
+    pub(super) start_ms: Option<i64>,
+    /// The time after which the result is not sent.
+    #[serde(default)]
+    result_expiry_ms: Option<i64>,
+}
+
+impl Note {
+    pub(super) fn parse(stored: &[u8]) -> Result<Note, String> {
+        serde_json::from_slice(stored).map_err(|error| error.to_string())
+    }
 }
 
 impl Call {
@@ -49,7 +63,7 @@ impl Call {
         }
         Err(OneM2mResponse::refusal(
             Code::NOT_IMPLEMENTED,
-            "rt: non-blocking requests are not supported for NOTIFY, for rcn 4, 5, 7 and 8, for DELETE with content, for a command to a device, or to create a CSEBaseAnnc",
+            "rt: non-blocking requests are not supported for NOTIFY, for rcn 4, 5, 7 and 8, for DELETE with content, for a request resource, for a command to a device, or to create a CSEBaseAnnc",
         ))
     }
 
@@ -63,9 +77,18 @@ impl Call {
         let targets = if is_notified { self.result_targets().await? } else { Vec::new() };
         let id = format!("{:032x}", rand::random::<u128>());
         request.correlation = Some(Correlation { id: id.clone(), contact: targets.first().cloned() });
-        let note =
-            Note { head: self.parameters.head.clone(), entity: self.originator.entity.0.clone(), targets };
+        let schedule = self.schedule()?;
+        let content = str::from_utf8(&self.body).ok().filter(|content| content.len() <= CONTENT_BYTES_MAX);
+        let note = Note {
+            head: self.parameters.head.clone(),
+            entity: self.originator.entity.0.clone(),
+            targets,
+            content: content.unwrap_or_default().to_owned(),
+            start_ms: schedule.start.map(|start| start.0),
+            result_expiry_ms: schedule.result_expiry.map(|expiry| expiry.0),
+        };
         if let Some(onem2m) = &mut request.onem2m {
+            schedule.write(onem2m);
             onem2m.note = serde_json::to_vec(&note)
                 .map_err(|error| OneM2mResponse::refusal(Code::INTERNAL_ERROR, error.to_string()))?
                 .into();
@@ -79,41 +102,17 @@ impl Call {
         Ok(OneM2mResponse::new(code, json!({ "m2m:uri": format!("{REQUEST}{id}") })))
     }
 
-    /// Returns the request resource with a correlationID. Only the request's originator can retrieve it.
-    pub(super) async fn state_of_request(&self, id: &str) -> Result<OneM2mResponse, OneM2mResponse> {
-        if self.parameters.head.operation != Operation::Retrieve {
-            return Err(OneM2mResponse::refusal(
-                Code::NOT_ALLOWED,
-                "a request resource is read-only, and is deleted when it expires",
-            ));
+    fn schedule(&self) -> Result<Schedule, OneM2mResponse> {
+        let timing = &self.parameters.head.timing;
+        let mut schedule = Schedule::default();
+        schedule.start = timing.start;
+        schedule.result_expiry = timing.result_expiry_with(self.parameters.persistence.as_deref())?;
+        if schedule != Schedule::default() {
+            self.cse.check_types_feature()?;
         }
-        let correlation = Some(Correlation { id: id.to_owned(), contact: None });
-        let state = self
-            .cse
-            .forwarder
-            .handle(RequestPrimitive { correlation, ..self.request(Method::Retrieve, Purpose::Result) })
-            .await;
-        let Some(at) = state.last_modified.filter(|_| state.status == StatusCode::Ok) else {
-            return Err(self.refusal(state));
-        };
-        let failure = |why| OneM2mResponse::refusal(Code::INTERNAL_ERROR, why);
-        let (call, _) = self.cse.restore_call(state.info.as_bytes()).map_err(failure)?;
-        let (head, name, time) = (&call.parameters.head, format!("{REQUEST}{id}"), self.dialect().time(at));
-        let mut resource = json!({
-            "rn": name, "ri": name, "pi": self.cse.names.id, "ty": number::REQUEST, "ct": time, "lt": time,
-            "op": head.operation as u8, "tg": head.to, "org": head.from, "rid": head.request_id.as_deref().unwrap_or_default(),
-            "mi": { "rvi": head.release.as_deref().unwrap_or("2a") }, "rs": PENDING,
-        });
-        let response = match state.body {
-            Body::Raw { bytes, .. } => {
-                let response = call.stored_result(bytes).await.map_err(failure)?;
-                resource["rs"] = if response.code.is_success() { COMPLETED } else { FAILED }.into();
-                response
-            }
-            _ => OneM2mResponse::new(Code::ACCEPTED_TO_FETCH, Json::Null),
-        };
-        resource["ors"] = call.primitive(response, &format!("/{}", self.cse.names.id));
-        Ok(OneM2mResponse::ok(json!({ "m2m:req": resource })))
+        // Release 0.3.0 accepts an expiration time, and executes the request immediately.
+        schedule.expiry = timing.expiry.filter(|_| self.cse.has_types_feature());
+        Ok(schedule)
     }
 
     async fn result_targets(&self) -> Result<Vec<String>, OneM2mResponse> {
@@ -135,7 +134,7 @@ impl Call {
         }
     }
 
-    async fn stored_result(&self, encoded: Bytes) -> Result<OneM2mResponse, String> {
+    pub(super) async fn stored_result(&self, encoded: Bytes) -> Result<OneM2mResponse, String> {
         // The nodes check a permission for CSEBase, which oneM2M does not require.
         if self.parameters.is_plain_retrieve()
             && self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base())
@@ -155,10 +154,20 @@ impl Cse {
         result: &OneM2mResult,
         notification: Notification,
     ) -> Result<Delivery, String> {
-        let (call, targets) = self.restore_call(&result.note)?;
+        let mut note = Note::parse(&result.note)?;
+        if note.result_expiry_ms.is_some_and(|expiry| expiry <= timing::now().0) {
+            return Ok(Delivery::failed(
+                notification.job,
+                "the result has expired".to_owned(),
+                "undeliverable",
+            ));
+        }
+        let targets = std::mem::take(&mut note.targets);
+        let call = self.restore_call(note)?;
         let primitive =
             call.primitive(call.stored_result(result.answer.clone()).await?, &format!("/{}", self.names.id));
-        let notification = notification.with(json!({ "m2m:rsp": primitive }), call.parameters.is_old);
+        let notification =
+            notification.with(json!({ "m2m:rsp": primitive }), call.parameters.head.supported_release());
         // Only one edge may send to the other targets, so a result with several targets cannot look for a connection.
         if notification.is_for_holder && targets.len() > 1 {
             return Ok(Delivery::elsewhere(notification.job));
@@ -173,10 +182,9 @@ impl Cse {
         })
     }
 
-    /// Restores the request from its stored note, and returns it with the targets for its result.
-    fn restore_call(self: &Arc<Cse>, note: &[u8]) -> Result<(Call, Vec<String>), String> {
-        let Note { head, entity, targets } =
-            serde_json::from_slice(note).map_err(|error| error.to_string())?;
+    /// Restores a request from its stored note.
+    pub(super) fn restore_call(self: &Arc<Cse>, note: Note) -> Result<Call, String> {
+        let Note { head, entity, content, .. } = note;
         let originator = Originator {
             entity: Entity(entity),
             id: head.from.clone(),
@@ -184,7 +192,7 @@ impl Cse {
             application: None,
             credential: CredentialWatch::default(),
         };
-        let parameters = Parameters::new(head).map_err(|refusal| refusal.reason().to_owned())?;
-        Ok((Call { cse: Arc::clone(self), parameters, originator, body: Bytes::new() }, targets))
+        let parameters = Box::new(Parameters::new(head).map_err(|error| error.reason().to_owned())?);
+        Ok(Call { cse: Arc::clone(self), parameters, originator, body: content.into() })
     }
 }

@@ -12,14 +12,10 @@ use super::{
     parameters::Operation,
     serialization,
 };
-use banyan_codec::{
-    Format, NotifyContent, notify_body,
-    onem2m::{Serialization, verbatim},
-};
+use banyan_codec::onem2m::{Serialization, verbatim};
 use banyan_edge_core::outbound::{Delivery, Outbound, post};
-use banyan_http::Handler;
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value, channel,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     onem2m::{
         address::{id_of, is_fan_out_point},
         copies,
@@ -34,7 +30,7 @@ use banyan_trace::Trace;
 use futures_util::future::{BoxFuture, try_join_all};
 use http::{Request, StatusCode as HttpStatus, Uri, header};
 use serde_json::{Value as Json, json};
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// Timeout for a target's response to a verification request. A single-threaded device needs more than its own timeout
@@ -47,7 +43,12 @@ const LATEST: i64 = 4;
 /// this does not fail a verification.
 const NOT_CONNECTED: &str = "is not connected over MQTT or WebSocket";
 
+/// The releases in which notifications are sent, the newest first.
+const RELEASES: [&str; 3] = ["4", "3", LEGACY];
+const LEGACY: &str = "2a";
+
 /// A notification in flight.
+#[derive(Clone)]
 pub(super) struct Notification {
     /// The number of the delivery job, or 0 if there is none.
     pub(super) job: u64,
@@ -59,7 +60,7 @@ pub(super) struct Notification {
     pub(super) needs_decision: bool,
     from: String,
     content: Json,
-    is_old: bool,
+    release: &'static str,
     /// The notification event category (`nec`).
     pub(super) category: Option<i64>,
     trace: Option<Trace>,
@@ -97,19 +98,31 @@ impl Outbound for Notifier {
 }
 
 impl Notification {
-    pub(super) fn with(self, content: Json, is_old: bool) -> Notification {
-        Notification { content, is_old, ..self }
+    pub(super) fn with(self, content: Json, release: &'static str) -> Notification {
+        Notification { content, release, ..self }
+    }
+
+    /// Returns the notification in the highest release of an AE. The content for a legacy subscriber fits no other release.
+    fn for_receiver(&self, supported: &[String]) -> Cow<'_, Notification> {
+        match RELEASES.into_iter().find(|release| supported.iter().any(|own| own == release)) {
+            Some(release) if release != self.release && self.release != LEGACY => {
+                Cow::Owned(Notification { release, ..self.clone() })
+            }
+            _ => Cow::Borrowed(self),
+        }
     }
 
     /// Returns the request primitive that carries the notification.
     pub(super) fn primitive(&self, to: &str, request_id: &str) -> Json {
         let Notification { from, content, .. } = self;
-        json!({ "op": Operation::Notify as u8, "fr": from, "to": to, "rqi": request_id, "rvi": self.release(), "pc": content })
+        json!({ "op": Operation::Notify as u8, "fr": from, "to": to, "rqi": request_id, "rvi": self.release, "pc": content })
     }
 
     /// Returns true if the receiver may not respond: nCube Thyme responds only to the events of instances.
     pub(super) fn may_be_ignored(&self) -> bool {
-        self.is_old && !self.needs_response && self.content["m2m:sgn"]["nev"]["rep"]["m2m:cin"].is_null()
+        self.release == LEGACY
+            && !self.needs_response
+            && self.content["m2m:sgn"]["nev"]["rep"]["m2m:cin"].is_null()
     }
 
     /// Returns the result for a receiver that this edge cannot reach, but that may be connected to another one.
@@ -130,10 +143,12 @@ impl Notification {
         delivery.result.is_elsewhere = !self.is_for_holder;
         delivery
     }
+}
 
-    fn release(&self) -> &'static str {
-        if self.is_old { "2a" } else { "3" }
-    }
+/// Returns the release of a subscription's creator.
+pub(super) fn release_of(subscription: &Representation) -> &'static str {
+    let stored = RELEASES.into_iter().find(|release| subscription.text(extra::RELEASE) == Some(release));
+    stored.unwrap_or(if extra::is_set(subscription, extra::IS_OLD) { LEGACY } else { "3" })
 }
 
 impl Cse {
@@ -148,7 +163,7 @@ impl Cse {
             needs_decision: false,
             from,
             content: Json::Null,
-            is_old: false,
+            release: "3",
             category: None,
             trace: banyan_trace::current(),
             deadline,
@@ -167,7 +182,7 @@ impl Cse {
         let content = self.dialect(is_old).verbatim_notification(&events, job.is_batch);
         let category =
             if extra::is_set(subscription, "ln") { Some(LATEST) } else { subscription.long("nec") };
-        let notification = Notification { category, ..notification.with(content, is_old) };
+        let notification = Notification { category, ..notification.with(content, release_of(subscription)) };
         let contact = RequestPrimitive {
             requesting_entity: Entity(subscriber.clone()),
             ..self.question(Purpose::Contact)
@@ -212,7 +227,8 @@ impl Cse {
         };
         let all_points = extra::texts(&ways, "poa");
         // From release 3 on, an AE that declares itself unreachable is not called.
-        let may_call = notification.is_old || ways.get("rr") != Some(&Value::Bool(false));
+        let may_call = notification.release == LEGACY || ways.get("rr") != Some(&Value::Bool(false));
+        let notification = &*notification.for_receiver(extra::texts(&ways, "srv"));
         let uses_mqtt = may_call && all_points.iter().any(|url| mqtt::is_url(url));
         let wanted = serialization::of_receiver(extra::texts(&ways, "csz"));
         if let Some(delivery) =
@@ -245,7 +261,7 @@ impl Cse {
             .and_then(|channel| self.scl.local_path(channel))
             .filter(|_| !is_reachable)
         {
-            return self.enqueue(&channel, &name, notification).await;
+            return self.notify_polling(&channel, &name, notification).await;
         }
         let Some((first, others)) = points.split_first() else {
             let has_websocket_point =
@@ -287,12 +303,13 @@ impl Cse {
             .header(header::VIA, http_binding::via(&self.names))
             .header(ORIGINATOR, &notification.from)
             .header(REQUEST_ID, head::notification_id(&self.names))
-            .header(RELEASE, notification.release());
+            .header(RELEASE, notification.release);
         if let Some(category) = notification.category {
             request = request.header("x-m2m-ec", category);
         }
         match request.body(body) {
-            Ok(request) => {
+            Ok(mut request) => {
+                http_binding::REQUEST_SPELLING.apply(request.extensions_mut());
                 post(&self.contacts, notification.job, request, alternatives, notification.trace, limit).await
             }
             Err(error) => Delivery::failed(notification.job, error.to_string(), "undeliverable"),
@@ -304,7 +321,7 @@ impl Cse {
         let outcome = async {
             let hop = self.next_hop(remote::cse_of(address)).await?;
             if let Some(channel) = hop.channel.as_ref().filter(|_| hop.points.is_empty()) {
-                return Ok(self.enqueue(channel, address, notification).await);
+                return Ok(self.notify_polling(channel, address, notification).await);
             }
             let mut request = MccRequest::new(Operation::Notify, address, &notification.from);
             request.request_id = head::notification_id(&self.names);
@@ -320,31 +337,17 @@ impl Cse {
     }
 
     /// Queues a notification in a polling channel, as the request primitive that the application will receive.
-    async fn enqueue(&self, channel: &Path, to: &str, notification: &Notification) -> Delivery {
+    async fn notify_polling(&self, channel: &Path, to: &str, notification: &Notification) -> Delivery {
         let job = &notification.job;
+        let primitive = notification.primitive(to, &rand::random::<u64>().to_string());
         if notification.needs_decision {
-            return Delivery::failed(
-                *job,
-                "a pollingChannel does not return the response".to_owned(),
-                "unanswered",
-            );
+            let limit = notification.deadline.saturating_duration_since(Instant::now());
+            return match self.exchange_through(channel, primitive, limit).await {
+                Ok(response) => Delivery::answered(*job, response.code.http_status()),
+                Err(error) => Delivery::failed(*job, error.reason().to_owned(), "unanswered"),
+            };
         }
-        let primitive = json!({ "m2m:rqp": notification.primitive(to, &rand::random::<u64>().to_string()) });
-        let document = NotifyContent::Document(verbatim::to_text(&primitive).into());
-        let request = RequestPrimitive {
-            body: Body::Message(notify_body(
-                Format::Json,
-                StatusCode::Ok,
-                document,
-                &self.scl.address(channel),
-            )),
-            ..RequestPrimitive::new(
-                Method::Notify,
-                channel.child(channel::CONTACT),
-                Entity(self.scl.base.clone()),
-            )
-        };
-        let response = self.forwarder.handle(request).await;
+        let response = self.enqueue(channel, primitive).await;
         match response.status {
             StatusCode::Ok => Delivery::answered(*job, HttpStatus::OK),
             _ => Delivery::failed(
@@ -384,7 +387,8 @@ impl Call {
         };
         let content =
             self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
-        let notification = &self.cse.notification(RESPONSE_TIMEOUT).with(content, self.parameters.is_old);
+        let notification =
+            &self.cse.notification(RESPONSE_TIMEOUT).with(content, self.parameters.head.supported_release());
         // Devices start to listen on MQTT only after they have subscribed.
         let others = event::targets(subscription, extra::TARGETS).filter(|target| {
             !event::is_mqtt_target(target) && self.cse.name_of_target(target) != self.originator.id
@@ -439,7 +443,7 @@ impl Call {
             (self.cse.scl.address(&location.path), self.request(Method::Retrieve, Purpose::Contact));
         let result = self
             .cse
-            .deliver(&target, contact, &notification.with(content, self.parameters.is_old))
+            .deliver(&target, contact, &notification.with(content, self.parameters.head.supported_release()))
             .await
             .result;
         match result.http_status {

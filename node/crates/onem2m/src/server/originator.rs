@@ -50,7 +50,7 @@ pub(super) struct Originator {
     pub(super) source: Option<IpAddr>,
     /// For a registration: the id of the new application.
     pub(super) application: Option<String>,
-    /// Watches the credential during a poll, which may outlast it.
+    /// Watches the credential during a poll or a delay, which may outlast it.
     pub(super) credential: CredentialWatch,
 }
 
@@ -118,7 +118,7 @@ impl Cse {
                 binding
                     .count_entity(parts, peer, &entity)
                     .map_err(|refusal| OneM2mResponse::over_rate(*refusal))?;
-                if address.polling_channel().is_some() {
+                if address.polling_channel().is_some() || parameters.head.timing.start.is_some() {
                     credential = binding.watch_credential(peer, &claims, &entity);
                 }
                 (entity, peer.address)

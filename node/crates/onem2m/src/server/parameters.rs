@@ -4,20 +4,19 @@ use super::{
     address::Address,
     answer::{Code, OneM2mResponse},
     head::Head,
+    timing,
 };
-use banyan_codec::onem2m::duration;
 use banyan_model::{
-    StatusCode, Timestamp,
+    Method, StatusCode,
     onem2m::{filter::Filter, generic::FILTER_PREFIX, id::CseNames},
 };
-use banyan_program::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 /// Parameters whose values are joined by `+`.
 const LISTS: [&str; 8] = ["ty", "chty", "pty", "atrl", "lbl", "clbl", "palb", "cty"];
 /// Unimplemented parameters of the standard that would change the outcome.
-const UNSUPPORTED: [&str; 8] = ["rids", "tids", "ltids", "tqi", "asi", "auri", "sqi", "rp"];
+const UNSUPPORTED: [&str; 7] = ["rids", "tids", "ltids", "tqi", "asi", "auri", "sqi"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Operation {
@@ -62,9 +61,15 @@ pub(super) struct Parameters {
     pub(super) is_old: bool,
     pub(super) content: Content,
     pub(super) response_type: ResponseType,
+    /// True if a successful request gets no response (`rt=5`).
+    pub(super) omits_response: bool,
+    /// `rp`, as it was sent.
+    pub(super) persistence: Option<String>,
     pub(super) filter: Filter,
     /// `atrl`: if not empty, the only attributes to return.
     pub(super) attributes: Vec<String>,
+    /// The attributes in the body of a CREATE or UPDATE, once it has been parsed.
+    pub(super) written: Vec<String>,
     /// True if addresses are returned as resource-IDs (`drt=2`).
     pub(super) wants_ids: bool,
     /// `arp`: names to append to each match.
@@ -92,6 +97,7 @@ impl Parameters {
         }
         let (mut content, mut response_type, mut wants_ids) = (None, ResponseType::Blocking, false);
         let (mut criteria, mut attributes, mut suffix) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut omits_response, mut persistence) = (false, None);
         for (name, value) in pairs(&head.query) {
             match (name.as_str(), value.as_str()) {
                 ("rcn", _) => content = Some(value),
@@ -99,16 +105,20 @@ impl Parameters {
                 ("rt", "2") => response_type = ResponseType::Notified,
                 // Delivery aggregation applies only to forwarded requests.
                 ("rt", "3" | "4") | ("da", "true" | "false") => {}
-                ("rt", "5") | ("fu", "3") => {
-                    return Err(OneM2mResponse::refusal(
-                        Code::NOT_IMPLEMENTED,
-                        format!("{name}: {value} is not implemented"),
+                ("rt", "5") if head.operation == Operation::Retrieve => {
+                    return Err(OneM2mResponse::bad_request(
+                        "rt: a RETRIEVE needs a response, so 5 is not valid",
                     ));
+                }
+                ("rt", "5") => omits_response = true,
+                ("rp", _) => persistence = Some(value),
+                ("fu", "3") => {
+                    return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, "fu: 3 is not implemented"));
                 }
                 ("drt", "1" | "2") => wants_ids = value == "2",
                 ("rt" | "drt" | "da", _) => {
                     let expected = match name.as_str() {
-                        "rt" => "1, 2, 3 or 4",
+                        "rt" => "a number from 1 to 5",
                         "drt" => "1 or 2",
                         _ => "true or false",
                     };
@@ -127,8 +137,10 @@ impl Parameters {
                     ));
                 }
                 // Applications that were written for ACME give these times as durations from now.
-                ("cra" | "crb" | "ms" | "us" | "exa" | "exb", _) if let Some(time) = from_now(&value) => {
-                    criteria.push((name, time))
+                ("cra" | "crb" | "ms" | "us" | "exa" | "exb", _)
+                    if let Some(time) = timing::after(timing::now(), &value) =>
+                {
+                    criteria.push((name, timing::format(time)))
                 }
                 _ => criteria.push((name, value)),
             }
@@ -141,8 +153,11 @@ impl Parameters {
             is_old,
             content,
             response_type,
+            omits_response,
+            persistence,
             filter,
             attributes,
+            written: Vec::new(),
             wants_ids,
             suffix,
             named_conditions,
@@ -188,6 +203,9 @@ impl Parameters {
     /// Returns the parameters of a request for another CSE.
     pub(super) fn forwarded(mut head: Head) -> Result<Parameters, OneM2mResponse> {
         let query = std::mem::take(&mut head.query);
+        // Only the response type concerns this CSE too.
+        let is_response_type = |field: &&str| field.starts_with("rt=");
+        head.query = query.split('&').filter(is_response_type).collect::<Vec<_>>().join("&");
         let mut parameters = Parameters::new(head)?;
         parameters.head.query = query;
         Ok(Parameters { is_forwarded: true, ..parameters })
@@ -196,10 +214,8 @@ impl Parameters {
     /// Rejects a new request with a parameter that would have no effect. Legacy clients send such parameters.
     pub(super) fn check(&self, names: &CseNames) -> Result<(), OneM2mResponse> {
         self.head.check(names)?;
-        if self.head.timing.limits_result && self.response_type != ResponseType::Blocking {
-            let why = "X-M2M-RST: not implemented for non-blocking requests, whose results are kept for a configured time";
-            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
-        }
+        // The result of a blocking request is not stored, which satisfies every valid `rp`.
+        self.head.timing.result_expiry_with(self.persistence.as_deref())?;
         if self.is_old || self.head.query.is_empty() {
             return Ok(());
         }
@@ -234,6 +250,16 @@ impl Parameters {
         (self.head.operation, self.content) == (Operation::Retrieve, Content::Resource)
     }
 
+    /// Returns the attributes that the request reads or writes; none if it concerns whole resources.
+    pub(super) fn touched_attributes(&self) -> &[String] {
+        match self.head.operation {
+            // A condition reads further attributes.
+            _ if !self.filter.parameters().is_empty() => &[],
+            _ if self.is_plain_retrieve() => &self.attributes,
+            _ => &self.written,
+        }
+    }
+
     /// Returns a representation with only the requested attributes.
     pub(super) fn selected(&self, name: String, mut attributes: Map<String, Json>) -> Json {
         if !self.attributes.is_empty() {
@@ -243,24 +269,31 @@ impl Parameters {
     }
 }
 
-impl Content {
-    pub(super) fn has_descendants(self) -> bool {
-        matches!(
-            self,
-            Content::ResourceAndDescendants
-                | Content::ResourceAndReferences
-                | Content::References
-                | Content::Descendants
-        )
+impl Operation {
+    /// Returns the method of the request to the cluster.
+    pub(super) fn method(self) -> Method {
+        match self {
+            Operation::Create => Method::Create,
+            Operation::Retrieve => Method::Retrieve,
+            Operation::Update => Method::Update,
+            Operation::Delete => Method::Delete,
+            Operation::Notify => Method::Notify,
+        }
     }
 }
 
-/// Converts a duration such as `PT10S` or `-PT10S` to the time that far from now.
-fn from_now(text: &str) -> Option<String> {
-    let millis = i64::try_from(duration(text.trim_start_matches('-'))?.as_millis()).ok()?;
-    let time =
-        Timestamp(clock::now_ms().checked_add(if text.starts_with('-') { -millis } else { millis })?);
-    Some(time.in_full().to_string().replace(['-', ':', 'Z'], ""))
+impl Content {
+    pub(super) fn has_descendants(self) -> bool {
+        self.nests_descendants() || self == Content::References
+    }
+
+    /// Returns true if the descendants are returned inside the target.
+    pub(super) fn nests_descendants(self) -> bool {
+        matches!(
+            self,
+            Content::ResourceAndDescendants | Content::ResourceAndReferences | Content::Descendants
+        )
+    }
 }
 
 /// Marks a condition on an attribute that the storage layout does not have, and returns the attribute.
@@ -312,7 +345,7 @@ fn result_content(
 }
 
 /// Returns the names and values of a query; a list becomes a pair for each value.
-fn pairs(query: &str) -> Vec<(String, String)> {
+pub(super) fn pairs(query: &str) -> Vec<(String, String)> {
     let mut pairs = Vec::new();
     for field in query.split('&').filter(|field| !field.is_empty()) {
         let (name, values) = field.split_once('=').unwrap_or((field, ""));

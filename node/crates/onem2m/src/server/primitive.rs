@@ -3,9 +3,10 @@
 use super::{
     Cse,
     answer::OneM2mResponse,
-    head::{Head, Timing},
+    head::Head,
     originator::Client,
     parameters::Operation,
+    timing::{self, Timing},
 };
 use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
 use banyan_model::Entity;
@@ -34,8 +35,8 @@ pub(super) const RESPONSE: Option<&str> = Some("m2m:rsp");
 
 /// The outcome of a request on a connection.
 pub(super) struct Reply {
-    /// The response primitive, in JSON.
-    pub(super) text: String,
+    /// The response primitive, in JSON; `None` if the client wants none.
+    pub(super) text: Option<String>,
     /// The application that has registered or has made the request, if the request succeeded.
     pub(super) application: Option<Entity>,
     /// The reason, if the request failed.
@@ -77,7 +78,12 @@ impl Cse {
         let response = outcome.await.unwrap_or_else(|error| error);
         let failure = (!response.code.is_success()).then(|| response.reason().to_owned());
         let application = application.filter(|_| failure.is_none());
-        Reply { text: self.response_primitive(Some(request), response), application, failure }
+        let is_wanted = !response.is_omitted();
+        Reply {
+            text: Some(self.response_primitive(Some(request), response)).filter(|_| is_wanted),
+            application,
+            failure,
+        }
     }
 
     /// Counts and encodes a response. `request` is `None` if the message was not a primitive.
@@ -93,6 +99,9 @@ impl Cse {
             if let Some(value) = request.and_then(|request| request.text(sent)) {
                 primitive[name] = value.into();
             }
+        }
+        if request.is_some_and(|request| request.text("ot").is_some()) {
+            primitive["ot"] = timing::format(timing::now()).into();
         }
         if let Some(offset) = response.next_offset() {
             primitive["cnst"] = 1.into();

@@ -80,7 +80,7 @@ impl Call {
 
     pub(super) async fn retrieve(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         match self.parameters.content {
-            Content::ResourceAndDescendants | Content::ResourceAndReferences | Content::Descendants => {
+            content if content.nests_descendants() => {
                 self.reject_non_blocking()?;
                 Box::pin(self.with_descendants(address)).await
             }

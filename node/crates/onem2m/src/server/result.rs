@@ -54,6 +54,10 @@ impl Call {
         if let Some(release) = &head.release {
             primitive["rvi"] = release.as_str().into();
         }
+        if let Some(offset) = response.next_offset() {
+            primitive["cnst"] = 1.into();
+            primitive["cnot"] = offset.into();
+        }
         if !response.content.is_null() {
             primitive["pc"] = response.content;
         }
@@ -144,6 +148,12 @@ impl Call {
             if monitor::reports_read(view) && self.parameters.response_type == ResponseType::Blocking {
                 Box::pin(self.report_read(view)).await?;
             }
+            if view.get(extra::READS_LEFT).is_some() && !Box::pin(self.count_read(view)).await? {
+                return Err(OneM2mResponse::refusal(
+                    Code::NOT_FOUND,
+                    "dcnt: another request has made the last read",
+                ));
+            }
         }
         if self.parameters.content == Content::Resource
             && self.parameters.attributes.is_empty()
@@ -197,7 +207,7 @@ impl Call {
     /// Keeps only the attributes that the server assigned, or set to a different value than the client sent. With
     /// `keeps_sent`, all attributes that the client sent are kept.
     fn keep_changes(&self, name: &str, attributes: &mut Map<String, Json>, keeps_sent: bool) {
-        // The body of a non-blocking request is no longer available.
+        // A large body of a non-blocking request is no longer available.
         let body: Json = serde_json::from_slice(&self.body).unwrap_or_default();
         let is_new = self.parameters.head.operation == Operation::Create;
         attributes.retain(|attribute, value| match body[name].get(attribute) {
@@ -212,7 +222,7 @@ impl Call {
         Ok(self.dialect().structured_address(path, root.view.text(extra::ROOT_NAME)))
     }
 
-    async fn aggregated(&self, responses: &Struct) -> Result<OneM2mResponse, OneM2mResponse> {
+    pub(super) async fn aggregated(&self, responses: &Struct) -> Result<OneM2mResponse, OneM2mResponse> {
         let responses = member_responses(responses);
         if responses.is_empty() {
             return Err(OneM2mResponse::refusal(Code::NO_MEMBERS, "the group has no members"));
@@ -223,9 +233,10 @@ impl Call {
                 "no group member responded before the timeout",
             ));
         }
+        let members = responses.len();
         let primitives = stream::iter(responses).map(|(member, response)| async move {
             if let Some(address) = remote::address(&member) {
-                // The body of a non-blocking request is no longer available, and its result may be built many times.
+                // The result of a non-blocking request may be built many times, and must not send a request each time.
                 let is_blocking = self.parameters.response_type == ResponseType::Blocking;
                 let target =
                     response.resource_uri.as_deref().and_then(remote::address).filter(|_| is_blocking);
@@ -240,10 +251,29 @@ impl Call {
                 self.cse.names.id,
                 id::reference(&self.cse.scl, &self.cse.names.id, &member)
             );
-            self.primitive(self.single(response).await.unwrap_or_else(|refusal| refusal), &from)
+            let response = self.of_member(&member, response, members).await;
+            self.primitive(response.unwrap_or_else(|error| error), &from)
         });
         let primitives: Vec<Json> = primitives.buffered(CONCURRENT_READS_MAX).collect().await;
         Ok(OneM2mResponse::ok(json!({ "m2m:agr": { "m2m:rsp": primitives } })))
+    }
+
+    /// Completes the request for one of a group's `members`.
+    async fn of_member(
+        &self,
+        member: &str,
+        response: ResponsePrimitive,
+        members: usize,
+    ) -> Result<OneM2mResponse, OneM2mResponse> {
+        if self.parameters.content.nests_descendants() {
+            return Box::pin(self.add_descendants(self.view(response)?, members)).await;
+        }
+        if response.status == StatusCode::NotImplemented
+            && let Some(response) = Box::pin(self.update_member_device(member)).await?
+        {
+            return Ok(response);
+        }
+        self.single(response).await
     }
 }
 

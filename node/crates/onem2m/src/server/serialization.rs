@@ -7,7 +7,7 @@ use super::{
 };
 use banyan_codec::onem2m::{Serialization, Specializations};
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, header};
 
 impl Cse {
     /// Converts a document from a client to JSON.
@@ -23,14 +23,16 @@ impl Cse {
 
 /// Returns the serialization of an HTTP request's body, which may be missing or not read yet.
 pub(super) fn of_body(headers: &HeaderMap, body: &[u8]) -> Serialization {
-    let named = text(headers, "content-type").ok().flatten().and_then(Serialization::named);
+    let named =
+        headers.get(header::CONTENT_TYPE).and_then(|value| Serialization::named(value.to_str().ok()?.trim()));
     with_cbor_form(named.unwrap_or_default(), headers, body)
 }
 
 /// Returns the serialization of the response to an HTTP request. That of the request is preferred, and then JSON.
 pub(super) fn of_response(headers: &HeaderMap, body: &[u8]) -> Result<Serialization, OneM2mResponse> {
     let sent = of_body(headers, body);
-    let Some(accept) = text(headers, "accept")? else { return Ok(sent) };
+    let accept = if headers.contains_key(header::ACCEPT) { text(headers, "accept")? } else { None };
+    let Some(accept) = accept else { return Ok(sent) };
     let mut accepted =
         accept.split(',').filter_map(Serialization::named).map(|named| with_cbor_form(named, headers, body));
     let wanted = if accepted.clone().any(|named| named == sent) {

@@ -181,7 +181,9 @@ impl Connection {
                 Some(Reply { text, application, .. }) = OptionFuture::from(current.as_mut()) => {
                     current = None;
                     self.route_to(application.filter(|_| self.client.entity.is_none()));
-                    self.send_primitive(text, RESPONSE).await?;
+                    if let Some(text) = text {
+                        self.send_primitive(text, RESPONSE).await?;
+                    }
                 }
                 Some(notification) = self.notifications.1.recv() => self.notify(notification).await?,
                 _ = pings.tick() => self.ping(is_reading).await?,

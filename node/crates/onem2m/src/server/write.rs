@@ -6,36 +6,84 @@ use super::{
     answer::{Code, OneM2mResponse},
     copies::CSE_BASE_COPY,
     devices,
-    parameters::{Content, ResponseType},
+    parameters::{Content, Operation, Parameters, ResponseType},
+    timing,
 };
-use banyan_codec::onem2m::{Element, Specializations, check_creatable};
+use banyan_codec::onem2m::{Element, Serialization, Specializations, check_creatable};
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Timestamp, Value,
     onem2m::{
         address, copies, extra,
         filter::parse_time,
         generic,
-        id::{ae_id, is_name},
+        id::{ADMINISTRATOR, ae_id, is_name},
         rate_limit,
         types::number,
     },
-    onem2m_request::Purpose,
+    onem2m_request::{LACKS_OPERATION, Purpose},
     readings::{MeasuredSpan, ReadingsRequest},
 };
+use serde_json::value::{RawValue, to_raw_value};
 use std::sync::{Arc, LazyLock};
 
 static NONE_ADDED: LazyLock<Specializations> = LazyLock::new(Specializations::default);
 
 impl Call {
-    pub(super) async fn create(self, mut address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
-        let head = &self.parameters.head;
-        let number = head.number.unwrap_or_default();
+    /// Creates an instance that needs a single request to the cluster, which is the most frequent request. Returns `None`
+    /// without any effect for every other request, and for one that needs a lookup or a rule with `aca`.
+    pub(super) async fn create_plain_instance(
+        &self,
+        address: &Address,
+    ) -> Option<Result<OneM2mResponse, OneM2mResponse>> {
+        let Parameters { head, .. } = &*self.parameters;
+        let is_plain = (head.operation, head.number) == (Operation::Create, Some(number::INSTANCE))
+            && self.parameters.response_type == ResponseType::Blocking
+            && !self.parameters.is_forwarded
+            && self.parameters.attributes.is_empty()
+            && head.timing.start.is_none()
+            && !address.is_cse_base()
+            && address.request.is_none()
+            && !address.names.iter().any(|name| name == "pcu")
+            && address.after_fan_out_point().is_none()
+            && self.cse.check_feature().is_ok();
+        let element = is_plain.then(|| Element::parse(&self.body))?.ok()?;
+        let instance = self.dialect().create(
+            number::INSTANCE,
+            element,
+            head.name.as_deref(),
+            &self.originator.id,
+            &NONE_ADDED,
+        );
+        let body = Body::Representation(instance.ok().filter(|instance| !generic::needs_feature(instance))?);
+        self.cse.forwarder.unreached.report_request(&self.originator.entity.0);
+        let request = RequestPrimitive { body, ..self.request(Method::Create, Purpose::Operation) };
+        let response = self
+            .cse
+            .send_if_cached(address, request)
+            .await
+            .filter(|response| response.info != LACKS_OPERATION)?;
+        Some(self.result(response).await)
+    }
+
+    pub(super) async fn create(mut self, mut address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
+        let number = self.parameters.head.number.unwrap_or_default();
         check_creatable(number)?;
-        let element = Element::parse(&self.body)?;
+        let generated;
+        let mut element = Element::parse(&self.body)?;
+        self.parameters.written = element.attribute_names();
+        if let Some(time) = self.relative_generation_time(&element) {
+            generated = time;
+            element.set_attribute("dgt", &generated);
+        }
         let added = self.added_for(&element).await?;
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
-        let mut resource =
-            self.dialect().create(number, element, head.name.as_deref(), &self.originator.id, added)?;
+        let name = self.parameters.head.name.as_deref();
+        let mut resource = self.dialect().create(number, element, name, &self.originator.id, added)?;
+        if number == number::POLLING_CHANNEL && self.originator.id == ADMINISTRATOR && !self.parameters.is_old
+        {
+            let why = "only an AE or a CSE can create its pollingChannel; send the request with its ID";
+            return Err(OneM2mResponse::refusal(Code::NO_PRIVILEGE, why));
+        }
         if [number::AE, number::REMOTE_CSE, CSE_BASE_COPY].contains(&number) && !address.is_cse_base() {
             return Err(self.wrong_parent());
         }
@@ -59,22 +107,36 @@ impl Call {
         if address.is_cse_base() {
             address = Box::pin(self.below_cse_base(&mut resource)).await?.into();
         }
-        if resource.resource_type == ResourceType::ContentInstance && !generic::needs_feature(&resource) {
-            // Such an instance has neither references nor copies.
-            return self.send_resource(Method::Create, &address, resource).await;
+        if number == number::SUBSCRIPTION && self.cse.has_types_feature() {
+            resource.set(extra::RELEASE, Value::Text(self.parameters.head.supported_release().to_owned()));
         }
         Box::pin(self.write(Method::Create, address, resource)).await
     }
 
-    pub(super) async fn update(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
+    /// Returns the timestamp for the `dgt` of an instance, if that is a number of milliseconds from now.
+    fn relative_generation_time(&self, element: &Element<'_>) -> Option<Box<RawValue>> {
+        let sent = element.attribute("dgt").filter(|_| !element.is_specialization())?;
+        // XML does not distinguish numbers from strings.
+        let is_xml = self.parameters.head.serialization == Serialization::Xml;
+        let millis: i64 = if is_xml { sent.trim_matches('"') } else { sent }.parse().ok()?;
+        let time =
+            timing::now().0.checked_add(millis).filter(|time| (0..=Timestamp::LAST.0).contains(time))?;
+        to_raw_value(&timing::format(Timestamp(time))).ok()
+    }
+
+    pub(super) async fn update(mut self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let element = Element::parse(&self.body)?;
+        self.parameters.written = element.attribute_names();
         let added = self.added_for(&element).await?;
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
         // An UPDATE has no `cnd`, so only its target can select among several definitions of an element.
         let is_ambiguous = element.is_specialization() && element.specializations(added).nth(1).is_some();
         let target = if is_ambiguous { Some(Box::pin(self.locate(&address)).await?.view) } else { None };
         let cnd = target.as_ref().and_then(|target| target.text(generic::SPECIALIZATION));
-        let changes = self.dialect().update(element, cnd, added)?;
+        let changes = match self.command_execution(&element)? {
+            Some(execution) => execution,
+            None => self.dialect().update(element, cnd, added)?,
+        };
         if devices::may_have_actions(&changes)
             && let Some(response) = Box::pin(self.update_device(&address, &changes)).await?
         {
@@ -197,6 +259,10 @@ impl Call {
             && self.cse.has_types_feature()
         {
             resource.set(generic::COUNTS_BATCH, Value::Bool(true));
+        }
+        if resource.get(extra::FORWARDING_TARGETS).is_some() && address.after_fan_out_point().is_some() {
+            let why = "nfu: the aggregation of a group's notifications is not implemented; use nu and bn";
+            return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
         }
         if resource.resource_type == ResourceType::Subscription && !self.cse.has_types_feature() {
             // Until then, the nodes spread the notifications evenly, as release 0.3.0 does.

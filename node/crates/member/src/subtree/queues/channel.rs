@@ -14,7 +14,7 @@ use crate::subtree::{
     },
 };
 use banyan_model::{
-    Path, RequestPrimitive, ResourceType, ResponsePrimitive, admit::Target, channel, query,
+    Path, RequestPrimitive, ResourceType, ResponsePrimitive, admit::Target, channel, onem2m::extra, query,
     record::QueuedMessage, tree::Tree, value::Struct,
 };
 use parking_lot::Mutex;
@@ -300,10 +300,18 @@ impl ShardHandle {
                 return Ok(Step::Done(PollResult::Answer(Box::new(response))));
             };
             let resource = Tree::new(view, &self.inner.scl).resource(channel)?;
+            let is_merged = resource
+                .as_ref()
+                .is_some_and(|own| extra::is_set(&own.representation, extra::AGGREGATES_REQUESTS));
             let in_order = resource
                 .is_none_or(|found| found.representation.resource_type == ResourceType::NotificationChannel);
             let skip = |sequence| !in_order && channels.is_unconfirmed(channel, sequence, now);
-            let result = match channel::first_queued(view, channel, skip)? {
+            let next = if is_merged {
+                channel::first_merged(view, channel)?
+            } else {
+                channel::first_queued(view, channel, skip)?
+            };
+            let result = match next {
                 Some((sequence, message)) if channels.hand_out(channel, sequence, in_order, now, until) => {
                     PollResult::Message(sequence, message)
                 }

@@ -17,7 +17,7 @@ use banyan_model::{
     admit::{self, Admission, Target, TargetAdmission},
     announce::SubtreeLookup,
     apoc::MatchDepth,
-    onem2m::{hidden, policy::Circumstances},
+    onem2m::{hidden, options, policy::Circumstances},
     onem2m_request::LACKS_OPERATION,
     tree::Tree,
     validate,
@@ -100,12 +100,12 @@ pub(crate) fn judge(
         Err(Lookup::Missing(source)) => return Ok(Verdict::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
-    let decision = access::judge_in(
+    let decision = access::judge_attributes(
         &shard.scl,
         &governing,
         resolved.as_deref(),
         (&request.requesting_entity, &Circumstances::of(request, clock::now())),
-        admission.flag,
+        (admission.flag, options::attributes(request)),
         &mut |asked| lookup(shard, view, Source::asked(&shard.scl, asked), leases),
     );
     let Decision { outcome, because } = match decision {

@@ -103,7 +103,9 @@ pub(super) fn decide(
             let target = container.child("contentInstances");
             let request = RequestPrimitive::new(Method::Create, target, Entity(publish.entity.clone()));
             match authorise::authorise(shard, view, &request, leases)? {
-                Verdict::Granted(_) if hidden::is_at(&Tree::new(view, &shard.scl), &container)? => {
+                Verdict::Granted(_)
+                    if hidden::rejects_instances(&Tree::new(view, &shard.scl), &container)? =>
+                {
                     let why = "topic: names a oneM2M resource that is not a container; use another topic";
                     unknown.insert(Some(Refusal::new(StatusCode::Conflict, why)))
                 }

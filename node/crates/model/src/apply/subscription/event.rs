@@ -12,7 +12,7 @@ use crate::{
     Path, Representation, ResourceType, StatusCode, TreeView, Value,
     key::Key,
     onem2m::{
-        address,
+        address, device,
         event::{self, Event, EventKind, EventResource},
         extra, generic, monitor, rate_limit, statistics,
         types::{ADDED, Type},
@@ -34,6 +34,32 @@ pub(in crate::apply) fn updated<V: TreeView>(
     }
     let view = view::of_resource(&writer.tree(), after.clone())?;
     notify_all(writer, &after.path, EventKind::Updated, &view, &changed_attributes((before, after), named))
+}
+
+/// Queues the events for the management object of a device, if a change of its current part changes its attributes.
+pub(in crate::apply) fn part_updated<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    before: &Representation,
+    part: &Resource,
+) -> Result<(), V::Error> {
+    let Some((path, changed)) = device::changes(&part.path, before, &part.representation) else {
+        return Ok(());
+    };
+    let Some(object) = writer.tree().resource(&path)?.filter(|object| object.subscriptions > 0) else {
+        return Ok(());
+    };
+    let view = device::present(&writer.tree(), view::of_resource(&writer.tree(), object)?)?;
+    for subscription in writer.tree().children(&path.child(SUBSCRIPTIONS))? {
+        let terms = &subscription.representation;
+        // Replicas of release 0.3.0 queue no such events.
+        if terms.get(extra::RELEASE).is_some()
+            && event::asks_for(terms, EventKind::Updated)
+            && event::selects(writer.scl, terms, EventKind::Updated, &view, &changed)
+        {
+            notify(writer, subscription, EventKind::Updated, &view, &changed)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the short names of the attributes that an update has changed.
@@ -162,8 +188,8 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
     status: Option<StatusCode>,
 ) -> Result<(), V::Error> {
     match status {
-        // The creator has unsubscribed, or has lost the permission to receive events.
-        None | Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
+        None => close_batches(writer, subscription)?,
+        Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
         Some(StatusCode::Deleted) => {
             let terms = &subscription.representation;
             let view = view::at(&writer.tree(), &address::parent(&subscription.path))?;
@@ -178,6 +204,30 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
         let end = event_of(writer, subscription, target, EventKind::End)?;
         let queue = event::queue(&subscription.path, &subscription.representation, target);
         queue::enqueue(writer, &queue, Message::Event(end), None)?;
+    }
+    Ok(())
+}
+
+/// Sends the incomplete batches of a deleted subscription, and removes its other pending events.
+fn close_batches<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: &Resource,
+) -> Result<(), V::Error> {
+    let Resource { path, representation, .. } = subscription;
+    // Replicas of release 0.3.0 remove the batches.
+    let size =
+        representation.long(extra::BATCH_SIZE).filter(|_| representation.get(extra::RELEASE).is_some());
+    let Some(size) = size else { return drop_queues(writer, subscription, &[]) };
+    for target in event::targets(representation, extra::TARGETS) {
+        let queue = event::queue(path, representation, target);
+        let is_full = waiting::has(&writer.staged, &queue, size.try_into().unwrap_or_default())?;
+        match waiting::last(&writer.staged, &queue)?.filter(|_| !is_full) {
+            Some(last) if let Message::Event(mut event) = last.message.clone() => {
+                event.subscription.set(extra::BATCH_DELAY, Value::Long(0));
+                queue::replace(writer, last, Message::Event(event), None)?;
+            }
+            _ => queue::drop_queue(writer, &queue)?,
+        }
     }
     Ok(())
 }

@@ -82,11 +82,11 @@ impl<E> RightsCheck<'_, E> {
         let originator = id::originator(self.scl, self.entity);
         let mut is_known = false;
         for (at, rule) in rules.enumerate() {
-            let allows = rule.terms.allows(operation, self.circumstances);
+            let applies = rule.terms.applies(operation, self.circumstances);
             // A rule whose conditions are not met does not even reveal that the resource exists.
-            let tells = !is_known && rule.terms.allows(rule.terms.operations, self.circumstances);
-            if (allows || tells) && (rule.names(&originator) || self.is_in_group(&rule)?) {
-                if allows {
+            let tells = !is_known && rule.terms.applies(rule.terms.operations, self.circumstances);
+            if (applies || tells) && (rule.names(&originator) || self.is_in_group(&rule)?) {
+                if applies && self.is_covered_with(&rule) {
                     return Ok(Decision::granted(DecisionReason::Rule(at + 1)));
                 }
                 is_known = true;
@@ -94,6 +94,16 @@ impl<E> RightsCheck<'_, E> {
         }
         let because = DecisionReason::NoRule;
         Ok(if is_known { Decision { outcome: Err(denied()), because } } else { Decision::hidden(because) })
+    }
+
+    /// Returns true if this rule, together with the earlier ones that applied, covers the attributes of the request.
+    fn is_covered_with(&mut self, rule: &StoredRule<'_>) -> bool {
+        if rule.terms.attributes().next().is_none() {
+            return true;
+        }
+        let is_declared = !self.uncovered.is_empty();
+        self.uncovered.retain(|name| !rule.terms.attributes().any(|allowed| allowed == *name));
+        is_declared && self.uncovered.is_empty()
     }
 
     fn is_in_group(&mut self, rule: &StoredRule<'_>) -> Result<bool, E> {

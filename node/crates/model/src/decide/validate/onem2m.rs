@@ -77,7 +77,9 @@ impl Write<'_> {
             let why = "the addressed resource was created with another definition of this element";
             return Err(Refusal::attribute(generic::SPECIALIZATION, why));
         }
-        if after.resource_type != changes.resource_type && !after.resource_type.is_container() {
+        let is_other_record =
+            after.resource_type != changes.resource_type && !after.resource_type.is_container();
+        if is_other_record || after.resource_type == ResourceType::MgmtCmd {
             let why = "this resource represents a physical device and can be changed only through ETSI M2M";
             return Err(Refusal::new(StatusCode::NotImplemented, why));
         }
@@ -156,6 +158,25 @@ impl Write<'_> {
         Err(Refusal::attribute("net", why))
     }
 
+    /// Rejects `psn` in a new subscription to a resource that has no instances to report.
+    fn check_earlier_events(&self, subscription: &Representation) -> Result<(), Refusal> {
+        let has_instances = |watched: &Representation| {
+            let is_plain = watched.resource_type.is_container() && !generic::is_onem2m_only(watched);
+            let marks = [generic::HAS_INSTANCES, extra::KEEPS_HISTORY];
+            (is_plain || marks.iter().any(|name| watched.get(name).is_some()))
+                && !extra::is_set(watched, extra::HIDES_INSTANCES)
+        };
+        if subscription.get(extra::EARLIER_EVENTS).is_none()
+            || self.stored.watched.as_ref().is_some_and(has_instances)
+        {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            StatusCode::NotImplemented,
+            "psn: is implemented only for a resource with readable instances",
+        ))
+    }
+
     /// Limits the named attributes of a resource like the content of an instance.
     fn check_named_size(&self, resource: &Representation) -> Result<(), Refusal> {
         let size = generic::content_size(resource) as u64;
@@ -186,6 +207,7 @@ impl Write<'_> {
                 representation.remove(generic::PARENTS);
                 self.check_named_size(representation)?;
                 self.check_events(representation, path)?;
+                self.check_earlier_events(representation)?;
                 if series::is_series(representation) {
                     series::check(representation)?;
                 }

@@ -1,10 +1,10 @@
 //! Presents a managed device as a node, and its ETSI management objects with the attributes of oneM2M
 //! (docs/onem2m.md).
 //!
-//! Only reads use this module. Events keep the stored types, so that replicas of all releases queue the same ones.
+//! The events of a management object have these attributes too, so a change to their table needs a cluster feature.
 
 use super::extra;
-use crate::{Representation, ResourceType, TreeView, Value, tree::Tree};
+use crate::{Path, Representation, ResourceType, TreeView, Value, tree::Tree};
 use std::borrow::Cow;
 
 /// The suffix of the `link` of an scl that stands for a device without an SCL of its own.
@@ -68,6 +68,26 @@ pub(crate) fn present<V: TreeView>(
         _ => {}
     }
     Ok(view)
+}
+
+/// Returns the management object of a part, and the attributes that differ between two states of the part; `None` if none do.
+pub(crate) fn changes(
+    part: &Path,
+    before: &Representation,
+    after: &Representation,
+) -> Option<(Path, Vec<String>)> {
+    let of = match after.resource_type {
+        ResourceType::FwInstance => ResourceType::EtsiFirmware,
+        ResourceType::BatteryInstance => ResourceType::EtsiBattery,
+        _ => return None,
+    };
+    let changed = ATTRIBUTES.iter().filter(|(object, _, source, convert)| {
+        *object == of && convert(before.get(source)) != convert(after.get(source))
+    });
+    let changed: Vec<String> = changed.map(|(_, name, ..)| (*name).to_owned()).collect();
+    part.parent()
+        .filter(|_| part.name() == Some(CURRENT) && !changed.is_empty())
+        .map(|object| (object, changed))
 }
 
 /// Returns the name of the action that an ActionStatus reports as running.

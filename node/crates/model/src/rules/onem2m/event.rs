@@ -111,6 +111,8 @@ pub fn terms(view: &Representation) -> Representation {
             "cr",
             "nec",
             extra::IS_OLD,
+            extra::RELEASE,
+            extra::FORWARDING_TARGETS,
             extra::BATCH_SIZE,
             extra::BATCH_DELAY,
             extra::PAUSE,
@@ -148,7 +150,9 @@ pub fn next_batch(entries: &[OutboxEntry]) -> Option<Batch<'_>> {
     let covered: Vec<_> = [(head, first)].into_iter().chain(others).collect();
     let is_short = size.is_some_and(|size| usize::try_from(size).is_ok_and(|size| covered.len() < size));
     let delay = first.subscription.long(extra::BATCH_DELAY).unwrap_or(0);
-    let is_open = is_short && covered.len() == entries.len();
+    let is_closed =
+        covered.last().is_some_and(|(_, last)| last.subscription.long(extra::BATCH_DELAY) == Some(0));
+    let is_open = is_short && covered.len() == entries.len() && !is_closed;
     let is_there = |event: &&Event| event.kind == EventKind::End || event.resource != EventResource::None;
     Some(Batch {
         is_aggregated: size.is_some(),

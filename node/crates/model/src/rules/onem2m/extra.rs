@@ -23,6 +23,10 @@ pub const CUSTODIAN: &str = "custodian";
 pub const HIDES_INSTANCES: &str = "disr";
 /// True if each state of a flexContainer is stored as an instance. If false, only the last instance is kept.
 pub const KEEPS_HISTORY: &str = "fcied";
+/// The number of reads after which an instance is deleted.
+pub const READS_LEFT: &str = "dcnt";
+/// True if one poll of a pollingChannel returns all waiting requests.
+pub const AGGREGATES_REQUESTS: &str = "rqag";
 /// The token of the name reservation below CSEBase.
 pub const CLAIM: &str = "claim";
 /// The policies of a resource; accessRightID is the first.
@@ -65,6 +69,10 @@ pub const PAUSE: &str = "pause";
 pub const NAMES_ORIGINATOR: &str = "eeno";
 /// The number of existing instances of which a new subscription is notified.
 pub const EARLIER_EVENTS: &str = "psn";
+/// The release of the subscriber. A subscription of release 0.3.0 lacks it.
+pub const RELEASE: &str = "release";
+/// The addresses to which a group's CSE forwards the notifications of a subscription.
+pub const FORWARDING_TARGETS: &str = "nfu";
 /// Marks a subscription from a legacy client (before release 3).
 pub const IS_OLD: &str = "isOld";
 

@@ -5,7 +5,7 @@
 //! *named* attribute is an entry of one list, which a resource of any type can have.
 
 use super::{
-    condition, copies, event, extra, monitor, rate_limit, remote, series, statistics,
+    condition, copies, event, extra, monitor, policy, rate_limit, remote, series, statistics,
     types::{Type, number},
 };
 use crate::{Representation, ResourceType, Value};
@@ -33,7 +33,7 @@ pub const COUNTS_BATCH: &str = "countsBatch";
 pub const FILTER_PREFIX: char = '@';
 
 /// The names above that can occur in a request or a record. They need the feature `onem2m-types`.
-pub(super) const NAMES: [&str; 28] = [
+pub(super) const NAMES: [&str; 29] = [
     ELEMENT,
     NAMED,
     SPECIALIZATION,
@@ -46,6 +46,7 @@ pub(super) const NAMES: [&str; 28] = [
     copies::REJECTED,
     condition::NAME,
     extra::CUSTODIAN,
+    extra::RELEASE,
     monitor::MONITORS,
     monitor::REPORTS_READS,
     monitor::APPROVER,
@@ -68,6 +69,7 @@ pub(super) const NAMES: [&str; 28] = [
 pub fn needs_feature(resource: &Representation) -> bool {
     resource.resource_type == ResourceType::Scl
         || monitor::watches_requests(resource)
+        || policy::restricts_attributes(resource)
         || resource.attributes.iter().any(|(name, value)| match value {
             Value::References(references) => references
                 .iter()

@@ -1,10 +1,11 @@
 //! Hides the resources that only oneM2M has from the other protocols (docs/decisions/0103).
 //!
 //! Such a resource is stored as a container, which ETSI M2M and MQTT clients could otherwise read and fill. Real containers
-//! below it stay visible, and so do the instances that clients of release 0.3.0 stored in it.
+//! below it stay visible, and so do the instances that clients of release 0.3.0 stored in it. A timeSeries accepts
+//! single readings.
 
-use super::generic;
-use crate::{Method, Path, RequestPrimitive, TreeView, readings::READINGS, tree::Tree};
+use super::{generic, series};
+use crate::{Method, Path, Representation, RequestPrimitive, TreeView, readings::READINGS, tree::Tree};
 
 /// Returns true if a request of another protocol addresses a oneM2M-only resource or a part of one.
 ///
@@ -33,10 +34,15 @@ pub fn is_target<V: TreeView>(tree: &Tree<'_, V>, request: &RequestPrimitive) ->
     Ok(!may_use_instances || tree.instances(&container)?.is_none_or(|state| state.count == 0))
 }
 
-/// Returns true if a oneM2M-only resource is stored at a path.
+/// Returns true if the resource at a path is oneM2M-only and accepts no instances from the other protocols.
 ///
 /// # Errors
 /// This replica cannot read its own state and must stop.
-pub fn is_at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<bool, V::Error> {
+pub fn rejects_instances<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<bool, V::Error> {
+    let rejects = |own: &Representation| generic::is_onem2m_only(own) && !series::is_series(own);
+    Ok(tree.inspect(path, |resource| rejects(&resource.representation))? == Some(true))
+}
+
+fn is_at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<bool, V::Error> {
     Ok(tree.inspect(path, |resource| generic::is_onem2m_only(&resource.representation))? == Some(true))
 }

@@ -30,6 +30,9 @@ pub const EVERYTHING: i64 = 63;
 /// The originator that matches everyone.
 pub const EVERYBODY: &str = "all";
 
+/// The prefix of an attribute among the [`Rule::child_types`].
+const ATTRIBUTE_PREFIX: char = '@';
+
 /// One rule of a policy.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rule {
@@ -40,7 +43,8 @@ pub struct Rule {
     pub operations: i64,
     /// `acco`: at least one must match, unless the list is empty.
     pub contexts: Vec<Context>,
-    /// `acod`: the only types that may be created, if there are any: `3` anywhere, `2/3` below an AE.
+    /// `acod`: the only types that may be created, if there are any: `3` anywhere, `2/3` below an AE. This type is released and
+    /// cannot gain fields, so the list also holds the attributes of [`Rule::restrict_to`].
     pub child_types: Vec<String>,
     /// `acaf`
     pub needs_proof: bool,
@@ -110,8 +114,23 @@ impl Rule {
         self.originators.iter().map(String::as_str).filter(|originator| is_group(scl, originator))
     }
 
-    /// Returns true if the rule allows its originators an operation in these circumstances.
+    /// Adds `aca`: the rule allows only the requests that read or write nothing but these attributes.
+    pub fn restrict_to(&mut self, attributes: &[String]) {
+        self.child_types.extend(attributes.iter().map(|name| format!("{ATTRIBUTE_PREFIX}{name}")));
+    }
+
+    /// Returns the attributes to which the rule is restricted; none if it applies to whole resources.
+    pub(crate) fn attributes(&self) -> impl Iterator<Item = &str> {
+        self.child_types.iter().filter_map(|entry| entry.strip_prefix(ATTRIBUTE_PREFIX))
+    }
+
+    /// Returns true if the rule allows its originators an operation on a whole resource in these circumstances.
     pub fn allows(&self, operation: i64, circumstances: &Circumstances) -> bool {
+        self.attributes().next().is_none() && self.applies(operation, circumstances)
+    }
+
+    /// Like [`Rule::allows`], but ignores the restriction to attributes.
+    pub(crate) fn applies(&self, operation: i64, circumstances: &Circumstances) -> bool {
         let is_listed = |(parent, child): (u32, u32)| {
             self.child_types.contains(&child.to_string())
                 || self.child_types.contains(&format!("{parent}/{child}"))
@@ -120,7 +139,7 @@ impl Rule {
             && (circumstances.is_proved || !self.needs_proof)
             && (self.contexts.is_empty() || self.contexts.iter().any(|context| context.holds(circumstances)))
             && (operation != 1
-                || self.child_types.is_empty()
+                || self.child_types.len() == self.attributes().count()
                 || circumstances.creation.is_some_and(is_listed))
     }
 
@@ -227,6 +246,12 @@ pub fn has_hidden_rules(scl: &Scl, access_right: &Representation) -> bool {
     all.flatten().any(|rule| rule.permission(scl).is_none())
 }
 
+/// Returns true if an accessRight has a rule with `aca`.
+pub(super) fn restricts_attributes(access_right: &Representation) -> bool {
+    let all = [extra::RULES, extra::SELF_RULES].into_iter().filter_map(|name| borrow(access_right, name));
+    all.flatten().any(|rule| rule.terms.attributes().next().is_some())
+}
+
 /// Converts rules to their stored form.
 pub fn stored(rules: &[Rule]) -> Value {
     let list = |texts: &Vec<String>| Value::List(texts.clone());
@@ -305,6 +330,7 @@ mod tests {
             rule(&["all"], 47),
             Rule { needs_proof: true, ..rule(&["all"], 2) },
             Rule { child_types: vec!["3".to_owned()], ..rule(&["all"], 1) },
+            Rule { child_types: vec!["@lbl".to_owned()], ..rule(&["all"], 2) },
             Rule { contexts: vec![window], ..rule(&["all"], 2) },
         ] {
             assert!(is_hidden(hidden.clone()), "{hidden:?}");

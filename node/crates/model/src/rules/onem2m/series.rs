@@ -4,7 +4,7 @@
 //! an instance that meets it advances it, so a healthy series needs no timer entry in the log. All times are milliseconds.
 
 use super::{extra, types::number};
-use crate::{Refusal, Representation, StatusCode, Timestamp, Value};
+use crate::{Refusal, Representation, StatusCode, Timestamp, Value, readings::MeasuredSpan};
 use std::ops::RangeInclusive;
 
 /// True if missing data is detected.
@@ -59,6 +59,20 @@ pub(crate) struct Detection {
 /// Returns true for a timeSeries.
 pub fn is_series(resource: &Representation) -> bool {
     resource.long(extra::TYPE) == Some(number::TIME_SERIES.into())
+}
+
+/// Makes a timeSeriesInstance of an instance from another protocol, and returns its time. `span` has the times of its readings.
+pub(crate) fn adopt(
+    instance: &mut Representation,
+    span: Option<MeasuredSpan>,
+) -> Result<MeasuredSpan, Refusal> {
+    let span = span.filter(|span| *span == MeasuredSpan::at(span.first)).ok_or_else(|| {
+        Refusal::attribute("content", "a timeSeries needs exactly one timestamp in each request or message")
+    })?;
+    instance.set(extra::TYPE, Value::Long(number::TIME_SERIES_INSTANCE.into()));
+    instance.set(crate::tree::GENERIC_ELEMENT, Value::Text("m2m:tsi".to_owned()));
+    instance.set("dgt", Value::Text(span.first.basic_digits().into_iter().map(char::from).collect()));
+    Ok(span)
 }
 
 /// Returns the times in a list of them.

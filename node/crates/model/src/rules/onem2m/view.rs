@@ -109,8 +109,10 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     let Some(view) = view else { return Ok(None) };
     // A change of a group's members is validated against the group's members, member type and consistency strategy.
     let of_group = [extra::MEMBERS, "mt", "csy", "memberType", "consistencyStrategy"];
-    let mut location =
-        reduced(&device::as_node(&view), &[&of_group[..], &[copies::ADDRESSES, copies::ORIGINAL]].concat());
+    let mut location = reduced(
+        &device::as_node(&view),
+        &[&of_group[..], &[copies::ADDRESSES, copies::ORIGINAL, extra::AGGREGATES_REQUESTS]].concat(),
+    );
     location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
     if let Some(name) = root_name(tree, path)? {
         location.set(extra::ROOT_NAME, Value::Text(name));
@@ -124,7 +126,8 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
 /// This replica cannot read its own state and must stop.
 pub fn contact<V: TreeView>(tree: &Tree<'_, V>, resource: Resource) -> Result<Representation, V::Error> {
     let channel = polling_channel(tree, &resource.path.child("notificationChannels"))?;
-    let mut contact = reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC", "csz", generic::NAMED]);
+    let mut contact =
+        reduced(&of_resource(tree, resource)?, &["poa", "rr", "aPoC", "csz", "srv", generic::NAMED]);
     if let Some(channel) = channel {
         contact.set(extra::CHANNEL, Value::Text(tree.scl.address(&channel)));
     }

@@ -1,0 +1,105 @@
+//! The request resource, which shows a non-blocking request and its result to its originator.
+
+use super::{
+    Call,
+    address::REQUEST,
+    answer::{Code, OneM2mResponse},
+    non_blocking::Note,
+    parameters::{Operation, ResponseType},
+};
+use banyan_codec::onem2m::verbatim;
+use banyan_http::Handler;
+use banyan_model::{
+    Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
+    onem2m::{options::Schedule, types::number},
+    onem2m_request::Purpose,
+    primitive::Correlation,
+};
+use serde_json::{Value as Json, json};
+
+/// Values of `rs`.
+const COMPLETED: u8 = 1;
+const FAILED: u8 = 2;
+const PENDING: u8 = 3;
+
+impl Call {
+    /// Retrieves or deletes the request resource with a correlationID.
+    pub(super) async fn access_request(&self, id: &str) -> Result<OneM2mResponse, OneM2mResponse> {
+        let operation = self.parameters.head.operation;
+        if !matches!(operation, Operation::Retrieve | Operation::Delete) {
+            return Err(OneM2mResponse::refusal(
+                Code::NOT_ALLOWED,
+                "a request resource can only be retrieved or deleted",
+            ));
+        }
+        self.reject_non_blocking()?;
+        let state = self.send_about_request(Method::Retrieve, id, Schedule::default()).await;
+        if state.status != StatusCode::Ok {
+            return Err(self.refusal(state));
+        }
+        let note = Note::parse(state.info.as_bytes()).map_err(internal_error)?;
+        if operation == Operation::Retrieve {
+            let resource = self.request_resource(id, note, state).await?;
+            let Json::Object(attributes) = resource else { unreachable!("a resource is an object") };
+            return Ok(OneM2mResponse::ok(self.parameters.selected("m2m:req".to_owned(), attributes)));
+        }
+        self.cse.check_types_feature()?;
+        let mut schedule = Schedule::default();
+        schedule.start = note.start_ms.map(Timestamp);
+        let response = self.send_about_request(Method::Delete, id, schedule).await;
+        match response.status {
+            StatusCode::Ok => Ok(OneM2mResponse::new(Code::DELETED, Json::Null)),
+            StatusCode::Conflict => Err(OneM2mResponse::refusal(Code::UNABLE_TO_RECALL, response.info)),
+            _ => Err(self.refusal(response)),
+        }
+    }
+
+    async fn send_about_request(&self, method: Method, id: &str, schedule: Schedule) -> ResponsePrimitive {
+        let correlation = Some(Correlation { id: id.to_owned(), contact: None });
+        let mut request = RequestPrimitive { correlation, ..self.request(method, Purpose::Result) };
+        request.onem2m.iter_mut().for_each(|onem2m| schedule.write(onem2m));
+        self.cse.forwarder.handle(request).await
+    }
+
+    async fn request_resource(
+        &self,
+        id: &str,
+        note: Note,
+        state: ResponsePrimitive,
+    ) -> Result<Json, OneM2mResponse> {
+        let time = |millis: i64| self.dialect().time(Timestamp(millis));
+        let start = note.start_ms;
+        let call = self.cse.restore_call(note).map_err(internal_error)?;
+        let (head, name) = (&call.parameters.head, format!("{REQUEST}{id}"));
+        let created = time(state.last_modified.unwrap_or_default().0);
+        let response_type = if call.parameters.response_type == ResponseType::Notified { 2 } else { 1 };
+        let mut resource = json!({
+            "rn": name, "ri": name, "pi": self.cse.names.id, "ty": number::REQUEST, "ct": created, "lt": created,
+            "op": head.operation as u8, "tg": head.to, "org": head.from, "rid": head.request_id.as_deref().unwrap_or_default(),
+            "mi": { "rvi": head.release.as_deref().unwrap_or("2a"), "rt": { "rtv": response_type } }, "rs": PENDING,
+        });
+        for (name, value) in
+            [("ty", head.number.map(Json::from)), ("oet", start.map(|start| time(start).into()))]
+        {
+            value.into_iter().for_each(|value| resource["mi"][name] = value);
+        }
+        let expiry = state.etag.and_then(|millis| millis.parse().ok()).map(|millis| time(millis).into());
+        for (name, value) in [("et", expiry), ("pc", verbatim::wrap(&call.body))] {
+            value.into_iter().for_each(|value| resource[name] = value);
+        }
+        let response = match state.body {
+            Body::Raw { bytes, .. } => {
+                let response = call.stored_result(bytes).await.map_err(internal_error)?;
+                resource["rs"] = if response.code.is_success() { COMPLETED } else { FAILED }.into();
+                response
+            }
+            _ => OneM2mResponse::new(Code::ACCEPTED_TO_FETCH, Json::Null),
+        };
+        resource["ors"] = call.primitive(response, &format!("/{}", self.cse.names.id));
+        Ok(resource)
+    }
+}
+
+fn internal_error(why: String) -> OneM2mResponse {
+    OneM2mResponse::refusal(Code::INTERNAL_ERROR, why)
+}
