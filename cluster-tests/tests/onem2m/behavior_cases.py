@@ -60,7 +60,7 @@ def notification_cases(kinds):
     yield case("su deleted", [Request("delete", SUBSCRIPTION)], su="<receiver>/b")
     yield case("su parent-deleted", [Request("delete", CONTAINER)], su="<receiver>/b")
     yield case("su absent", [Request("delete", SUBSCRIPTION)])
-    yield case("nfu", instances[:1], enc=created, nfu=["<receiver>/b"])
+    yield case("nfu", instances[:1], enc=created, nfu="<receiver>/b")
     yield case("cr", instances[:1], enc=created, cr=None)
     yield case("nu two", instances[:1], enc=created, nu=["<receiver>/a", "<receiver>/b"])
     yield case("nu rejecting", [], nu=["<receiver>/rejecting"])

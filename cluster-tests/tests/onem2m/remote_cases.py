@@ -50,8 +50,8 @@ def subjects(kinds):
 
 
 def remote_cases(kinds):
-    # ACME cannot read or delete the copy of an areaNwkDeviceInfo once it has stored one.
-    return (replace(case, runs_on_acme=not case.name.startswith("remote andiA ")) for case in all_cases(kinds))
+    # ACME cannot read or delete the copy of an areaNwkDeviceInfo, and takes that of a wifiClient for a flexContainer.
+    return (replace(case, runs_on_acme=not case.name.startswith(("remote andiA ", "remote dcfg:wificA "))) for case in all_cases(kinds))
 
 
 def all_cases(kinds):

@@ -287,7 +287,10 @@ impl Dialect<'_> {
     fn list(&self, attribute: &Attribute, value: &Json) -> Result<Option<Value>, Refusal> {
         let name = attribute.name;
         let texts = match value {
-            Json::String(target) if name == extra::END_TARGET => vec![target.clone()],
+            // ACME takes a single address for `nfu`.
+            Json::String(target) if [extra::END_TARGET, extra::FORWARDING_TARGETS].contains(&name) => {
+                vec![target.clone()]
+            }
             _ => self.texts(name, value)?,
         };
         let most = if name == extra::MEMBERS { MEMBERS_MAX } else { REFERENCES_MAX };

@@ -40,8 +40,12 @@ impl Dialect<'_> {
         if let Some(criteria) = sent("enc")?.or(is_new.then_some(Json::Null)) {
             self.criteria(&criteria, subscription, is_new)?;
         }
-        if extra::texts(subscription, extra::FORWARDING_TARGETS).len() > 1 {
-            return Err(not_implemented("nfu: more than one address"));
+        match extra::texts(subscription, extra::FORWARDING_TARGETS) {
+            [one] if one.is_empty() || one.contains(char::is_whitespace) => {
+                return Err(Refusal::attribute("nfu", "expected one address or URI without spaces"));
+            }
+            [_, _, ..] => return Err(not_implemented("nfu: more than one address")),
+            _ => {}
         }
         match subscription.long(extra::EARLIER_EVENTS) {
             Some(count) if count > EARLIER_MAX => {

@@ -39,8 +39,8 @@ impl Call {
         }
         let note = Note::parse(state.info.as_bytes()).map_err(internal_error)?;
         if operation == Operation::Retrieve {
-            let resource = self.request_resource(id, note, state).await?;
-            let Json::Object(attributes) = resource else { unreachable!("a resource is an object") };
+            let mut resource = self.request_resource(id, note, state).await?;
+            let attributes = resource.as_object_mut().map(std::mem::take).unwrap_or_default();
             return Ok(OneM2mResponse::ok(self.parameters.selected("m2m:req".to_owned(), attributes)));
         }
         self.cse.check_types_feature()?;

@@ -81,6 +81,7 @@ impl Call {
         let mut resource = self.dialect().create(number, element, name, &self.originator.id, added)?;
         if number == number::POLLING_CHANNEL && self.originator.id == ADMINISTRATOR && !self.parameters.is_old
         {
+            Box::pin(self.authorize(Method::Create, &address, &resource)).await?;
             let why = "only an AE or a CSE can create its pollingChannel; send the request with its ID";
             return Err(OneM2mResponse::refusal(Code::NO_PRIVILEGE, why));
         }

@@ -14,7 +14,7 @@ const QUERY: [(&str, &str); 12] = [
     ),
     (
         "rt",
-        "Response type, for non-blocking requests. 1: respond with 202 and an address to poll for the result. 2: send the result to the targets in X-M2M-RTU.",
+        "Response type, for non-blocking requests. 1: respond with 202 and an address to poll for the result. 2: send the result to the targets in X-M2M-RTU. 5: respond to a successful write with 204.",
     ),
     ("fu", "Filter usage. Set to 1 for a discovery request."),
     ("ty", "Resource type numbers to match, separated by +."),
@@ -57,7 +57,7 @@ pub(super) fn description() -> Json {
         "info": {
             "title": "Banyan, a oneM2M CSE",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "oneM2M Release 3 over HTTP with JSON. This document is generated from the model tables. See docs/onem2m.md for examples.",
+            "description": "oneM2M Releases 3 and 4 over HTTP with JSON. This document is generated from the model tables. See docs/onem2m.md for examples.",
         },
         "servers": [{"url": "http://localhost:8080"}],
         "security": [{}, {"basic": []}, {"bearer": []}],
