@@ -1,6 +1,6 @@
 """Generates the cases for each attribute of each type, and for each pair of parent and child."""
 
-from case import ADMIN, BASE, OTHER, Case, Request
+from case import BASE, OTHER, Case
 from fixtures import (
     OWNER_AE,
     address_of,
@@ -137,5 +137,3 @@ def parent_cases(kinds):
             steps = [creation(child, address_of(setup[-1]), f"child{index}") for index, child in enumerate(comparable)]
             yield Case(f"parent {parent.name} defined-children allowed", setup, steps)
             yield Case(f"parent {parent.name} undefined-child wrong", setup, [creation(kinds[unlisted], address_of(setup[-1]), "child")], True)
-    for operation, body in (("update", {"m2m:cb": {"lbl": ["new"]}}), ("delete", None)):
-        yield Case(f"resource cb {operation}", [], [Request(operation, BASE, body, originator=ADMIN)], True)

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from case import ADMIN, BASE, OWNER, Case, Request
+from case import BASE, OWNER, Case, Request
 from fixtures import (
     AE,
     CONTAINER,
@@ -98,6 +98,7 @@ def container_cases(_):
         yield Case(f"container {name} empty", setup[:2], [Request("retrieve", target), Request("delete", target)], True)
     counted = instance(CONTAINER, "d", dcnt=2).but(release="4")
     yield Case("container dcnt", setup, [counted, *(Request("retrieve", f"{CONTAINER}/d", release="4") for _ in range(3)), *state])
+    yield Case("container disr off", [*setup, change(disr=True)], [change(disr=False), *state])
     yield Case("container disr", setup, [change(disr=True), state[2], Request("retrieve", f"{CONTAINER}/a")])
 
 
@@ -163,8 +164,9 @@ def action_cases(kinds):
 
 
 def registration_cases(_):
-    yield Case("registration cse-base", [], [Request("retrieve", BASE, originator=ADMIN, release="4")])
     for label, originator in {"c": "C", "s": "S", "s-with-stem": "Sapp", "missing": None, "wrong-prefix": "app"}.items():
         yield Case(f"registration originator {label}", [], [OWNER_AE.but(headers={"X-M2M-Origin": originator})])
+    for release in "34":
+        yield Case(f"registration lowercase-api {release}", [], [register("ae", OWNER, api="rapp").but(release=release)], release == "4")
     yield Case("registration same-originator", [OWNER_AE], [register("second", OWNER)], True)
     yield Case("registration same-name", [OWNER_AE], [register("ae", "Csecond")], True)

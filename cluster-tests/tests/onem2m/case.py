@@ -56,3 +56,5 @@ class Case:
     awaited_notifications: int = 0
     # If ACME cannot run the case, only the tables decide whether Banyan must accept the first step.
     runs_on_acme: bool = True
+    # The content that the first step must return, in a case that ACME cannot run.
+    expected_content: object = None

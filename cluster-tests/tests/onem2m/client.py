@@ -109,7 +109,7 @@ class Client:
             response = self.send(Request("retrieve", f"~{address}" if address.startswith("/") else address, originator=request.originator))
             if not response.is_success:
                 return {"request resource": response.status}
-            resource = response.body["m2m:req"]
+            resource = self.created["request"] = response.body["m2m:req"]
             if resource["rs"] != PENDING or time.monotonic() > deadline:
                 result = resource.get("ors", {})
                 shown = {name: resource.get(name) for name in ("ty", "op", "org", "pc")} | {"mi": resource["mi"].get("ty")}

@@ -62,6 +62,9 @@ def deviations_from_tables(case, banyan):
     yield from diagnostic_faults(case, banyan)
     if banyan.responses[0].is_success == case.is_invalid:
         yield Difference(case.name, "validation", "none", banyan.responses[0].status, 0)
+    elif case.expected_content is not None:
+        for found in differing_paths("content", case.expected_content, banyan.responses[0].body):
+            yield Difference(case.name, *found, 0)
 
 
 def differences(case, acme, banyan):

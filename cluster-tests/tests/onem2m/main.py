@@ -12,8 +12,10 @@ from collections import Counter, defaultdict
 import access_cases
 import attribute_cases
 import behavior_cases
+import condition_cases
 import remote_cases
 import request_cases
+import server_cases
 import servers
 import standard
 from case import ADMIN, BASE, Request
@@ -40,6 +42,8 @@ GENERATORS = {
     behavior_cases.action_cases: 1,
     behavior_cases.registration_cases: 2,
     remote_cases.remote_cases: 20,
+    condition_cases.condition_cases: 20,
+    server_cases.server_cases: 5,
 }
 
 

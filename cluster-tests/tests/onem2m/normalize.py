@@ -27,7 +27,10 @@ class Normalizer:
             return f"<ri of {self.outcome.addresses[value]}>" if value in self.outcome.addresses and name == "pi" else "<ri>"
         if name == "aei" and not CHOSEN_ID.fullmatch(value):
             return f"{value[0]}<generated>"
-        if name == "rn" and self.has_generated_name:
+        # Each client numbers its own requests.
+        if name == "rid" and re.fullmatch(r"r\d+", value):
+            return "<request ID>"
+        if name == "rn" and (self.has_generated_name or value.startswith("req")):
             return "<generated>"
         if name in REFERENCES or name in RESULTS:
             return self.address(value, name in RESULTS)
@@ -45,7 +48,7 @@ class Normalizer:
         if isinstance(value, dict):
             if "rsc" in value:
                 # Of a response primitive inside the content, only the status and a successful result are compared.
-                value = {"rsc": value["rsc"], "rs": value.get("rs"), "pc": value.get("pc") if (value["rsc"] or 0) < 4000 else None}
+                value = {"rsc": value["rsc"], "rs": value.get("rs"), "request": value.get("request"), "pc": value.get("pc") if (value["rsc"] or 0) < 4000 else None}
                 value = {key: item for key, item in value.items() if item}
             if name == "m2m:rce":
                 # The element's name becomes a value, so that the attributes are compared even if the name differs.

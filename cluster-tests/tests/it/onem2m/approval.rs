@@ -20,7 +20,7 @@ fn an_update_that_is_not_approved_changes_nothing() {
             ["Cdoor", "CAdmin"].map(|id| Application::new(&cluster.edges()[0], id));
         let ae = json!({ "m2m:ae": { "api": "Ntest", "rr": false, "srv": ["3"] } });
         owner.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
-        let subscription = json!({ "rn": "s", "enc": { "net": [7] }, "nu": [approver.contact("/door")] });
+        let subscription = json!({ "rn": "s", "enc": { "net": [7], "atr": ["lbl", "mni", "cstn"] }, "nu": [approver.contact("/door")] });
         for (parent, number, resource) in [
             ("Cdoor", 15, json!({ "m2m:pch": { "rn": "h" } })),
             ("Cdoor", 3, json!({ "m2m:cnt": { "rn": "c", "lbl": ["closed"] } })),
@@ -32,6 +32,11 @@ fn an_update_that_is_not_approved_changes_nothing() {
         let open = r#"{"m2m:cnt":{"lbl":["open"]}}"#;
         approver.respond_with(403);
         operator.send("PUT", "Cdoor/c", JSON, open).await.expect("a response").expect(4127);
+        let marked = "\u{feff}{\"m2m:cnt\":{\"lbl\":[\"marked\"]}}";
+        operator.send("PUT", "Cdoor/c", JSON, marked).await.expect("a response").expect(4127);
+        let requests = approver
+            .wait("/door", Duration::from_secs(10), |all| all.iter().any(|one| one.body.contains("marked")));
+        assert!(requests.await.is_ok(), "the target sees an update with a byte order mark");
         let responses =
             operator.send("PUT", "Cdoor/g/fopt", JSON, open).await.expect("a response").expect(2000);
         assert_eq!(responses["m2m:agr"]["m2m:rsp"][0]["rsc"], 4105);

@@ -159,6 +159,8 @@ async fn run(cluster: &mut Cluster, ids: &[String], after: Duration, fault: impl
     let mut all = join_all(ids.iter().map(|id| Timers::prepare(&edge, id.clone(), &receiver))).await;
     let start = tokio::time::Instant::now();
     join_all(all.iter_mut().map(Timers::start)).await;
+    // The timers start one after another, so a late fault counts from the last of them.
+    let start = if after > LENGTH { tokio::time::Instant::now() } else { start };
     tokio::join!(join_all(all.iter().map(|timers| timers.verify(&edge))), async {
         sleep_until(start + after).await;
         fault(cluster).await;

@@ -3,7 +3,7 @@
 use super::{Dialect, JsonReader, body::parsed, element::Attributes, values::is_writable};
 use banyan_model::{
     Refusal, Representation, Value,
-    onem2m::{extra, generic},
+    onem2m::{extra, generic, shown::content_info},
     value::{Content, ContentForm},
 };
 use base64::{
@@ -63,7 +63,7 @@ impl Dialect<'_> {
             ContentForm::Binary
         };
         let content = Content { content_type, bytes: bytes.into(), form };
-        if format == format_of(&content) {
+        if format == content_info(&content) {
             instance.remove("cnf");
         }
         if is_json {
@@ -76,21 +76,13 @@ impl Dialect<'_> {
 
 /// Returns `con` and `cnf` of an instance.
 pub(super) fn shown(instance: &Representation, content: &Content, read: JsonReader) -> (Json, String) {
-    let format = instance.text("cnf").map_or_else(|| format_of(content), str::to_owned);
+    let format = instance.text("cnf").map_or_else(|| content_info(content), str::to_owned);
     let value = extra::is_set(instance, extra::IS_JSON).then(|| read(&content.bytes)).flatten();
     let value = value.unwrap_or_else(|| match std::str::from_utf8(&content.bytes) {
         Ok(text) if !is_base64(&format) => text.into(),
         _ => BASE64_STANDARD.encode(&content.bytes).into(),
     });
     (value, format)
-}
-
-/// Derives `cnf` from the content.
-pub(super) fn format_of(Content { content_type, bytes, .. }: &Content) -> String {
-    let media_type = content_type.as_deref().unwrap_or("application/octet-stream");
-    // `cnf` cannot carry media type parameters.
-    let media_type = media_type.split([';', ':']).next().unwrap_or_default().trim();
-    [media_type, if std::str::from_utf8(bytes).is_ok() { ":0" } else { ":2" }].concat()
 }
 
 /// Decodes Base64 and ignores whitespace, because many encoders wrap lines as MIME does.

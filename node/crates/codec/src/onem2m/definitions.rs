@@ -12,7 +12,10 @@ pub use specializations::{DefinitionError, Specializations};
 use super::value_type::ValueType;
 use banyan_model::{
     ResourceType,
-    onem2m::types::{Attribute, Shape, Type, number},
+    onem2m::{
+        series,
+        types::{Attribute, Shape, Type, number},
+    },
     tables::Mode,
 };
 use std::sync::Arc;
@@ -95,6 +98,23 @@ impl Definition {
             .unwrap_or(&built_in::TABLES.flex_container)
     }
 
+    /// Returns true if the tables have both types, and do not allow the second below the first. Nodes, remoteCSEs and copies may
+    /// have any child, because ETSI M2M creates further ones.
+    pub fn excludes_child(parent: u32, child: u32) -> bool {
+        let all = || Definition::built_in().iter().chain([&built_in::TABLES.flex_container]);
+        let (Some(above), Some(below)) =
+            (all().find(|of| of.number == parent), all().find(|of| of.number == child))
+        else {
+            return false;
+        };
+        let is_open = [number::NODE, number::REMOTE_CSE].contains(&parent)
+            || parent > number::ANNOUNCED
+            || (parent, child) == (FLEX_CONTAINER, FLEX_CONTAINER);
+        !is_open
+            && !below.parents.contains(&parent.to_string())
+            && !above.children.contains(&child.to_string())
+    }
+
     /// Returns the element name, such as `m2m:cnt`.
     pub fn element(&self) -> &str {
         &self.element
@@ -116,12 +136,15 @@ impl Definition {
         self.attribute(name).is_some()
     }
 
-    /// Returns true if the type has an attribute with this name that a filter can compare with a text.
+    /// Returns true if the type has an attribute with this name whose value or items a filter can compare with a text.
     pub fn has_scalar(&self, name: &str) -> bool {
         use ValueType::{Boolean, Choice, Decimal, Integer, Text};
-        let value = self.attribute(name).map(|attribute| &attribute.value);
+        let value = self.attribute(name).map(|attribute| match &attribute.value {
+            ValueType::List(item) => item,
+            value => value,
+        });
         matches!(value, Some(Boolean | Integer(_) | Decimal | Text(_) | Choice(_)))
-            && self.place(name).is_none_or(|place| place.shape != Shape::Time)
+            && self.place(name).is_none_or(|place| place.shape != Shape::Time && name != series::MISSING)
     }
 
     /// Returns the place of an attribute in the record; `None` if it is stored as a named attribute.

@@ -14,6 +14,10 @@ use banyan_model::{
 use serde_json::value::RawValue;
 use std::{borrow::Cow, collections::BTreeMap};
 
+/// The flexContainers of TS-0004 for generic and AllJoyn interworking, which are not implemented.
+const INTERWORKING: [&str; 10] =
+    ["gis", "gio", "ajap", "ajfw", "ajif", "ajmc", "ajmd", "ajpr", "ajso", "ajsw"];
+
 /// The unparsed attributes of a body.
 pub(super) type Attributes<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
@@ -147,6 +151,9 @@ impl<'a> Element<'a> {
                     "body",
                     format_args!("{} needs its prefix; send {}", self.name, of.element),
                 ),
+                None if self.name.strip_prefix("m2m:").is_some_and(|name| INTERWORKING.contains(&name)) => {
+                    not_implemented(&self.name)
+                }
                 None => Refusal::attribute("body", format_args!("unknown resource type {}", self.name)),
             }
         })

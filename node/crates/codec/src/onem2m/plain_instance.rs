@@ -1,10 +1,15 @@
 //! Writes the representation of an instance that has only content, without building a tree of values. Most responses are of
 //! this kind.
 
-use super::{Dialect, content, verbatim};
+use super::{Dialect, verbatim};
 use banyan_model::{
     Path, Representation, ResourceType, Value,
-    onem2m::{address, extra, id::resource_id, shown::NEVER, types::number},
+    onem2m::{
+        address, extra,
+        id::resource_id,
+        shown::{NEVER, content_info},
+        types::number,
+    },
     record::instance_sequence,
 };
 use serde::Serialize;
@@ -60,7 +65,7 @@ impl Dialect<'_> {
         let path = self.scl.local_path(view.text(extra::ADDRESS)?)?;
         let (ri, ct) = (resource_id(&path), self.time(created));
         let instance = Instance {
-            cnf: content::format_of(stored),
+            cnf: content_info(stored),
             con: str::from_utf8(&stored.bytes).ok()?,
             cs: view.long("contentSize")?,
             ct: &ct,

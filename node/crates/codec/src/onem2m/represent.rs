@@ -81,7 +81,7 @@ impl Dialect<'_> {
         view: &Representation,
         read: JsonReader,
     ) -> Option<(Path, String, Map<String, Json>)> {
-        let view = &*device::as_node(view);
+        let view = &*device::retyped(view);
         let ShownResource { of, path, attributes } = ShownResource::new(self.scl, &self.names.id, view)?;
         let is_history = view.long(extra::TYPE) == Some(number::FLEX_CONTAINER_INSTANCE.into());
         let mut shown = Map::new();

@@ -56,11 +56,15 @@ impl Dialect<'_> {
             }
             _ => {}
         }
-        if let Some(batch) = sent("bn")? {
+        if let Some(mut batch) = sent("bn")? {
             let (size, delay) =
                 if batch.is_null() { (Value::Empty, Value::Empty) } else { self.batch(&batch)? };
             subscription.set(extra::BATCH_SIZE, size);
             subscription.set(extra::BATCH_DELAY, delay);
+            if batch.is_object() && batch.get("dur").is_none() {
+                batch["dur"] = format!("PT{}S", BATCH_DELAY / 1_000).into();
+                subscription.set("bn", Value::Text(batch.to_string()));
+            }
         }
         if let Some(limit) = sent("rl")? {
             let limit = (!limit.is_null()).then(|| self.rate_limit(&limit)).transpose()?;

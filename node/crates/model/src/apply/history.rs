@@ -27,7 +27,11 @@ pub(super) fn append<V: TreeView>(
     let is_new_state = |(before, changes): (&Representation, &Representation)| {
         !extra::is_set(before, extra::KEEPS_HISTORY) || STATE.iter().any(|name| changes.get(name).is_some())
     };
-    if !extra::is_set(own, extra::KEEPS_HISTORY) || !update.is_none_or(is_new_state) {
+    // A history starts with the current state, even if it is paused.
+    let is_first = own.get(extra::KEEPS_HISTORY).is_some()
+        && update.is_none_or(|(before, _)| before.get(extra::KEEPS_HISTORY).is_none());
+    let is_next = extra::is_set(own, extra::KEEPS_HISTORY) && update.is_some_and(is_new_state);
+    if !is_first && !is_next {
         return Ok(Ok(()));
     }
     let mut instance = Representation::new(ResourceType::ContentInstance);

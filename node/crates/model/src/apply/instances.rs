@@ -22,6 +22,9 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
+    /// The limits that no instance satisfies.
+    pub(super) const EMPTY: Limits = Limits { count: Some(0), bytes: None, age: None };
+
     pub(crate) fn of(container: &Representation) -> Limits {
         let positive = |name| container.long(name).and_then(|n| u64::try_from(n).ok()).filter(|n| *n > 0);
         let age = match container.get("maxInstanceAge") {

@@ -237,7 +237,10 @@ fn enforce_limits<V: TreeView>(
 ) -> Result<(), V::Error> {
     let path = &before.path;
     let Some(mut state) = writer.tree().instances(path)? else { return Ok(()) };
-    let limits = Limits::of(&after.representation);
+    // The instances that `disr` has hidden are deleted instead of revealed (TS-0001 9.6.6).
+    let is_cleared = extra::is_set(&before.representation, extra::HIDES_INSTANCES)
+        && after.representation.get(extra::HIDES_INSTANCES) == Some(&Value::Bool(false));
+    let limits = if is_cleared { Limits::EMPTY } else { Limits::of(&after.representation) };
     let due_before = instances::due(writer, path, &state, &Limits::of(&before.representation))?;
     let evicted = instances::evict(writer, path, &mut state, &limits, usize::MAX)?;
     let due_after = instances::due(writer, path, &state, &limits)?;

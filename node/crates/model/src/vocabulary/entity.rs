@@ -29,14 +29,19 @@ impl Scl {
     /// converted to its [`normal`] form. Trailing slashes are removed.
     pub fn normalise(&self, uri: &str) -> Entity {
         let uri = uri.trim().trim_end_matches('/');
-        let path = match Uri::parse(uri) {
-            Some(Uri { scheme, authority, path, .. }) => self.is_ours(scheme, authority).then_some(path),
-            None => Some(uri),
-        };
-        Entity(match path.and_then(|path| self.below_base(path)) {
+        Entity(match self.local_part(uri) {
             Some(below) => [&self.base, below].concat(),
             None => normal(uri).into_owned(),
         })
+    }
+
+    /// Returns the part of a URI below sclBase; `None` if the URI is not of this SCL.
+    fn local_part<'a>(&self, uri: &'a str) -> Option<&'a str> {
+        let path = match Uri::parse(uri) {
+            Some(Uri { scheme, authority, path, .. }) => self.is_ours(scheme, authority).then_some(path)?,
+            None => uri,
+        };
+        self.below_base(path)
     }
 
     /// Normalizes the name of a requestingEntity or holder like [`Scl::normalise`]. A bare name refers to an
@@ -75,9 +80,7 @@ impl Scl {
 
     /// Returns the path below sclBase of a local reference; `None` for a reference to another SCL.
     pub fn local_path(&self, uri: &str) -> Option<crate::Path> {
-        let Entity(local) = self.normalise(uri);
-        // An absolute URI never starts with a slash.
-        local.starts_with('/').then(|| self.below_base(&local)).flatten().and_then(crate::Path::parse)
+        crate::Path::parse(self.local_part(uri.trim().trim_end_matches('/'))?)
     }
 
     /// Returns the address of a path as it appears in representations: `/m2m/applications/a`.

@@ -160,6 +160,20 @@ impl Path {
         Path::from_segments(segments)
     }
 
+    /// Like [`Path::child`], but copies the segments only if they are shared.
+    pub(crate) fn into_child(mut self, segment: impl Into<String>) -> Path {
+        // The slot depends on the first two segments.
+        match Arc::get_mut(&mut self.shared).filter(|_| self.length >= 2) {
+            Some(segments) => {
+                segments.names.truncate(self.length);
+                segments.names.push(segment.into());
+                self.length += 1;
+                self
+            }
+            None => self.child(segment),
+        }
+    }
+
     /// Returns the parent path; `None` for sclBase.
     pub fn parent(&self) -> Option<Path> {
         Some(Path { length: self.length.checked_sub(1)?, shared: Arc::clone(&self.shared) })

@@ -227,7 +227,7 @@ impl OneM2mResponse {
             REQUEST_ID,
             request.get(REQUEST_ID).cloned().unwrap_or_else(|| rand::random::<u32>().into()),
         );
-        for name in [RELEASE, HeaderName::from_static("x-m2m-vsi")] {
+        for name in [RELEASE, HeaderName::from_static("x-m2m-vsi"), HeaderName::from_static("x-m2m-rst")] {
             if let Some(value) = request.get(&name) {
                 headers.insert(name, value.clone());
             }

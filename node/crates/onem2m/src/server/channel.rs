@@ -4,8 +4,8 @@ use super::{
     Cse,
     answer::{Code, OneM2mResponse},
     mcc::{MccRequest, MccResponse},
-    parameters::{self, Operation},
-    timing,
+    parameters::Operation,
+    query, timing,
 };
 use banyan_codec::{
     Format, NotifyContent, notify_body,
@@ -25,16 +25,6 @@ use tokio::time::Instant;
 const AWAITED: &str = ".awaited.";
 /// The leader reports a timeout slightly early. A request expires before that: by this time and a twentieth of the timeout.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
-/// The parameters of a query that a primitive has outside of its filter criteria.
-const PARAMETERS: [&str; 4] = ["rcn", "drt", "da", "rp"];
-/// The filter criteria with one value, and those with a list. Any other name is that of an attribute.
-const CRITERIA: [&str; 17] = [
-    "crb", "cra", "ms", "us", "sts", "stb", "exb", "exa", "sza", "szb", "fu", "lim", "fo", "lvl", "ofst",
-    "arp", "lbq",
-];
-const LIST_CRITERIA: [&str; 7] = ["lbl", "clbl", "palb", "cty", "ty", "chty", "pty"];
-/// The names whose values are strings even if they look like numbers.
-const TEXTS: [&str; 8] = ["lbl", "clbl", "palb", "arp", "lbq", "rn", "gid", "nm"];
 
 impl Cse {
     /// Queues a request primitive whose response is not needed.
@@ -157,40 +147,11 @@ impl MccRequest<'_> {
                 "rtu" => primitive["rt"]["nu"] = text.split('&').collect(),
                 // The exchange sets the expiration time.
                 "ret" => {}
-                name => primitive[name] = typed(name, text),
+                "rst" => primitive["rset"] = text.as_str().into(),
+                name => primitive[name] = query::typed(name, text),
             }
         }
-        for (name, text) in parameters::pairs(self.query) {
-            match (name.as_str(), typed(&name, &text)) {
-                ("rt", value) => primitive["rt"]["rtv"] = value,
-                (name, value) if PARAMETERS.contains(&name) => primitive[name] = value,
-                (name, value) if CRITERIA.contains(&name) => primitive["fc"][name] = value,
-                (name, value) if LIST_CRITERIA.contains(&name) => append(&mut primitive["fc"][name], value),
-                ("atrl", _) if self.body.is_empty() => append(&mut primitive["pc"]["m2m:atrl"], text.into()),
-                (name, value) => {
-                    let mut relatives = [("catr", "c."), ("patr", "p.")].into_iter();
-                    let relative =
-                        relatives.find_map(|(list, prefix)| Some((list, name.strip_prefix(prefix)?)));
-                    let (list, name) = relative.unwrap_or(("atr", name));
-                    append(&mut primitive["fc"][list], json!({ "nm": name, "val": value }));
-                }
-            }
-        }
+        query::add_to(&mut primitive, self.query, self.body.is_empty());
         Ok(primitive)
-    }
-}
-
-fn append(list: &mut Json, item: Json) {
-    match list {
-        Json::Array(items) => items.push(item),
-        _ => *list = json!([item]),
-    }
-}
-
-/// Returns the JSON value for the text of a parameter.
-fn typed(name: &str, text: &str) -> Json {
-    match text.parse::<Json>() {
-        Ok(value) if (value.is_i64() || value.is_boolean()) && !TEXTS.contains(&name) => value,
-        _ => text.into(),
     }
 }

@@ -18,11 +18,13 @@ use serde_json::Value as Json;
 /// The only attribute of a mgmtCmd that can be written. Its changes carry no attribute, because the nodes do not know it.
 const EXECUTES: &str = "exe";
 /// Each attribute that starts an action when it is true, with its management object and the path of the action below it.
-const ACTIONS: [(&str, ResourceType, &[&str]); 4] = [
+const ACTIONS: [(&str, ResourceType, &[&str]); 6] = [
     (EXECUTES, ResourceType::MgmtCmd, &["execEnable"]),
     ("rbo", ResourceType::EtsiReboot, &["rebootAction", "reboot"]),
     ("far", ResourceType::EtsiReboot, &["rebootAction", "factoryReset"]),
     ("ud", ResourceType::EtsiFirmware, &[CURRENT, "firmwareAction", "fwDownloadAndUpdate"]),
+    ("ena", ResourceType::EtsiDeviceCapability, &["capabilityAction", "devCapEnable"]),
+    ("dis", ResourceType::EtsiDeviceCapability, &["capabilityAction", "devCapDisable"]),
 ];
 /// The other attribute that can be written, and its path below the firmware object.
 const URL: (&str, [&str; 2]) = ("url", [CURRENT, "firmwareURL"]);
@@ -31,7 +33,7 @@ const URL: (&str, [&str; 2]) = ("url", [CURRENT, "firmwareURL"]);
 pub(super) fn may_have_actions(changes: &Representation) -> bool {
     changes.resource_type == ResourceType::MgmtCmd
         || changes.get(extra::DEFINITION).is_some()
-            && matches!(generic::element(changes).as_deref(), Some("m2m:rbo" | "m2m:fwr"))
+            && matches!(generic::element(changes).as_deref(), Some("m2m:rbo" | "m2m:fwr" | "m2m:dvc"))
 }
 
 impl Call {
@@ -90,7 +92,7 @@ impl Call {
         let unsupported = |why: String| Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why));
         if let Some((name, _)) = changes.attributes.iter().find(|(name, _)| !is_known(name)) {
             return unsupported(format!(
-                "{name}: cannot be changed on a managed device; only rbo, far, url and ud can"
+                "{name}: cannot be changed on a managed device; only rbo, far, url, ud, ena and dis can"
             ));
         }
         if self.parameters.is_conditional_write() {

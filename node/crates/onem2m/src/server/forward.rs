@@ -76,6 +76,7 @@ impl Call {
         let headers = [
             ("x-m2m-ret", time_left.map(|left| left.as_millis().to_string())),
             ("x-m2m-oet", head.timing.start.map(|start| timing::until(start).as_millis().to_string())),
+            ("x-m2m-rst", head.timing.result_expiry.map(timing::format)),
             ("x-m2m-ec", head.timing.category.map(|category| category.to_string())),
             ("x-m2m-gid", head.group_request.clone()),
             ("x-m2m-nm", head.name.clone()),
@@ -96,6 +97,7 @@ impl Call {
     pub(super) async fn original(&self, address: &Address) -> Result<OneM2mResponse, OneM2mResponse> {
         self.reject_non_blocking()?;
         let copy = self.view(self.read(address).await)?;
+        self.check_conditions(&copy)?;
         let original = copy.text(copies::ORIGINAL).ok_or_else(|| {
             OneM2mResponse::bad_request("rcn: 7 applies only to a resource that another CSE has announced")
         })?;

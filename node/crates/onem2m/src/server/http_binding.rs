@@ -30,6 +30,7 @@ pub(super) static RESPONSE_SPELLING: LazyLock<HeaderSpelling> = LazyLock::new(||
         "X-M2M-RVI",
         "X-M2M-OT",
         "X-M2M-VSI",
+        "X-M2M-RST",
         "X-M2M-CTS",
         "X-M2M-CTO",
     ])
@@ -41,6 +42,7 @@ pub(super) static REQUEST_SPELLING: LazyLock<HeaderSpelling> = LazyLock::new(|| 
         "X-M2M-RVI",
         "X-M2M-EC",
         "X-M2M-RET",
+        "X-M2M-RST",
         "X-M2M-OET",
         "X-M2M-GID",
         "X-M2M-NM",

@@ -13,7 +13,6 @@ use banyan_model::{
     onem2m::{event, extra, monitor, options},
     onem2m_request::Purpose,
 };
-use serde_json::Value as Json;
 
 impl Call {
     /// Queues the events for a read of this resource. The read fails if they cannot be stored.
@@ -100,11 +99,7 @@ impl Call {
     ) -> Result<(), OneM2mResponse> {
         let Some(target) = event::targets(subscription, extra::TARGETS).next() else { return Ok(()) };
         let name = self.cse.name_of_target(target);
-        // The body has been validated.
-        let body: Json = serde_json::from_slice(&self.body).unwrap_or_default();
-        let is_sent = |attribute: &String| {
-            body.as_object().is_some_and(|all| all.values().any(|own| own.get(attribute).is_some()))
-        };
+        let is_sent = |attribute: &String| self.parameters.written.contains(attribute);
         let watched = extra::texts(subscription, extra::WATCHED);
         // The target usually sets the actual state of a device with an UPDATE of its own.
         if name == self.originator.id || !watched.is_empty() && !watched.iter().any(is_sent) {
@@ -117,7 +112,8 @@ impl Call {
             .map_err(|_| OneM2mResponse::busy("too many updates are waiting for approval"))?;
         let is_old = extra::is_set(subscription, extra::IS_OLD);
         let root = self.locate_by(&path.clone().into(), self.cse.question(Purpose::Location)).await?.view;
-        let changes = verbatim::wrap(&self.body).unwrap_or_default();
+        let changes = verbatim::wrap(&self.body)
+            .ok_or_else(|| OneM2mResponse::bad_request("body: is not valid JSON"))?;
         let content = self.cse.dialect(is_old).approval_request(path, root.text(extra::ROOT_NAME), changes);
         let mut notification =
             self.cse.notification(RESPONSE_TIMEOUT).with(content, release_of(subscription));

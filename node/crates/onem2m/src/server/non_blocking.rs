@@ -63,7 +63,7 @@ impl Call {
         }
         Err(OneM2mResponse::refusal(
             Code::NOT_IMPLEMENTED,
-            "rt: non-blocking requests are not supported for NOTIFY, for rcn 4, 5, 7 and 8, for DELETE with content, for a request resource, for a command to a device, or to create a CSEBaseAnnc",
+            "rt: non-blocking requests are not supported for NOTIFY, for rcn 4, 5, 7 and 8, for DELETE with content, for pcu, for a command to a device, or to create a CSEBaseAnnc",
         ))
     }
 

@@ -44,7 +44,7 @@ const LATEST: i64 = 4;
 const NOT_CONNECTED: &str = "is not connected over MQTT or WebSocket";
 
 /// The releases in which notifications are sent, the newest first.
-const RELEASES: [&str; 3] = ["4", "3", LEGACY];
+const RELEASES: [&str; 4] = ["4", "3", LEGACY, "2"];
 const LEGACY: &str = "2a";
 
 /// A notification in flight.

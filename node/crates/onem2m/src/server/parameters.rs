@@ -7,7 +7,7 @@ use super::{
     timing,
 };
 use banyan_model::{
-    Method, StatusCode,
+    Method,
     onem2m::{filter::Filter, generic::FILTER_PREFIX, id::CseNames},
 };
 use serde::{Deserialize, Serialize};
@@ -178,8 +178,6 @@ impl Parameters {
     /// Rejects the filter criteria that cannot be a condition on the target of a write.
     fn check_write_conditions(&self) -> Result<(), OneM2mResponse> {
         for (name, value) in self.filter.parameters().iter().filter(|_| self.is_conditional_write()) {
-            let is_of_relatives =
-                name.contains('.') || ["clbl", "chty", "palb", "pty"].contains(&name.as_str());
             let (code, why) = match (name.as_str(), value.as_str()) {
                 _ if matches!(self.head.operation, Operation::Create | Operation::Notify) => {
                     (Code::BAD_REQUEST, "filter criteria are not allowed in a POST")
@@ -190,7 +188,7 @@ impl Parameters {
                 ("lim" | "lvl" | "ofst" | "la", _) => {
                     (Code::BAD_REQUEST, "applies only to a search, not to the target of a write")
                 }
-                _ if is_of_relatives => {
+                _ if is_of_relatives(name) => {
                     (Code::NOT_IMPLEMENTED, "a write cannot depend on the parent or a child of its target")
                 }
                 _ => continue,
@@ -228,7 +226,9 @@ impl Parameters {
                 ("drt", _) if !is_search && self.head.operation != Operation::Retrieve => {
                     "applies only to a response with references"
                 }
-                ("arp", _) if !is_search => "applies only to a discovery; send fu=1",
+                (name, _) if !is_search && (name == "arp" || is_of_relatives(name)) => {
+                    "applies only to a discovery; send fu=1"
+                }
                 ("atrl", _) if !matches!(self.content, Content::Resource | Content::Changes) => {
                     "applies only to rcn 1 and 9"
                 }
@@ -238,6 +238,17 @@ impl Parameters {
             return Err(OneM2mResponse::bad_request(format!("{name}: {why}")));
         }
         Ok(())
+    }
+
+    /// Rejects the parameters that a request resource and `pcu` would ignore, because they are not records of the tree.
+    pub(super) fn reject_search(&self, target: &str) -> Result<(), OneM2mResponse> {
+        let name = match (self.filter.parameters().first(), self.content) {
+            (Some((name, _)), _) => name.replace(FILTER_PREFIX, ""),
+            (None, Content::Nothing | Content::Resource) => return Ok(()),
+            (None, _) => "rcn".to_owned(),
+        };
+        let why = format!("{name}: is not implemented for {target}; omit the parameter");
+        Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, why))
     }
 
     /// Returns true if the request waits for the attributes of CSEBase.
@@ -296,13 +307,14 @@ impl Content {
     }
 }
 
+/// Returns true for a condition on the parent or a child of a resource.
+fn is_of_relatives(name: &str) -> bool {
+    name.contains('.') || ["clbl", "chty", "palb", "pty"].contains(&name)
+}
+
 /// Marks a condition on an attribute that the storage layout does not have, and returns the attribute.
 fn mark_named((name, _): &mut (String, String)) -> Option<String> {
-    let probe = Filter::new(vec![(name.clone(), "1".to_owned())]);
-    let is_unknown = |refusal: banyan_model::Refusal| {
-        refusal.status == StatusCode::BadRequest && refusal.info.contains("not a known parameter")
-    };
-    if !probe.is_err_and(is_unknown) && !name.contains(FILTER_PREFIX) {
+    if Filter::is_parameter(name) && !name.contains(FILTER_PREFIX) {
         return None;
     }
     let at = if name.starts_with("c.") || name.starts_with("p.") { 2 } else { 0 };

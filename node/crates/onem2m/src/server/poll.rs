@@ -56,6 +56,10 @@ impl Call {
                 ));
             }
         }
+        if !self.parameters.is_old {
+            self.parameters.reject_search("pcu")?;
+            self.reject_non_blocking()?;
+        }
         let is_aggregated = extra::is_set(&location.view, extra::AGGREGATES_REQUESTS);
         loop {
             let (message, handed) = self.next_message(&location.path).await?;

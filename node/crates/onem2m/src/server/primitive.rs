@@ -95,7 +95,7 @@ impl Cse {
         self.counters.count(response.code.number);
         let mut primitive =
             json!({ "rsc": response.code.number, "rqi": "", "fr": format!("/{}", self.names.id) });
-        for (name, sent) in [("rqi", "rqi"), ("rvi", "rvi"), ("vsi", "vsi"), ("to", "fr")] {
+        for (name, sent) in [("rqi", "rqi"), ("rvi", "rvi"), ("vsi", "vsi"), ("rset", "rset"), ("to", "fr")] {
             if let Some(value) = request.and_then(|request| request.text(sent)) {
                 primitive[name] = value.into();
             }

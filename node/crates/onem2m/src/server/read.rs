@@ -5,6 +5,7 @@ use super::{
     address::Address,
     answer::{Code, OneM2mResponse},
     parameters::Content,
+    request_resource,
 };
 use banyan_model::{
     Method, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, Value,
@@ -66,12 +67,18 @@ impl Call {
                 )));
             }
         }
-        for name in self.parameters.attributes.iter().filter(|_| !self.parameters.is_old) {
-            let is_known = self.cse.attributes(false).contains_key(name)
-                || TYPES.iter().any(|of| of.attribute(name).is_some());
+        self.check_short_names("atrl", &self.parameters.attributes).await
+    }
+
+    /// Rejects a name in a list of attributes that no type has.
+    pub(super) async fn check_short_names(&self, list: &str, names: &[String]) -> Result<(), OneM2mResponse> {
+        for name in names.iter().filter(|_| !self.parameters.is_old) {
+            let is_known = TYPES.iter().any(|of| of.attribute(name).is_some())
+                || request_resource::ATTRIBUTES.contains(&name.as_str())
+                || self.cse.attributes(false).contains_key(name);
             if !is_known && !self.cse.has_definition(|of| of.has_attribute(name)).await? {
                 return Err(OneM2mResponse::bad_request(format!(
-                    "atrl: {name} is not an attribute; use short names such as rn"
+                    "{list}: {name} is not an attribute; use short names such as lbl"
                 )));
             }
         }

@@ -5,7 +5,8 @@ use super::{
     address::REQUEST,
     answer::{Code, OneM2mResponse},
     non_blocking::Note,
-    parameters::{Operation, ResponseType},
+    parameters::{Content, Operation, ResponseType},
+    query,
 };
 use banyan_codec::onem2m::verbatim;
 use banyan_http::Handler;
@@ -17,6 +18,8 @@ use banyan_model::{
 };
 use serde_json::{Value as Json, json};
 
+/// The attributes that only a request resource has.
+pub(super) const ATTRIBUTES: [&str; 8] = ["op", "tg", "org", "rid", "mi", "pc", "rs", "ors"];
 /// Values of `rs`.
 const COMPLETED: u8 = 1;
 const FAILED: u8 = 2;
@@ -32,23 +35,33 @@ impl Call {
                 "a request resource can only be retrieved or deleted",
             ));
         }
-        self.reject_non_blocking()?;
+        if self.parameters.response_type != ResponseType::Blocking {
+            return Err(OneM2mResponse::bad_request(
+                "rt: a request resource needs a blocking request; omit rt",
+            ));
+        }
+        self.parameters.reject_search("a request resource")?;
         let state = self.send_about_request(Method::Retrieve, id, Schedule::default()).await;
         if state.status != StatusCode::Ok {
             return Err(self.refusal(state));
         }
         let note = Note::parse(state.info.as_bytes()).map_err(internal_error)?;
-        if operation == Operation::Retrieve {
-            let mut resource = self.request_resource(id, note, state).await?;
-            let attributes = resource.as_object_mut().map(std::mem::take).unwrap_or_default();
-            return Ok(OneM2mResponse::ok(self.parameters.selected("m2m:req".to_owned(), attributes)));
-        }
-        self.cse.check_types_feature()?;
         let mut schedule = Schedule::default();
         schedule.start = note.start_ms.map(Timestamp);
+        let content = if self.parameters.content == Content::Nothing {
+            Json::Null
+        } else {
+            let mut resource = self.request_resource(id, note, state).await?;
+            let attributes = resource.as_object_mut().map(std::mem::take).unwrap_or_default();
+            self.parameters.selected("m2m:req".to_owned(), attributes)
+        };
+        if operation == Operation::Retrieve {
+            return Ok(OneM2mResponse::ok(content));
+        }
+        self.cse.check_types_feature()?;
         let response = self.send_about_request(Method::Delete, id, schedule).await;
         match response.status {
-            StatusCode::Ok => Ok(OneM2mResponse::new(Code::DELETED, Json::Null)),
+            StatusCode::Ok => Ok(OneM2mResponse::new(Code::DELETED, content)),
             StatusCode::Conflict => Err(OneM2mResponse::refusal(Code::UNABLE_TO_RECALL, response.info)),
             _ => Err(self.refusal(response)),
         }
@@ -72,19 +85,26 @@ impl Call {
         let call = self.cse.restore_call(note).map_err(internal_error)?;
         let (head, name) = (&call.parameters.head, format!("{REQUEST}{id}"));
         let created = time(state.last_modified.unwrap_or_default().0);
-        let response_type = if call.parameters.response_type == ResponseType::Notified { 2 } else { 1 };
+        let mut parameters = json!({ "rvi": head.release.as_deref().unwrap_or("2a") });
+        query::add_to(&mut parameters, &head.query, true);
+        let selection = parameters.as_object_mut().and_then(|parameters| parameters.remove("pc"));
+        if !head.result_targets.is_empty() {
+            parameters["rt"]["nu"] = head.result_targets.as_slice().into();
+        }
         let mut resource = json!({
             "rn": name, "ri": name, "pi": self.cse.names.id, "ty": number::REQUEST, "ct": created, "lt": created,
             "op": head.operation as u8, "tg": head.to, "org": head.from, "rid": head.request_id.as_deref().unwrap_or_default(),
-            "mi": { "rvi": head.release.as_deref().unwrap_or("2a"), "rt": { "rtv": response_type } }, "rs": PENDING,
+            "lbl": [head.from], "mi": parameters, "rs": PENDING,
         });
-        for (name, value) in
-            [("ty", head.number.map(Json::from)), ("oet", start.map(|start| time(start).into()))]
-        {
+        for (name, value) in [
+            ("ty", head.number.map(Json::from)),
+            ("gid", head.group_request.as_deref().map(Json::from)),
+            ("oet", start.map(|start| time(start).into())),
+        ] {
             value.into_iter().for_each(|value| resource["mi"][name] = value);
         }
         let expiry = state.etag.and_then(|millis| millis.parse().ok()).map(|millis| time(millis).into());
-        for (name, value) in [("et", expiry), ("pc", verbatim::wrap(&call.body))] {
+        for (name, value) in [("et", expiry), ("pc", verbatim::wrap(&call.body).or(selection))] {
             value.into_iter().for_each(|value| resource[name] = value);
         }
         let response = match state.body {

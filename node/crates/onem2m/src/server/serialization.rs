@@ -9,10 +9,16 @@ use banyan_codec::onem2m::{Serialization, Specializations};
 use bytes::Bytes;
 use http::{HeaderMap, header};
 
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 impl Cse {
     /// Converts a document from a client to JSON.
     pub(super) async fn to_json(&self, of: Serialization, document: Bytes) -> Result<Bytes, OneM2mResponse> {
         match of {
+            // Windows tools write a byte order mark, which no reader of the document expects.
+            Serialization::Json if document.starts_with(BYTE_ORDER_MARK) => {
+                Ok(document.slice(BYTE_ORDER_MARK.len()..))
+            }
             Serialization::Json => Ok(document),
             // Boxed, so that the lookup does not enlarge the future of every request.
             Serialization::Xml => Ok(of.to_json(document, &*Box::pin(self.added_specializations()).await?)?),

@@ -88,6 +88,13 @@ impl Call {
         if [number::AE, number::REMOTE_CSE, CSE_BASE_COPY].contains(&number) && !address.is_cse_base() {
             return Err(self.wrong_parent());
         }
+        if self.parameters.head.supported_release() == "4"
+            && resource.text("api").is_some_and(|api| api.starts_with('r'))
+        {
+            return Err(OneM2mResponse::bad_request(
+                "api: from release 4 on, a registered App-ID starts with R",
+            ));
+        }
         if number > number::ANNOUNCED {
             Box::pin(self.accept_copy(number, &mut resource)).await?;
         }
@@ -250,6 +257,9 @@ impl Call {
         mut resource: Representation,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         self.dialect().localize_rules(&self.cse.provider, &mut resource);
+        if resource.resource_type == ResourceType::Subscription {
+            Box::pin(self.check_criteria(method, &address, &resource)).await?;
+        }
         self.resolve_references(&address, &mut resource).await?;
         let new_copies = match resource.get(copies::ADDRESSES) {
             Some(_) => Box::pin(self.place_copies(method, &address, &mut resource)).await?,

@@ -2,7 +2,7 @@
 
 use crate::subtree::{ShardError, ShardHandle, handle::Inner};
 use banyan_model::{
-    Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType,
+    Operation, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType, Value,
     admit::Admission,
     execute,
     index::Term,
@@ -145,7 +145,11 @@ impl ShardHandle {
     ) -> Result<(), ShardError> {
         let Some(stored) = self.resource(reporting)? else { return Ok(()) };
         let ended = execute::action_ended(&stored.representation, action, is_success);
-        let Some(representation) = ended else { return Ok(()) };
+        let Some(mut representation) = ended else { return Ok(()) };
+        // A device does not report a change that the server has made.
+        if is_success && representation.resource_type == ResourceType::CapabilityInstance {
+            representation.set("attached", Value::Bool(action.ends_with("/devCapEnable")));
+        }
         let path = reporting.clone();
         let conditions = Conditions::default();
         self.operate(Operation::Update { path, representation, conditions }).await.map(drop)

@@ -36,7 +36,7 @@ pub(in crate::apply) fn updated<V: TreeView>(
     notify_all(writer, &after.path, EventKind::Updated, &view, &changed_attributes((before, after), named))
 }
 
-/// Queues the events for the management object of a device, if a change of its current part changes its attributes.
+/// Queues the events for the management object of a device, if a change of its current part or list entry changes its attributes.
 pub(in crate::apply) fn part_updated<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     before: &Representation,

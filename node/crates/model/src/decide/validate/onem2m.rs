@@ -66,7 +66,7 @@ impl Write<'_> {
         if changes.get(monitor::READER).is_some() {
             return Ok(Operation::Patch { path: path.clone(), changes });
         }
-        let own = generic::element(&device::as_node(&after)).unwrap_or_default();
+        let own = generic::element(&device::retyped(&after)).unwrap_or_default();
         let sent = generic::element(&changes).unwrap_or_default();
         if own != sent {
             return Err(Refusal::attribute(&sent, format_args!("the addressed resource is of type {own}")));
@@ -189,7 +189,8 @@ impl Write<'_> {
     }
 
     /// Adds the values that the server derives to a CREATE: an instance's state tag, a resource's owner, and a group's
-    /// memberTypeValidated. Rejects an instance that has already expired, and a change to the copy of another CSE.
+    /// memberTypeValidated. Rejects an instance that has already expired, a change to the copy of another CSE, and the
+    /// deletion of a device's software or capability.
     pub(super) fn complete(&self, operation: &mut Operation, entity: &Entity) -> Result<(), Refusal> {
         match operation {
             Operation::CreateInstance { representation, .. } => {
@@ -218,6 +219,16 @@ impl Write<'_> {
                 if representation.resource_type == ResourceType::Group {
                     representation.set("memberTypeValidated", Value::Bool(true));
                 }
+            }
+            Operation::Delete { .. }
+                if self
+                    .stored
+                    .representation
+                    .as_ref()
+                    .is_some_and(|own| device::is_list_entry(own.resource_type)) =>
+            {
+                let why = "the device would keep this object; send dis to a capability, or run the command changeSoftware";
+                return Err(Refusal::new(StatusCode::NotImplemented, why));
             }
             Operation::Patch { .. } if entity.0 != self.scl.base => {
                 let copy =

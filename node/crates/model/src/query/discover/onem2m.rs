@@ -90,6 +90,7 @@ pub(super) fn stages<'a>(filter: &'a Filter, prefix: &Path) -> Vec<Stage<'a>> {
             types.iter().any(|number| !number.parse().is_ok_and(|number| NEVER_CONTAINERS.contains(&number)))
         }),
         ResourceType::Scl if is_wanted(number::NODE) => true,
+        of if device::is_list_entry(*of) => is_wanted(number::MGMT_OBJ),
         of => index::is_indexed(*of) && Type::standing_for(*of).is_some_and(|of| is_wanted(of.number)),
     };
     let mut indexed: Vec<ResourceType> = all().filter(may_match).collect();
@@ -165,7 +166,7 @@ impl<V: TreeView> Step<'_, V> {
                 view::at(&self.tree, &parent)?
             });
         } else {
-            for collection in address::collections(path, of) {
+            for collection in address::collections(path, of).chain(device::lists(path, of)) {
                 if collection.name() == Some("contentInstances") {
                     views.extend(view::at(&self.tree, &collection.child("latest"))?);
                 }
@@ -176,7 +177,7 @@ impl<V: TreeView> Step<'_, V> {
         }
         Ok(views
             .iter()
-            .filter_map(|view| ShownResource::new(self.tree.scl, "", &device::as_node(view)))
+            .filter_map(|view| ShownResource::new(self.tree.scl, "", &device::retyped(view)))
             .collect())
     }
 }

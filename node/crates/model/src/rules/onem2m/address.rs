@@ -4,13 +4,13 @@
 //! ETSI M2M puts a child into a collection by its type, so a name is looked up in each collection, in a fixed order. A
 //! name that ETSI M2M reserves in a collection is stored with the prefix `_`, which cannot start a oneM2M name.
 
-use super::{extra, generic, types::Type};
+use super::{device, extra, generic, types::Type};
 use crate::{
     Body, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode, TreeView, Value,
     group::MEMBERS_CONTENT,
     holds,
     key::Key,
-    record::{Instance, instance_sequence},
+    record::{Instance, Resource, instance_sequence},
     tree::Tree,
 };
 
@@ -37,7 +37,8 @@ const COLLECTIONS: [&str; 13] = [
 ];
 
 /// Returns the collection and id of each resource along the path; `None` if oneM2M cannot address the resource, such as
-/// a subscription to a collection. A subscription to contentInstances belongs to the container.
+/// a subscription to a collection. A subscription to contentInstances belongs to the container, and an entry of a
+/// device's software or capabilities to the device.
 pub fn steps(path: &Path) -> Option<Vec<(&str, &str)>> {
     steps_of(path.segments())
 }
@@ -55,6 +56,14 @@ fn steps_of(mut rest: &[String]) -> Option<Vec<(&str, &str)>> {
             }
             // The management objects for all SCLs belong to no oneM2M resource.
             [collection, id, ..] if collection == "scls" && id == "mgmtObjs" => return None,
+            [collection, list, id, below @ ..]
+                if collection == device::OBJECTS
+                    && device::LISTS.contains(&list.as_str())
+                    && !COLLECTIONS.contains(&id.as_str()) =>
+            {
+                steps.push((list.as_str(), id.as_str()));
+                below
+            }
             [collection, id, below @ ..]
                 if COLLECTIONS.contains(&collection.as_str())
                     && (id != SUBSCRIPTIONS || !is_reserved(collection, id)) =>
@@ -139,13 +148,31 @@ pub fn child<V: TreeView>(
     of: ResourceType,
     name: &str,
 ) -> Result<Option<Place>, V::Error> {
+    let Some(Entry { path, of }) = find_child(tree, parent, of, name)? else { return Ok(None) };
+    let resource = if of == ResourceType::ContentInstance { None } else { tree.resource(&path)? };
+    Ok(Some(Place { path, resource: resource.map(|resource| resource.representation) }))
+}
+
+/// An existing resource. Every request resolves its names, so that does not copy any attributes.
+struct Entry {
+    path: Path,
+    of: ResourceType,
+}
+
+fn find_child<V: TreeView>(
+    tree: &Tree<'_, V>,
+    parent: &Path,
+    of: ResourceType,
+    name: &str,
+) -> Result<Option<Entry>, V::Error> {
     for collection in collections(parent, of) {
         let segment = collection.name().unwrap_or_default();
-        let path = collection.child(id_of(segment, name));
-        let place =
-            if segment == INSTANCES { instance_place(tree, path)? } else { resource_place(tree, path)? };
-        if place.is_some() {
-            return Ok(place);
+        let is_instance = segment == INSTANCES;
+        let id = id_of(segment, name);
+        let path = collection.into_child(id);
+        let entry = if is_instance { instance_entry(tree, path)? } else { resource_entry(tree, path)? };
+        if entry.is_some() {
+            return Ok(entry);
         }
     }
     Ok(None)
@@ -196,31 +223,38 @@ pub fn resolve<V: TreeView>(
     if is_new_root || is_fan_out_point(&request.target) {
         return Ok(Ok(()));
     }
-    let start = start(tree, &request.target)?;
-    if let Some(root_name) = onem2m.root_name.take() {
-        let root = start.as_ref().and_then(|place| Some(name(&place.path, place.resource.as_ref()?)));
-        if root != Some(root_name.as_str()) {
-            return Ok(Err(Refusal::new(StatusCode::NotFound, UNKNOWN_NAME)));
-        }
-    }
-    let Some(mut place) = start else { return Ok(Err(Refusal::not_found())) };
+    let start = match onem2m.root_name.take() {
+        Some(root_name) => root(tree, &request.target, &root_name)?
+            .ok_or_else(|| Refusal::new(StatusCode::NotFound, UNKNOWN_NAME)),
+        None => start(tree, &request.target)?.ok_or_else(Refusal::not_found),
+    };
+    let mut place = match start {
+        Ok(place) => place,
+        Err(missing) => return Ok(Err(missing)),
+    };
     let mut names = std::mem::take(&mut onem2m.names).into_iter();
     while let Some(name) = names.next() {
-        let of = place.resource.as_ref().map_or(ResourceType::ContentInstance, |above| above.resource_type);
-        if of == ResourceType::Group && name == "fopt" {
+        if place.of == ResourceType::Group && name == "fopt" {
             onem2m.names = names.collect();
             request.target = place.path.child(MEMBERS_CONTENT);
             return Ok(Ok(()));
         }
-        place = match below(tree, &place.path, of, &name)? {
+        place = match below(tree, &place.path, place.of, &name)? {
             Some(child) => child,
             None => return Ok(Err(Refusal::new(StatusCode::NotFound, format!("no resource named {name}")))),
         };
     }
-    request.target = match (request.method, &mut request.body, &place.resource) {
-        (Method::Create, Body::Representation(child), Some(parent)) => for_child(place.path, parent, child),
+    let is_instance = place.of == ResourceType::ContentInstance;
+    request.target = match (request.method, &mut request.body) {
+        (Method::Create, Body::Representation(child)) if !is_instance => {
+            match tree.inspect(&place.path, |parent| collection_of_new(parent, child))?.flatten() {
+                Some(collection) => place.path.into_child(collection),
+                // The parent does not accept CREATE, so the request is rejected only after the permission check.
+                None => place.path,
+            }
+        }
         // ETSI M2M does not allow a DELETE of `latest`.
-        (Method::Delete, _, None) => match (instance(tree, &place.path)?, place.path.parent()) {
+        (Method::Delete, _) if is_instance => match (instance(tree, &place.path)?, place.path.parent()) {
             (Some(instance), Some(collection)) => collection.child(instance.id),
             _ => return Ok(Err(Refusal::not_found())),
         },
@@ -235,24 +269,32 @@ pub fn is_fan_out_point(path: &Path) -> bool {
     group.is_some_and(|group| steps(&group).is_some_and(|steps| matches!(steps.last(), Some(("groups", _)))))
 }
 
+/// Returns the child of CSEBase at a path, if it has this name.
+fn root<V: TreeView>(tree: &Tree<'_, V>, path: &Path, root_name: &str) -> Result<Option<Entry>, V::Error> {
+    let of = tree
+        .inspect(path, |root| visible_type(root).filter(|_| name(path, &root.representation) == root_name))?;
+    Ok(of.flatten().map(|of| Entry { path: path.clone(), of }))
+}
+
 /// Returns the resource at the target. A member of an ETSI group may be contentInstances, which stands for its container.
-fn start<V: TreeView>(tree: &Tree<'_, V>, target: &Path) -> Result<Option<Place>, V::Error> {
-    if let Some(place) = resource_place(tree, target.clone())? {
+fn start<V: TreeView>(tree: &Tree<'_, V>, target: &Path) -> Result<Option<Entry>, V::Error> {
+    if let Some(place) = resource_entry(tree, target.clone())? {
         return Ok(Some(place));
     }
     match (target.name(), target.parent()) {
-        (Some(INSTANCES), Some(container)) => resource_place(tree, container),
-        _ => instance_place(tree, target.clone()),
+        (Some(INSTANCES), Some(container)) => resource_entry(tree, container),
+        _ => instance_entry(tree, target.clone()),
     }
 }
 
-/// Like [`child`], but includes the virtual children of a container. Legacy clients use their long names.
+/// Like [`child`], but includes the software and capabilities of a device, and the virtual children of a container. Legacy
+/// clients use the long names of those.
 fn below<V: TreeView>(
     tree: &Tree<'_, V>,
     parent: &Path,
     of: ResourceType,
     name: &str,
-) -> Result<Option<Place>, V::Error> {
+) -> Result<Option<Entry>, V::Error> {
     let end = match name {
         _ if !of.is_container() => None,
         "la" | "latest" => Some("latest"),
@@ -260,38 +302,48 @@ fn below<V: TreeView>(
         _ => None,
     };
     if end.is_none_or(|end| end == name)
-        && let Some(child) = child(tree, parent, of, name)?
+        && let Some(child) = find_child(tree, parent, of, name)?
     {
         return Ok(Some(child));
     }
-    Ok(end.map(|end| Place { path: parent.child(INSTANCES).child(end), resource: None }))
+    for list in device::lists(parent, of) {
+        if let Some(entry) = resource_entry(tree, list.into_child(name))? {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(end.map(|end| Entry {
+        path: parent.child(INSTANCES).into_child(end),
+        of: ResourceType::ContentInstance,
+    }))
 }
 
-fn resource_place<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<Place>, V::Error> {
-    let resource = tree.resource(&path)?.map(|resource| resource.representation);
-    Ok(resource
-        .filter(|resource| Type::of(resource).is_some())
-        .map(|resource| Place { path, resource: Some(resource) }))
+fn resource_entry<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<Entry>, V::Error> {
+    Ok(tree.inspect(&path, visible_type)?.flatten().map(|of| Entry { path, of }))
 }
 
-fn instance_place<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<Place>, V::Error> {
-    Ok(instance(tree, &path)?.map(|_| Place { path, resource: None }))
+fn instance_entry<V: TreeView>(tree: &Tree<'_, V>, path: Path) -> Result<Option<Entry>, V::Error> {
+    Ok(instance(tree, &path)?.map(|_| Entry { path, of: ResourceType::ContentInstance }))
 }
 
-/// Returns the collection for a new resource, and converts the resource's name to an id. If the parent cannot have this
-/// child, returns the parent, which does not accept CREATE, so that the request is rejected only after the permission
-/// check.
-fn for_child(path: Path, parent: &Representation, child: &mut Representation) -> Path {
+/// Returns the stored type of a resource; `None` if oneM2M does not see the resource.
+fn visible_type(Resource { path, representation, .. }: &Resource) -> Option<ResourceType> {
+    let of = representation.resource_type;
+    (Type::of(representation).is_some() || device::is_list_entry(of) && steps(path).is_some()).then_some(of)
+}
+
+/// Returns the collection for a new resource, and converts the resource's name to an id. Returns `None` if the parent cannot
+/// have this child.
+fn collection_of_new(parent: &Resource, child: &mut Representation) -> Option<&'static str> {
+    let of = parent.representation.resource_type;
     // Other children of CSEBase need their own subtree and a name reservation. A group fan-out to CSEBase provides
     // neither.
-    let is_root = path.segments().is_empty() && child.resource_type != ResourceType::Subscription;
-    let may_stand = generic::may_contain(parent, child) && !is_root;
-    let Some(collection) = collection_for(parent.resource_type, child.resource_type).filter(|_| may_stand)
-    else {
-        return path;
-    };
+    let is_root = parent.path.segments().is_empty() && child.resource_type != ResourceType::Subscription;
+    // Only a subscription has a release, and only once every replica queues the events of an entry.
+    let watches_entry = device::is_list_entry(of) && child.get(extra::RELEASE).is_some();
+    let is_allowed = generic::may_contain(&parent.representation, child) && !is_root || watches_entry;
+    let collection = collection_for(of, child.resource_type).filter(|_| is_allowed)?;
     if let Some(name) = child.text("id") {
         child.set("id", Value::Text(id_of(collection, name)));
     }
-    path.child(collection)
+    Some(collection)
 }

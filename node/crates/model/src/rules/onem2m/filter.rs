@@ -1,10 +1,11 @@
 //! Filter criteria (docs/standard/onem2m/requests.md 6): conditions on a resource, its parent or one of its children.
 
 mod labels;
+mod named;
 
 use super::{
     generic,
-    shown::ShownResource,
+    shown::{self, ShownResource},
     types::{Shape, TYPES},
 };
 use crate::{Refusal, StatusCode, Timestamp, Value};
@@ -35,6 +36,8 @@ const RELATIVES: [(&str, Subject, &str); 4] = [
     ("palb", Subject::Parent, "lbl"),
     ("pty", Subject::Parent, "ty"),
 ];
+/// Parameters that name no attribute.
+const OPTIONS: [&str; 8] = ["fu", "fo", "lvl", "lim", "ofst", "la", "lbq", "cty"];
 /// Conditions of the standard that are not implemented.
 const UNSUPPORTED: [&str; 6] = ["cfs", "cfq", "smf", "gmty", "geom", "gsf"];
 
@@ -98,6 +101,14 @@ impl Filter {
             filter.read(name, value)?;
         }
         Ok(Filter { parameters, ..filter })
+    }
+
+    /// Returns true for a filter criterion of the standard, and for a condition on an attribute of the storage layout.
+    pub fn is_parameter(name: &str) -> bool {
+        OPTIONS.contains(&name)
+            || UNSUPPORTED.contains(&name)
+            || BOUNDS.iter().any(|(known, ..)| *known == name)
+            || subject_of(name).is_ok()
     }
 
     /// Returns the parameters from which the filter was built.
@@ -241,11 +252,9 @@ fn subject_of(name: &str) -> Result<(Subject, &str), Refusal> {
 
 impl Condition {
     fn holds(&self, resource: &ShownResource) -> bool {
-        if let Some(name) = self.attribute.strip_prefix(generic::FILTER_PREFIX) {
-            return self.holds_for_named(name, resource);
-        }
+        let name = self.attribute.strip_prefix(generic::FILTER_PREFIX).unwrap_or(&self.attribute);
         let is_media_type = self.attribute == "cty";
-        let value = resource.get(if is_media_type { "con" } else { &self.attribute });
+        let value = resource.get(if is_media_type { "con" } else { name });
         match (&self.test, value) {
             (Test::Labels(test), Some(Value::List(labels))) => test.holds(labels),
             (Test::Labels(test), _) => test.holds(&[]),
@@ -261,22 +270,23 @@ impl Condition {
                 types.iter().any(|media_type| bare(media_type) == own)
             }
             (Test::AnyOf(patterns), Some(own)) => patterns.iter().any(|pattern| is_like(pattern, own)),
-            // Another type may have an attribute of the same name.
-            (Test::AnyOf(_), None) => self.holds_for_named(&self.attribute, resource),
+            (Test::AnyOf(patterns), None) => derived_texts(name, resource)
+                .iter()
+                .any(|text| patterns.iter().any(|pattern| fits(pattern, text))),
             _ => false,
         }
     }
+}
 
-    /// Compares the patterns with the JSON text of a named attribute, without the quotes of a string.
-    fn holds_for_named(&self, name: &str, resource: &ShownResource) -> bool {
-        let (Test::AnyOf(patterns), Some(Value::List(named))) = (&self.test, resource.get(generic::NAMED))
-        else {
-            return false;
-        };
-        generic::entries(named).filter(|(own, _)| *own == name).any(|(_, json)| {
-            let text = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(json);
-            patterns.iter().any(|pattern| fits(pattern, text))
-        })
+/// Returns the values of an attribute that has no entry of its own in a resource.
+fn derived_texts(name: &str, resource: &ShownResource) -> Vec<String> {
+    match (resource.get("con"), resource.get(generic::NAMED)) {
+        (Some(Value::Content(content)), _) if name == "cnf" => vec![shown::content_info(content)],
+        (_, Some(Value::List(entries))) => generic::entries(entries)
+            .filter(|(own, _)| *own == name)
+            .flat_map(|(_, json)| named::texts(json))
+            .collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -284,6 +294,7 @@ fn is_like(pattern: &str, value: &Value) -> bool {
     match value {
         Value::Text(text) => fits(pattern, text),
         Value::Long(number) => fits(pattern, &number.to_string()),
+        Value::Datetime(time) => parse_time(pattern) == Some(*time),
         Value::Bool(truth) => fits(pattern, &truth.to_string()),
         Value::List(texts) => texts.iter().any(|text| fits(pattern, text)),
         Value::Content(content) => std::str::from_utf8(&content.bytes).is_ok_and(|text| fits(pattern, text)),

@@ -12,6 +12,7 @@ use crate::{
     group::MEMBERS_CONTENT,
     record::{instance_id, instance_sequence},
 };
+use std::borrow::Cow;
 
 /// Collections with their letters. Clients store resource-IDs that contain the letters, so never change or reuse one.
 const COLLECTIONS: [(&str, char); 17] = [
@@ -64,7 +65,7 @@ pub fn ae_id(application: &str) -> String {
         && !application.starts_with(ETSI_PREFIX)
         && application != ADMINISTRATOR
         && is_name(application);
-    if is_own { application.to_owned() } else { ETSI_PREFIX.chars().chain(escaped(application)).collect() }
+    if is_own { application.to_owned() } else { [ETSI_PREFIX, &escaped(application)].concat() }
 }
 
 /// Returns the id of the application with this AE-ID; `None` if the text is not a valid AE-ID.
@@ -95,13 +96,13 @@ pub fn resource_id(path: &Path) -> String {
             (Some((_, letter)), _) => id.push(*letter),
             (None, Some(INSTANCES)) => match instance_sequence(segment) {
                 Some(sequence) => id.push_str(&format!("{sequence:x}")),
-                None => id.extend(std::iter::once('-').chain(escaped(segment))),
+                None => id.extend(["-", &escaped(segment)]),
             },
             // A single letter would be read as a collection here.
             (None, None) if matches!(segment.as_bytes(), [b'a'..=b'z']) => {
                 id.extend(segment.bytes().flat_map(escape))
             }
-            (None, _) => id.extend(escaped(segment)),
+            (None, _) => id.push_str(&escaped(segment)),
         }
         before = letter.map(|(_, letter)| *letter);
     }
@@ -220,12 +221,16 @@ pub fn within_provider(id: &str) -> &str {
 }
 
 /// Escapes each byte other than a letter, digit or hyphen as `_` and two hexadecimal digits.
-fn escaped(name: &str) -> impl Iterator<Item = char> {
-    name.bytes().flat_map(|byte| {
-        let is_plain = byte.is_ascii_alphanumeric() || byte == b'-';
-        let (characters, count) = if is_plain { ([char::from(byte); 3], 1) } else { (escape(byte), 3) };
+fn escaped(name: &str) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    if name.bytes().all(is_plain) {
+        return name.into();
+    }
+    let characters = name.bytes().flat_map(|byte| {
+        let (characters, count) = if is_plain(byte) { ([char::from(byte); 3], 1) } else { (escape(byte), 3) };
         characters.into_iter().take(count)
-    })
+    });
+    characters.collect()
 }
 
 fn escape(byte: u8) -> [char; 3] {

@@ -75,6 +75,12 @@ pub(crate) fn adopt(
     Ok(span)
 }
 
+/// Returns the [`TOLERANCE`] of a periodic timeSeries that has none of its own. It follows the other settings, so it is not stored.
+pub(super) fn default_tolerance(series: &Representation) -> Option<i64> {
+    let period = series.long(PERIOD).filter(|_| is_series(series) && series.get(TOLERANCE).is_none())?;
+    Some(period.min(series.long(GRACE).unwrap_or(period)) / 2)
+}
+
 /// Returns the times in a list of them.
 pub fn times(resource: &Representation, name: &str) -> Vec<i64> {
     extra::texts(resource, name).iter().filter_map(|time| time.parse().ok()).collect()
@@ -153,7 +159,7 @@ impl Detection {
         Some(Detection {
             period,
             grace,
-            tolerance: series.long(TOLERANCE).unwrap_or(period.min(grace) / 2),
+            tolerance: series.long(TOLERANCE).or(default_tolerance(series))?,
             listed_max: series.long(MISSING_MAX).and_then(|most| most.try_into().ok()).unwrap_or(LISTED_MAX),
             expected: series.long(EXPECTED),
             early: extra::texts(series, EARLY).iter().filter_map(range).collect(),

@@ -4,9 +4,10 @@
 use super::{
     address, extra, generic,
     id::{reference, resource_id},
+    series,
     types::{ADDED, Attribute, Shape, Type},
 };
-use crate::{Path, Representation, Scl, Timestamp, Value, group, record::instance_sequence};
+use crate::{Content, Path, Representation, Scl, Timestamp, Value, group, record::instance_sequence};
 use std::collections::BTreeMap;
 
 /// `et` of a resource that never expires: 31 December 9998.
@@ -54,6 +55,8 @@ impl ShownResource {
             of.attributes.iter().filter_map(|attribute| Some((attribute.name, source.value(attribute)?))),
         );
         attributes.extend(ADDED.iter().filter_map(|added| Some((added.name, view.get(added.name)?.clone()))));
+        attributes
+            .extend(series::default_tolerance(view).map(|millis| (series::TOLERANCE, Value::Long(millis))));
         if extra::is_set(view, generic::HAS_STATE) {
             let size = i64::try_from(generic::content_size(view)).unwrap_or(i64::MAX);
             attributes.push(("cs", Value::Long(size)));
@@ -67,6 +70,14 @@ impl ShownResource {
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.attributes.iter().find(|(known, _)| *known == name).map(|(_, value)| value)
     }
+}
+
+/// Derives `cnf` from the content.
+pub fn content_info(Content { content_type, bytes, .. }: &Content) -> String {
+    let media_type = content_type.as_deref().unwrap_or("application/octet-stream");
+    // `cnf` cannot carry media type parameters.
+    let media_type = media_type.split([';', ':']).next().unwrap_or_default().trim();
+    [media_type, if std::str::from_utf8(bytes).is_ok() { ":0" } else { ":2" }].concat()
 }
 
 /// A view that is being translated.

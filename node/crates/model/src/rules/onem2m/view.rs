@@ -110,7 +110,7 @@ pub fn location<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<R
     // A change of a group's members is validated against the group's members, member type and consistency strategy.
     let of_group = [extra::MEMBERS, "mt", "csy", "memberType", "consistencyStrategy"];
     let mut location = reduced(
-        &device::as_node(&view),
+        &device::retyped(&view),
         &[&of_group[..], &[copies::ADDRESSES, copies::ORIGINAL, extra::AGGREGATES_REQUESTS]].concat(),
     );
     location.set(extra::ADDRESS, Value::Text(tree.scl.address(path)));
