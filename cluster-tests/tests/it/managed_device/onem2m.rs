@@ -149,6 +149,9 @@ async fn install_and_remove_software(edge: &str) {
     let (files, receiver) = (FileServer::start().await, Subscriber::start().await);
     let (unit, url) = ("cse-in/a/SoftwareModules.DeploymentUnit.1", files.url("/app"));
     files.put("/app", "1.0\n");
+    let children =
+        json!({ "m2m:sub": { "enc": { "net": [3, 4], "chty": [13] }, "nu": [receiver.contact("/node")] } });
+    operator.create("cse-in/a", 23, &children).await.expect("a response").expect(2001);
     execute(&mut by_etsi, COMMAND, &[("operation", "Install"), UUID, ("url", &url)]).await;
     wait_for(&mut operator, unit, "/m2m:swr/url", json!(url)).await;
     assert_eq!(update(&mut operator, unit, json!({ "m2m:swr": { "un": true } })).await, 5001);
@@ -157,5 +160,8 @@ async fn install_and_remove_software(edge: &str) {
     operator.create(unit, 23, &subscription).await.expect("a response").expect(2001);
     execute(&mut by_etsi, COMMAND, &[("operation", "Uninstall"), UUID]).await;
     assert_notified(&receiver, "/unit", r#""vr":"1.0""#).await;
+    for net in [3, 4] {
+        assert_notified(&receiver, "/node", &format!(r#""net":{net},"rep":{{"m2m:swr""#)).await;
+    }
     wait_for(&mut operator, "cse-in/a?fu=1&mgd=1002", "/m2m:uril", json!([])).await;
 }

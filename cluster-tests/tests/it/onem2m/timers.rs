@@ -55,8 +55,9 @@ impl<'a> Timers<'a> {
             timers.create("", 3, json!({ "m2m:cnt": { "rn": name } })).await;
         }
         timers.create("", 3, json!({ "m2m:cnt": { "rn": "aging", "mia": seconds } })).await;
-        let series = json!({ "rn": "silent", "mdd": true, "pei": half, "mdt": half });
-        timers.create("", 29, json!({ "m2m:ts": series })).await;
+        let series = |name| json!({ "rn": name, "mdd": true, "pei": half, "mdt": half });
+        timers.create("", 29, json!({ "m2m:ts": series("silent") })).await;
+        timers.create("", 29, json!({ "m2m:ts": series("window") })).await;
         let length = format!("PT{seconds}S");
         for (name, mut subscription) in [
             ("expiring", json!({ "enc": { "net": [4] } })),
@@ -64,6 +65,7 @@ impl<'a> Timers<'a> {
             ("limited", json!({ "enc": { "net": [3] }, "rl": { "mnn": 1, "tww": length } })),
             ("scheduled", json!({ "enc": { "net": [3] } })),
             ("silent", json!({ "enc": { "net": [8], "md": { "num": 1, "dur": "PT1H" } } })),
+            ("window", json!({ "enc": { "net": [8], "md": { "num": 2, "dur": "PT1H" } } })),
         ] {
             subscription["nu"] = json!([receiver.contact(&format!("/{}/{name}", timers.id))]);
             timers.create(&format!("/{name}"), 23, json!({ "m2m:sub": subscription })).await;
@@ -82,6 +84,11 @@ impl<'a> Timers<'a> {
         let expiry = timestamp(now + LENGTH);
         self.expected = timestamp(now + LENGTH / 2);
         self.create("/silent", 30, json!({ "m2m:tsi": { "dgt": timestamp(now), "con": 1 } })).await;
+        // The first missing time starts the window before the fault, and the second is due with the other timers.
+        self.create("/window", 30, json!({ "m2m:tsi": { "dgt": timestamp(now - LENGTH / 2), "con": 1 } }))
+            .await;
+        let end = self.receiver.contact(&format!("/{}/ended", self.id));
+        self.create("", 23, json!({ "m2m:sub": { "nu": [self.id], "su": end, "et": expiry } })).await;
         let headers = format!("X-M2M-OET: {expiry}\r\nContent-Type: application/json;ty=4\r\n");
         let (address, instance) = (format!("{}/scheduled?rt=1", self.id), r#"{"m2m:cin":{"con":"due"}}"#);
         self.client.send("POST", &address, &headers, instance).await.expect("a response").expect(1001);
@@ -136,6 +143,8 @@ impl<'a> Timers<'a> {
         self.assert_notified("batched", "m2m:agn").await;
         self.assert_notified("limited", "two").await;
         self.assert_notified("silent", &self.expected).await;
+        self.assert_notified("window", &self.expected).await;
+        self.assert_notified("ended", r#""sud":true"#).await;
         let address = format!("{}/silent", self.id);
         let mut client = Application::new(edge, &self.id);
         let series = loop {

@@ -7,6 +7,7 @@ mod conform;
 mod content;
 mod definitions;
 mod element;
+mod members;
 mod notification;
 mod plain_instance;
 mod policy;

@@ -12,6 +12,7 @@ mod channel;
 mod connections;
 mod copies;
 mod criteria;
+mod cse_base;
 mod descendants;
 mod devices;
 mod forward;
@@ -169,7 +170,8 @@ impl Cse {
         // CSEBase is readable by everyone, because clients retrieve it first.
         let is_anonymous = parameters.reads_cse_base(&address)
             && (parameters.is_old || !parameters.head.from.is_empty())
-            && parameters.head.timing.start.is_none();
+            && parameters.head.timing.start.is_none()
+            && !parameters.selects_policies();
         let originator = if is_anonymous {
             Originator::nobody()
         } else {
@@ -242,7 +244,7 @@ impl Call {
             Box::pin(self.wait_for_start()).await?;
         }
         if self.parameters.reads_cse_base(&address) {
-            return self.cse_base();
+            return Box::pin(self.cse_base()).await;
         }
         self.cse.check_feature()?;
         if !self.parameters.attributes.is_empty() || !self.parameters.named_conditions.is_empty() {

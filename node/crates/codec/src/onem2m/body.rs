@@ -117,12 +117,12 @@ impl Dialect<'_> {
         let mut attributes = element.attributes;
         let mut draft = Draft::new(of);
         let sent_name = attributes.remove("rn").map(|name| parsed("rn", name)).transpose()?;
-        let name = sent_name
-            .as_ref()
-            .filter(|name| !name.is_null())
-            .map(|name| text("rn", name))
-            .transpose()?
-            .or(name);
+        let sent_name =
+            sent_name.as_ref().filter(|name| !name.is_null()).map(|name| text("rn", name)).transpose()?;
+        if !self.is_old && sent_name.zip(name).is_some_and(|(in_body, in_header)| in_body != in_header) {
+            return Err(Refusal::attribute("rn", "differs from X-M2M-NM; omit the header"));
+        }
+        let name = sent_name.or(name);
         if let Some(name) = name {
             check_name(name)?;
             // The id of these types is the ID of their originator.
@@ -326,6 +326,9 @@ impl Dialect<'_> {
         if let Some(name) =
             extra::texts(resource, copies::ATTRIBUTES).iter().find(|name| !of.may_announce(name))
         {
+            if of.attribute(name).is_some_and(|attribute| attribute.rules.is_not_copied) {
+                return Err(not_implemented(&format!("aa: announcing {name}")));
+            }
             let why = format_args!("{name} is not an attribute that the copy of an {} can have", of.element);
             return Err(Refusal::attribute(copies::ATTRIBUTES, why));
         }

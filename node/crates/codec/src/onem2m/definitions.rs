@@ -80,6 +80,8 @@ pub(super) struct Rules {
     pub(super) is_announced: bool,
     /// `local`: no copy has the attribute.
     pub(super) is_local: bool,
+    /// `not-copied`: the standard allows the attribute in a copy, but that is not implemented.
+    pub(super) is_not_copied: bool,
     /// True for a custom attribute of a flexContainer, which may have the name of another type's attribute.
     pub(super) is_custom: bool,
 }

@@ -2,11 +2,13 @@
 
 use super::{
     definitions::{Definition, FLEX_CONTAINER, Specializations},
+    members::Members,
     values::not_implemented,
 };
 use banyan_model::{
     Refusal, StatusCode,
     onem2m::{
+        extra::DEFINITION,
         generic::SPECIALIZATION,
         types::{Type, number},
     },
@@ -32,10 +34,10 @@ impl<'a> Element<'a> {
     /// Parses a body.
     ///
     /// # Errors
-    /// The body is not a JSON object with one member.
+    /// The body is not a JSON object with one member, or has two values for an attribute.
     pub fn parse(body: &'a [u8]) -> Result<Element<'a>, Refusal> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-        let mut members: BTreeMap<Cow<'_, str>, Attributes<'_>> =
+        let Members(members): Members<'_, Members<'_, &RawValue>> =
             serde_json::from_slice(body).map_err(|error| {
                 let why = match body.trim_ascii_start() {
                     [] => "is missing".to_owned(),
@@ -47,10 +49,23 @@ impl<'a> Element<'a> {
                 };
                 Refusal::attribute("body", why)
             })?;
-        match (members.pop_first(), members.is_empty()) {
-            (Some((name, attributes)), true) => Ok(Element { name, attributes }),
-            _ => Err(Refusal::attribute("body", "must have a single member named after the resource type")),
+        let Ok([(name, Members(sent))]) = <[_; 1]>::try_from(members) else {
+            return Err(Refusal::attribute(
+                "body",
+                "must have a single member named after the resource type",
+            ));
+        };
+        let mut attributes = Attributes::new();
+        for (name, value) in sent {
+            if attributes.get(&name).is_some_and(|earlier| earlier.get() != value.get()) {
+                return Err(Refusal::attribute(
+                    &name,
+                    "occurs more than once, with different values; send only one",
+                ));
+            }
+            attributes.insert(name, value);
         }
+        Ok(Element { name, attributes })
     }
 
     /// Returns the element name.
@@ -154,9 +169,23 @@ impl<'a> Element<'a> {
                 None if self.name.strip_prefix("m2m:").is_some_and(|name| INTERWORKING.contains(&name)) => {
                     not_implemented(&self.name)
                 }
-                None => Refusal::attribute("body", format_args!("unknown resource type {}", self.name)),
+                None => self.unknown_management_object().unwrap_or_else(|| {
+                    Refusal::attribute("body", format_args!("unknown resource type {}", self.name))
+                }),
             }
         })
+    }
+
+    /// Returns the error for an unknown element whose `mgd` is a value of the standard.
+    fn unknown_management_object(&self) -> Option<Refusal> {
+        let sent: i64 = self.attribute(DEFINITION)?.trim_matches('"').parse().ok()?;
+        match Definition::built_in().iter().find(|of| of.management_definition == Some(sent)) {
+            Some(of) => Some(Refusal::attribute(
+                "body",
+                format_args!("unknown resource type {}; for mgd {sent}, send {}", self.name, of.element),
+            )),
+            None => matches!(sent, 0 | 1_001..=1_032).then(|| not_implemented(&format!("mgd {sent}"))),
+        }
     }
 
     fn specialization<'d>(

@@ -143,11 +143,7 @@ impl Cse {
 impl Call {
     /// Returns a request on behalf of the originator. [`Cse::send`] sets its target.
     pub(super) fn request(&self, method: Method, purpose: Purpose) -> RequestPrimitive {
-        let filter = if purpose == Purpose::Search {
-            self.parameters.filter.parameters().to_vec()
-        } else {
-            Vec::new()
-        };
+        let filter = if purpose == Purpose::Search { self.criteria_for_nodes() } else { Vec::new() };
         let mut onem2m = OneM2mRequest {
             filter,
             source: self.originator.source,

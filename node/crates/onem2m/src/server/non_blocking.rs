@@ -139,7 +139,7 @@ impl Call {
         if self.parameters.is_plain_retrieve()
             && self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base())
         {
-            return Ok(self.cse_base().unwrap_or_else(|refusal| refusal));
+            return Ok(Box::pin(self.cse_base()).await.unwrap_or_else(|refusal| refusal));
         }
         let response = convert::response_from_bytes(encoded).map_err(|error| error.to_string())?;
         Ok(self.result(response).await.unwrap_or_else(|refusal| refusal))

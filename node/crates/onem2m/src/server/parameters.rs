@@ -8,13 +8,16 @@ use super::{
 };
 use banyan_model::{
     Method,
-    onem2m::{filter::Filter, generic::FILTER_PREFIX, id::CseNames},
+    onem2m::{extra, filter::Filter, generic::FILTER_PREFIX, id::CseNames},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 /// Parameters whose values are joined by `+`.
 const LISTS: [&str; 8] = ["ty", "chty", "pty", "atrl", "lbl", "clbl", "palb", "cty"];
+/// Parameters that have one value.
+const SINGLE_VALUED: [&str; 12] =
+    ["rcn", "rt", "rp", "drt", "da", "arp", "fu", "fo", "lim", "lvl", "ofst", "la"];
 /// Unimplemented parameters of the standard that would change the outcome.
 const UNSUPPORTED: [&str; 7] = ["rids", "tids", "ltids", "tqi", "asi", "auri", "sqi"];
 
@@ -214,12 +217,25 @@ impl Parameters {
         self.head.check(names)?;
         // The result of a blocking request is not stored, which satisfies every valid `rp`.
         self.head.timing.result_expiry_with(self.persistence.as_deref())?;
-        if self.is_old || self.head.query.is_empty() {
+        if self.is_old || self.head.query.is_empty() && self.head.result_targets.is_empty() {
             return Ok(());
         }
+        let pairs = pairs(&self.head.query);
+        // With `rt=4`, the CSE decides whether it needs the targets.
+        let may_notify =
+            pairs.iter().any(|(name, value)| name == "rt" && matches!(value.as_str(), "2" | "4"));
+        if !may_notify && !self.head.result_targets.is_empty() {
+            return Err(OneM2mResponse::bad_request(
+                "X-M2M-RTU: applies only to a result that is notified; send rt=2",
+            ));
+        }
+        let has_other_value = |name: &str, value: &str| {
+            SINGLE_VALUED.contains(&name) && pairs.iter().any(|other| other.0 == name && other.1 != value)
+        };
         let is_search = self.content == Content::Addresses || self.content.has_descendants();
-        for (name, value) in pairs(&self.head.query) {
+        for (name, value) in &pairs {
             let why = match (name.as_str(), value.as_str()) {
+                (name, value) if has_other_value(name, value) => "has several values; send only one",
                 ("rcn", "1") if self.filter.is_discovery => {
                     "1 is not valid for a discovery; use 6 or 11, or omit rcn"
                 }
@@ -254,6 +270,11 @@ impl Parameters {
     /// Returns true if the request waits for the attributes of CSEBase.
     pub(super) fn reads_cse_base(&self, address: &Address) -> bool {
         address.is_cse_base() && self.is_plain_retrieve() && self.response_type == ResponseType::Blocking
+    }
+
+    /// Returns true if `atrl` names `acpi`.
+    pub(super) fn selects_policies(&self) -> bool {
+        !self.is_old && self.attributes.iter().any(|name| name == extra::POLICIES)
     }
 
     /// Returns true if the request retrieves a single resource.

@@ -1,21 +1,20 @@
 //! RETRIEVE and discovery (docs/standard/onem2m/requests.md 6).
 
 use super::{
-    Call, Cse,
+    Call,
     address::Address,
     answer::{Code, OneM2mResponse},
     parameters::Content,
     request_resource,
 };
 use banyan_model::{
-    Method, Path, Refusal, Representation, ResourceType, StatusCode, Timestamp, Value,
+    Method, Path, Refusal, Representation, StatusCode,
     onem2m::{address, extra, generic, id::resource_id, types::TYPES},
     onem2m_request::Purpose,
     query::Match,
 };
-use banyan_program::clock;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 /// Number of resources that one request reads concurrently.
 pub(super) const CONCURRENT_READS_MAX: usize = 32;
@@ -35,29 +34,7 @@ impl Matches {
     }
 }
 
-impl Cse {
-    /// Returns the attributes of CSEBase.
-    pub(super) fn attributes(&self, is_old: bool) -> Map<String, Json> {
-        let mut attributes = self.dialect(is_old).cse_base(&self.public_uri, Timestamp(clock::now_ms()));
-        if !is_old {
-            attributes.insert("spi".to_owned(), format!("//{}", self.provider).into());
-            attributes.insert("ici".to_owned(), format!("/{}", self.names.id).into());
-        }
-        attributes
-    }
-}
-
 impl Call {
-    /// Returns CSEBase, which every edge knows.
-    pub(super) fn cse_base(&self) -> Result<OneM2mResponse, OneM2mResponse> {
-        let mut view = Representation::new(ResourceType::SclBase);
-        view.set(extra::ADDRESS, Value::Text(self.cse.scl.base.clone()));
-        self.check_conditions(&view)?;
-        Ok(OneM2mResponse::ok(
-            self.parameters.selected("m2m:cb".to_owned(), self.cse.attributes(self.parameters.is_old)),
-        ))
-    }
-
     /// Rejects a name in `atrl` or in the filter that no type has.
     pub(super) async fn check_attribute_names(&self) -> Result<(), OneM2mResponse> {
         for name in &self.parameters.named_conditions {
@@ -156,9 +133,12 @@ impl Call {
         if self.parameters.suffix.iter().any(|name| name == "fopt") {
             return Err(OneM2mResponse::refusal(Code::NOT_IMPLEMENTED, "arp: must not contain fopt"));
         }
-        let view = self
-            .readable(&Address { start: found.path, names: self.parameters.suffix.clone(), request: None })
-            .await?;
+        let address = Address { start: found.path, names: self.parameters.suffix.clone(), request: None };
+        let view = match self.readable(&address).await {
+            // A container with `disr` must not fail the search of all others.
+            Err(error) if error.code == Code::NOT_ALLOWED => None,
+            view => view?,
+        };
         Ok(view.and_then(|view| {
             Some(Match {
                 number: generic::type_number(&view)?,

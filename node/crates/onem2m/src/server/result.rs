@@ -10,7 +10,7 @@ use super::{
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
-    onem2m::{extra, id, monitor, remote, shown::ShownResource, types::number},
+    onem2m::{extra, id, monitor, remote, types::number},
     onem2m_request::{HIDDEN_TARGET, LACKS_OPERATION, Purpose},
     value::Struct,
 };
@@ -97,6 +97,15 @@ impl Call {
             }
             // Legacy clients abort on any other code.
             Code::ALREADY_REGISTERED if self.parameters.is_old => refusal.with_code(Code::CONFLICT),
+            Code::NO_PRIVILEGE
+                if is_bare && self.parameters.head.operation == Operation::Create && is_cse_base() =>
+            {
+                let why = format!(
+                    "{} may not create this resource below CSEBase; create it below an AE, or have the administrator grant the permission (docs/onem2m.md)",
+                    self.originator.id
+                );
+                OneM2mResponse::refusal(refusal.code, why)
+            }
             Code::NO_PRIVILEGE if is_bare => {
                 let hint =
                     if self.cse.demands_proof { "" } else { "; `banyan dev --open` disables access control" };
@@ -193,8 +202,7 @@ impl Call {
     pub(super) fn check_conditions(&self, view: &Representation) -> Result<(), OneM2mResponse> {
         let filter = &self.parameters.filter;
         if filter.parameters().is_empty()
-            || ShownResource::new(&self.cse.scl, &self.cse.names.id, view)
-                .is_some_and(|shown| filter.matches_alone(&shown))
+            || self.for_filter(view).is_some_and(|shown| filter.matches_alone(&shown))
         {
             return Ok(());
         }

@@ -197,7 +197,7 @@ impl Call {
             && let Some(onem2m) = &mut request.onem2m
         {
             self.cse.check_types_feature()?;
-            onem2m.filter = self.parameters.filter.parameters().to_vec();
+            onem2m.filter = self.criteria_for_nodes();
         }
         request.group_request.clone_from(&self.parameters.head.group_request);
         self.cse.forwarder.unreached.report_request(&self.originator.entity.0);

@@ -30,6 +30,11 @@ impl Definition {
                 Arc::new(AttributeDefinition {
                     create: if is_identity { attribute.create } else { Mode::Optional },
                     update: if is_identity || is_instance { Mode::NotPermitted } else { Mode::Optional },
+                    value: if attribute.rules.is_not_copied {
+                        ValueType::Unsupported
+                    } else {
+                        attribute.value.clone()
+                    },
                     default: None,
                     rules: Rules {
                         is_custom: attribute.rules.is_custom,
@@ -60,6 +65,8 @@ impl Definition {
 
     /// Returns true if a copy can have this attribute.
     pub(crate) fn may_announce(&self, name: &str) -> bool {
-        self.attribute(name).is_some_and(|own| !own.rules.is_local && own.value != ValueType::Unsupported)
+        self.attribute(name).is_some_and(|own| {
+            !own.rules.is_local && !own.rules.is_not_copied && own.value != ValueType::Unsupported
+        })
     }
 }

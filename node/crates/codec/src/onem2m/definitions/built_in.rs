@@ -106,6 +106,7 @@ fn read_rules(text: &str) -> Rules {
             "legacy-optional" => rules.is_legacy_optional = true,
             "announced" => rules.is_announced = true,
             "local" => rules.is_local = true,
+            "not-copied" => rules.is_not_copied = true,
             "only-false" => rules.is_only_false = true,
             "not-zero" => rules.is_not_zero = true,
             _ => rules.excludes = Some(rule.strip_prefix("excludes:").expect("the rule is known").to_owned()),

@@ -205,6 +205,7 @@ impl ShardHandle {
                     && let EventResource::Stored(instance) = resource
                 {
                     let instance = onem2m::view::at(&tree, instance)?;
+                    let instance = instance.map(|view| onem2m::expiry::inherit(&tree, view)).transpose()?;
                     total += instance
                         .as_ref()
                         .and_then(|view| view.long("contentSize"))

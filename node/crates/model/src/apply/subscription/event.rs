@@ -14,7 +14,7 @@ use crate::{
     onem2m::{
         address, device,
         event::{self, Event, EventKind, EventResource},
-        extra, generic, monitor, rate_limit, statistics,
+        expiry, extra, generic, monitor, rate_limit, statistics,
         types::{ADDED, Type},
         view,
     },
@@ -22,6 +22,7 @@ use crate::{
     record::{Record, Resource},
     waiting,
 };
+use std::borrow::Cow;
 
 /// Queues the events of an update. `named`: attributes that count as changed even if they have their old value.
 pub(in crate::apply) fn updated<V: TreeView>(
@@ -49,14 +50,22 @@ pub(in crate::apply) fn part_updated<V: TreeView>(
         return Ok(());
     };
     let view = device::present(&writer.tree(), view::of_resource(&writer.tree(), object)?)?;
-    for subscription in writer.tree().children(&path.child(SUBSCRIPTIONS))? {
+    notify_of_device(writer, &path, EventKind::Updated, &view, &changed)
+}
+
+/// Like [`notify_all`], for an event that only the parts of a device's management objects have.
+fn notify_of_device<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    watched: &Path,
+    kind: EventKind,
+    view: &Representation,
+    changed: &[String],
+) -> Result<(), V::Error> {
+    for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
         let terms = &subscription.representation;
         // Replicas of release 0.3.0 queue no such events.
-        if terms.get(extra::RELEASE).is_some()
-            && event::asks_for(terms, EventKind::Updated)
-            && event::selects(writer.scl, terms, EventKind::Updated, &view, &changed)
-        {
-            notify(writer, subscription, EventKind::Updated, &view, &changed)?;
+        if terms.get(extra::RELEASE).is_some() && event::asks_for(terms, kind) {
+            notify_if_selected(writer, subscription, kind, view, changed)?;
         }
     }
     Ok(())
@@ -89,7 +98,8 @@ pub(in crate::apply) fn child<V: TreeView>(
     kind: EventKind,
     child: &Resource,
 ) -> Result<(), V::Error> {
-    if Type::of(&child.representation).is_none() || address::steps(&child.path).is_none() {
+    let is_list_entry = device::is_list_entry(child.representation.resource_type);
+    if !is_list_entry && Type::of(&child.representation).is_none() || address::steps(&child.path).is_none() {
         return Ok(());
     }
     let parent = address::parent(&child.path);
@@ -99,6 +109,9 @@ pub(in crate::apply) fn child<V: TreeView>(
         return Ok(());
     }
     let view = view::of_resource(&writer.tree(), child.clone())?;
+    if is_list_entry {
+        return notify_of_device(writer, &parent, kind, &device::retyped(&view), &[]);
+    }
     notify_all(writer, &parent, kind, &view, &[])
 }
 
@@ -113,14 +126,39 @@ pub(in crate::apply) fn notify_all<V: TreeView>(
     for subscription in writer.tree().children(&watched.child(SUBSCRIPTIONS))? {
         let is_itself = || view.text(extra::ADDRESS) == Some(&writer.scl.address(&subscription.path));
         let monitored = of_change(writer, &subscription.representation, kind, view);
-        if (monitored.is_some() || event::asks_for(&subscription.representation, kind))
-            && !is_itself()
-            && event::selects(writer.scl, &subscription.representation, kind, view, changed)
-        {
-            notify(writer, subscription, kind, monitored.as_ref().unwrap_or(view), changed)?;
+        if (monitored.is_some() || event::asks_for(&subscription.representation, kind)) && !is_itself() {
+            notify_if_selected(writer, subscription, kind, monitored.as_ref().unwrap_or(view), changed)?;
         }
     }
     Ok(())
+}
+
+/// Queues an event for one subscription if its resource meets the subscription's conditions.
+fn notify_if_selected<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: Resource,
+    kind: EventKind,
+    view: &Representation,
+    changed: &[String],
+) -> Result<(), V::Error> {
+    let view = with_inherited_expiry(writer, &subscription, view)?;
+    if !event::selects(writer.scl, &subscription.representation, kind, &view, changed) {
+        return Ok(());
+    }
+    notify(writer, subscription, kind, &view, changed)
+}
+
+/// Returns a view with the `et` that a RETRIEVE shows.
+pub(super) fn with_inherited_expiry<'a, V: TreeView>(
+    writer: &CommandContext<'_, V>,
+    subscription: &Resource,
+    view: &'a Representation,
+) -> Result<Cow<'a, Representation>, V::Error> {
+    // Replicas of release 0.3.0 queue the stored value.
+    if subscription.representation.get(extra::RELEASE).is_none() {
+        return Ok(Cow::Borrowed(view));
+    }
+    expiry::inherit(&writer.tree(), view.clone()).map(Cow::Owned)
 }
 
 /// Queues the events for the newest instances that existed before a subscription (`psn`).
@@ -137,9 +175,7 @@ pub(in crate::apply) fn earlier<V: TreeView>(
         let view = view::of_instance(writer.scl, &container, &instance);
         // A notification may be the subscription's last.
         let Some(subscription) = writer.tree().resource(&new.path)? else { break };
-        if event::selects(writer.scl, &subscription.representation, EventKind::ChildCreated, &view, &[]) {
-            notify(writer, subscription, EventKind::ChildCreated, &view, &[])?;
-        }
+        notify_if_selected(writer, subscription, EventKind::ChildCreated, &view, &[])?;
     }
     Ok(())
 }
@@ -195,6 +231,7 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
             let view = view::at(&writer.tree(), &address::parent(&subscription.path))?;
             let monitored = view.as_ref().and_then(|view| of_change(writer, terms, EventKind::Deleted, view));
             if let Some(view) = monitored.or(view.filter(|_| event::asks_for(terms, EventKind::Deleted))) {
+                let view = with_inherited_expiry(writer, subscription, &view)?;
                 notify_one(writer, subscription, EventKind::Deleted, &view, &[])?;
             }
         }

@@ -67,9 +67,9 @@ pub(in crate::apply) fn read<V: TreeView>(
             } else {
                 monitored(terms, monitor::RETRIEVE, reader, &view)
             };
-            if let Some(event) =
-                event.filter(|event| selects(writer.scl, terms, EventKind::Deleted, event, &[]))
-            {
+            let Some(event) = event else { continue };
+            let event = event::with_inherited_expiry(writer, &subscription, &event)?;
+            if selects(writer.scl, terms, EventKind::Deleted, &event, &[]) {
                 event::notify(writer, subscription, EventKind::Updated, &event, &[])?;
             }
         }

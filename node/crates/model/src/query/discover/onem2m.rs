@@ -7,7 +7,7 @@ use crate::{
     index::{self, Term},
     key::{Key, Range},
     onem2m::{
-        address, device, extra,
+        address, device, expiry, extra,
         filter::{Filter, Subject},
         generic,
         shown::ShownResource,
@@ -108,6 +108,8 @@ impl<V: TreeView> Step<'_, V> {
         view: &Representation,
         governing: GoverningRight,
     ) -> Result<(), V::Error> {
+        let inherited = filter.tests("et").then(|| expiry::inherit(&self.tree, view.clone())).transpose()?;
+        let view = inherited.as_ref().unwrap_or(view);
         let Some(shown) = ShownResource::new(self.tree.scl, "", view) else { return Ok(()) };
         if !self.is_within_depth(filter, &shown.path, 0)
             || shown.path == self.search.prefix
@@ -167,7 +169,8 @@ impl<V: TreeView> Step<'_, V> {
             });
         } else {
             for collection in address::collections(path, of).chain(device::lists(path, of)) {
-                if collection.name() == Some("contentInstances") {
+                if collection.name() == Some("contentInstances") && !view::hides_instances(&self.tree, path)?
+                {
                     views.extend(view::at(&self.tree, &collection.child("latest"))?);
                 }
                 for child in self.tree.children(&collection)? {

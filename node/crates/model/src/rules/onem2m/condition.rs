@@ -1,6 +1,6 @@
 //! The filter criteria of an UPDATE or a DELETE, which the state machine evaluates together with the write.
 
-use super::{filter::Filter, shown::ShownResource, view};
+use super::{expiry, filter::Filter, shown::ShownResource, view};
 use crate::{Path, Refusal, StatusCode, TreeView, tree::Tree};
 
 /// In the changes of a `Patch`: the criteria, each as `name=value`.
@@ -28,7 +28,8 @@ pub(crate) fn check<V: TreeView>(
 ) -> Result<Result<(), Refusal>, V::Error> {
     let criteria = criteria.iter().filter_map(|criterion| criterion.split_once('='));
     let filter = Filter::new(criteria.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
-    let shown = view::at(tree, path)?.and_then(|view| ShownResource::new(tree.scl, "", &view));
+    let view = view::at(tree, path)?.map(|view| expiry::inherit(tree, view)).transpose()?;
+    let shown = view.and_then(|view| ShownResource::new(tree.scl, "", &view));
     Ok(filter.and_then(|filter| match shown {
         Some(shown) if filter.matches_alone(&shown) => Ok(()),
         Some(_) => Err(Refusal::new(StatusCode::PreconditionFailed, NO_MATCH)),

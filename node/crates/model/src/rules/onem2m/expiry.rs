@@ -1,7 +1,7 @@
 //! The expiration time that a resource inherits (docs/standard/onem2m/resources.md 1).
 //!
 //! A resource is deleted with its ancestors, and an instance when it exceeds its container's `mia`. These limits are
-//! applied to each response and are not stored, so that renewing an AE also renews everything below it.
+//! applied to each response, event and filter. They are not stored, so that renewing an AE also renews everything below it.
 
 use super::extra;
 use crate::{Path, Representation, ResourceType, Timestamp, TreeView, Value, time::XsdDuration, tree::Tree};
@@ -13,6 +13,21 @@ pub struct InheritedExpiry {
     latest: Option<Timestamp>,
     /// The maxInstanceAge of the nearest resource.
     instance_age: Option<XsdDuration>,
+}
+
+/// Lowers the expiration time in a view to the limits of the resources above it.
+///
+/// # Errors
+/// This replica cannot read its own state and must stop.
+pub fn inherit<V: TreeView>(
+    tree: &Tree<'_, V>,
+    mut view: Representation,
+) -> Result<Representation, V::Error> {
+    let path = view.text(extra::ADDRESS).and_then(|address| tree.scl.local_path(address));
+    if let Some(limits) = InheritedExpiry::above(tree, &path.unwrap_or_default())? {
+        limits.apply_to(&mut view);
+    }
+    Ok(view)
 }
 
 impl InheritedExpiry {

@@ -125,6 +125,11 @@ impl Filter {
         }
     }
 
+    /// Returns true if a condition is about this attribute.
+    pub(crate) fn tests(&self, attribute: &str) -> bool {
+        self.conditions.iter().any(|condition| condition.attribute == attribute)
+    }
+
     /// Returns the inclusive lower bound and the exclusive upper bound on the creation time of results.
     pub fn creation_times(&self) -> (Option<Timestamp>, Option<Timestamp>) {
         let bound = |is_it: fn(&Test) -> bool| match self.demanded_test("ct", is_it)? {
