@@ -11,7 +11,7 @@ use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Message, protocol::Role};
 
@@ -19,6 +19,8 @@ use crate::support::{beside, cluster};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const QUIET: Duration = Duration::from_secs(1);
+const JSON: &str = "Content-Type: application/json\r\n";
+const NOTIFICATION: &str = r#"{"m2m:sgn":{"sur":"x"}}"#;
 
 fn config() -> Config {
     Config { onem2m: true, mqtt: true, ..Config::default() }
@@ -109,6 +111,57 @@ fn mqtt_requests_get_responses_and_are_not_stored() {
         assert!(deaf.publish("/oneM2M/value", "21.5", QoS::AtLeastOnce).await.is_err());
         let mut administrator = Application::new(&cluster.edges()[0], "CAdmin");
         assert_eq!(administrator.retrieve("cse-in/oneM2M").await.expect("a response").code, 4004);
+    });
+}
+
+#[test]
+fn an_mqtt_client_at_another_edge_is_verified_and_approves_updates() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config()).await;
+        let [mut owner, mut operator] = ["Cm", "CAdmin"].map(|id| Application::new(&cluster.edges()[0], id));
+        owner.create("cse-in", 2, &ae("m")).await.expect("a response").expect(2001);
+        let response = operator.send("POST", "Cm", JSON, NOTIFICATION).await.expect("a response");
+        assert!(response.expect(5103).to_string().contains("Cm is not connected"));
+        let mut device = connect(&cluster, 1, "device").await;
+        device.subscribe("/oneM2M/req/+/Cm/#", QoS::AtLeastOnce).await.expect("a SUBACK");
+        // The delay exceeds the time after which an edge tries another node, which must not repeat the request.
+        let mut respond = async |code: u16| {
+            let (_, request) = receive(&mut device).await;
+            sleep(2 * QUIET).await;
+            let response = json!({ "rsc": code, "rqi": request["rqi"] }).to_string();
+            device
+                .publish("/oneM2M/resp/id-in/Cm/json", &response, QoS::AtLeastOnce)
+                .await
+                .expect("a PUBACK");
+            request["pc"]["m2m:sgn"].clone()
+        };
+        for (name, target) in [("by-id", "Cm"), ("by-url", "mqtt://broker/Cm")] {
+            owner
+                .create("Cm", 3, &json!({ "m2m:cnt": { "rn": name } }))
+                .await
+                .expect("a response")
+                .expect(2001);
+            let (address, subscription) =
+                (format!("Cm/{name}"), json!({ "m2m:sub": { "enc": { "net": [7] }, "nu": [target] } }));
+            if target == "Cm" {
+                for (code, expected) in [(4000, 5204), (2000, 2001)] {
+                    let (response, request) =
+                        tokio::join!(operator.create(&address, 23, &subscription), respond(code));
+                    response.expect("a response").expect(expected);
+                    assert_eq!(request["vrq"], true);
+                }
+            } else {
+                owner.create(&address, 23, &subscription).await.expect("a response").expect(2001);
+            }
+            for (code, expected) in [(4103, 4127), (2000, 2004)] {
+                let changes = json!({ "m2m:cnt": { "lbl": [format!("{name}-{code}")] } });
+                let body = changes.to_string();
+                let (response, request) =
+                    tokio::join!(operator.send("PUT", &address, JSON, &body), respond(code));
+                response.expect("a response").expect(expected);
+                assert_eq!(request["nev"]["rep"], changes);
+            }
+        }
     });
 }
 
@@ -358,11 +411,17 @@ fn a_websocket_is_the_route_to_its_application_at_any_edge() {
         let id = device.receive().await["pc"]["m2m:ae"]["aei"].as_str().expect("an AE-ID").to_owned();
         let mut owner = Application::new(&edges[0], &id);
         // The receiver's status code reaches the sender of a NOTIFY.
-        for (code, expected) in [(2000, 2000), (5000, 5103)] {
-            let notify =
-                owner.send("POST", &id, "Content-Type: application/json\r\n", r#"{"m2m:sgn":{"sur":"x"}}"#);
-            assert_eq!(tokio::join!(notify, device.respond(code)).0.expect("a response").code, expected);
+        for edge in &edges[..2] {
+            let mut sender = Application::new(edge, &id);
+            for (code, expected) in [(2000, 2000), (5000, 5103)] {
+                let (response, received) =
+                    tokio::join!(sender.send("POST", &id, JSON, NOTIFICATION), device.respond(code));
+                assert_eq!(response.expect("a response").code, expected, "{edge}");
+                assert_eq!((&received["fr"], &received["pc"]["m2m:sgn"]["sur"]), (&json!(id), &json!("x")));
+            }
         }
+        let mut stranger = Application::new(&edges[1], "Cstranger");
+        assert_eq!(stranger.send("POST", &id, JSON, NOTIFICATION).await.expect("a response").code, 4103);
         // Requests that are sent together are executed in order.
         device.send(&create(&id, &id, 3, json!({ "m2m:cnt": { "rn": "c" } }))).await;
         device

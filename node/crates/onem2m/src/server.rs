@@ -34,6 +34,7 @@ mod query;
 mod read;
 mod references;
 mod registration;
+mod relay;
 mod request_resource;
 mod result;
 mod serialization;

@@ -2,7 +2,9 @@
 
 use super::{Config, Edges};
 use crate::request::{Exchange, OutboundClient};
-use banyan_model::{Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, onem2m::remote};
+use banyan_model::{
+    Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, onem2m::remote, onem2m_request::Purpose,
+};
 use banyan_proto::{
     convert,
     v1::{DeliveryJob, DeliveryResult, EdgeAbility, delivery_job},
@@ -21,7 +23,8 @@ pub(super) struct EdgeOutboundClient {
 impl OutboundClient for EdgeOutboundClient {
     fn exchange(&self, uri: String, request: RequestPrimitive, deadline: Instant) -> Exchange {
         let time_left = deadline.saturating_duration_since(Instant::now()).min(self.config.timeout);
-        let needs = if remote::is_uri(&uri) { EdgeAbility::Onem2m } else { EdgeAbility::Unspecified };
+        let is_onem2m = remote::is_uri(&uri) || request.purpose() == Some(Purpose::Contact);
+        let needs = if is_onem2m { EdgeAbility::Onem2m } else { EdgeAbility::Unspecified };
         let job = DeliveryJob {
             needs: needs.into(),
             contact: uri,

@@ -5,7 +5,7 @@ use super::{Kind, RequestRouter, RoutedRequest, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
     Body, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
-    onem2m::{address, expiry::InheritedExpiry, filter::Filter},
+    onem2m::{address, expiry::InheritedExpiry, filter::Filter, options},
     onem2m_request::{HIDDEN_TARGET, Purpose},
     query::{self, Search},
 };
@@ -52,6 +52,10 @@ impl RequestRouter {
             Ok(Err(refusal)) => return (routed.answer)(response_of(&refusal.into())),
             Ok(Ok(())) => {}
         }
+        // Only the leader gets here. An edge that waits long for a response also tries the followers.
+        if let Some(target) = options::take_relay_target(&mut routed.request) {
+            return self.relay(routed, target);
+        }
         let target = &routed.request.target;
         match routed.request.purpose() {
             Some(Purpose::Location) => self.locate(routed),
@@ -72,6 +76,15 @@ impl RequestRouter {
             Ok(None) => {}
         }
         self.dispatch(routed);
+    }
+
+    /// Passes a notification to the edge that holds a connection of its target. That edge checks the permission.
+    fn relay(&self, routed: RoutedRequest, target: String) {
+        let Some(open) = self.open(routed, Kind::Read) else { return };
+        let router = self.clone();
+        crate::task::spawn(async move {
+            open.ticket.answer(response_of(&router.call_outside(&target, open.request, open.deadline).await));
+        });
     }
 
     /// Returns the target's location if the originator is permitted, as [`Purpose::Location`] describes.

@@ -39,12 +39,9 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The event category of a notification that has replaced earlier ones.
 const LATEST: i64 = 4;
-/// The failure of an AE that receives over its own connection. It may be connected to another edge, or may connect later, so
-/// this does not fail a verification.
-const NOT_CONNECTED: &str = "is not connected over MQTT or WebSocket";
 
 /// The releases in which notifications are sent, the newest first.
-const RELEASES: [&str; 4] = ["4", "3", LEGACY, "2"];
+pub(super) const RELEASES: [&str; 4] = ["4", "3", LEGACY, "2"];
 const LEGACY: &str = "2a";
 
 /// A notification in flight.
@@ -58,12 +55,14 @@ pub(super) struct Notification {
     pub(super) needs_response: bool,
     /// True if the receiver decides about a request, so that queuing the notification for it is not enough.
     pub(super) needs_decision: bool,
-    from: String,
-    content: Json,
-    release: &'static str,
+    /// True for a verification. An AE that receives over its own connection may connect later, so it need not respond.
+    pub(super) is_verification: bool,
+    pub(super) from: String,
+    pub(super) content: Json,
+    pub(super) release: &'static str,
     /// The notification event category (`nec`).
     pub(super) category: Option<i64>,
-    trace: Option<Trace>,
+    pub(super) trace: Option<Trace>,
     pub(super) deadline: Instant,
 }
 
@@ -85,7 +84,12 @@ impl Outbound for Notifier {
                 ..self.0.notification(limit)
             };
             let delivery = match &job.what {
-                Some(What::Request(_)) => Ok(self.0.fetch_policy(job, limit).await),
+                Some(What::Request(_)) if remote::is_uri(&job.contact) => {
+                    Ok(self.0.fetch_policy(job, limit).await)
+                }
+                Some(What::Request(request)) => {
+                    self.0.send_relayed(&job.contact, request.clone(), notification).await
+                }
                 Some(What::Events(events)) => self.0.send_events(events, notification).await,
                 Some(What::Result(result)) => self.0.send_result(result, notification).await,
                 _ => Err("not a oneM2M notification".to_owned()),
@@ -161,6 +165,7 @@ impl Cse {
             is_for_holder: false,
             needs_response: true,
             needs_decision: false,
+            is_verification: false,
             from,
             content: Json::Null,
             release: "3",
@@ -194,13 +199,17 @@ impl Cse {
     /// points of access, on behalf of the entity that needs permission to notify it.
     pub(super) async fn deliver(
         &self,
-        target: &str,
+        address: &str,
         contact: RequestPrimitive,
         notification: &Notification,
     ) -> Delivery {
-        let (target, named) = serialization::split_target(target);
+        let (target, named) = serialization::split_target(address);
         if let Some(receiver) = target.strip_prefix(event::MQTT_TARGET) {
-            return Box::pin(self.publish(receiver, named.unwrap_or_default(), contact, notification)).await;
+            let published = self.publish(receiver, named.unwrap_or_default(), contact.clone(), notification);
+            return match Box::pin(published).await {
+                Ok(delivery) => delivery,
+                Err(why) => Box::pin(self.relay(address, contact, notification, why)).await,
+            };
         }
         if let Some(address) = remote::address(target) {
             return Box::pin(self.notify_remote(address, notification)).await;
@@ -215,7 +224,7 @@ impl Cse {
             miss();
             return Delivery::elsewhere(notification.job);
         }
-        let response = self.send(&application.clone().into(), contact).await;
+        let response = self.send(&application.clone().into(), contact.clone()).await;
         let unreached = |why: String| Delivery::failed(notification.job, why, "unanswered");
         let ways = match (response.body, response.status) {
             (Body::Representation(ways), _) => ways,
@@ -264,10 +273,10 @@ impl Cse {
             return self.notify_polling(&channel, &name, notification).await;
         }
         let Some((first, others)) = points.split_first() else {
-            let has_websocket_point =
-                all_points.iter().any(|url| url.starts_with("ws:") || url.starts_with("wss:"));
+            let connects_itself =
+                uses_mqtt || all_points.iter().any(|url| url.starts_with("ws:") || url.starts_with("wss:"));
             let why = match all_points {
-                _ if uses_mqtt || has_websocket_point => format!("{name} {NOT_CONNECTED}"),
+                _ if connects_itself => format!("{name} is not connected over MQTT or WebSocket"),
                 _ if !may_call => {
                     format!("{name} has rr false, but neither a pollingChannel nor a WebSocket")
                 }
@@ -277,7 +286,10 @@ impl Cse {
                     points.join(" ")
                 ),
             };
-            return notification.elsewhere(why);
+            let delivery = Box::pin(self.relay(address, contact, notification, why)).await;
+            let is_excused =
+                notification.is_verification && connects_itself && delivery.result.http_status == 0;
+            return if is_excused { Delivery::answered(notification.job, HttpStatus::OK) } else { delivery };
         };
         let mut delivery = self.post(first, others, wanted, notification).await;
         delivery.result.is_elsewhere = delivery.result.http_status == 0;
@@ -387,8 +399,8 @@ impl Call {
         };
         let content =
             self.dialect().verification(&path, location.view.text(extra::ROOT_NAME), &self.originator.id);
-        let notification =
-            &self.cse.notification(RESPONSE_TIMEOUT).with(content, self.parameters.head.supported_release());
+        let notification = Notification { is_verification: true, ..self.cse.notification(RESPONSE_TIMEOUT) };
+        let notification = &notification.with(content, self.parameters.head.supported_release());
         // Devices start to listen on MQTT only after they have subscribed.
         let others = event::targets(subscription, extra::TARGETS).filter(|target| {
             !event::is_mqtt_target(target) && self.cse.name_of_target(target) != self.originator.id
@@ -399,7 +411,6 @@ impl Call {
             let Delivery { result, .. } = self.cse.deliver(target, contact, notification).await;
             let name = self.cse.name_of_target(target);
             let why = match result.http_status {
-                0 if result.transport_error.ends_with(NOT_CONNECTED) => return Ok(()),
                 0 => {
                     format!("{name} did not respond to the verification request: {}", result.transport_error)
                 }

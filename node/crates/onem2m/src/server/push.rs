@@ -23,7 +23,8 @@ struct Message {
 }
 
 impl Cse {
-    /// Sends a notification to the MQTT receiver with this name. `contact` is as for [`Cse::deliver`].
+    /// Sends a notification to the MQTT receiver with this name. `contact` is as for [`Cse::deliver`]. Fails if the receiver
+    /// has no connection at this edge.
     ///
     /// Applications make up these names, so a name proves nothing. The notification goes to the subscriber's own
     /// connections, and to those of the AE with this name if the subscriber may notify it.
@@ -33,7 +34,7 @@ impl Cse {
         wanted: Serialization,
         contact: RequestPrimitive,
         notification: &Notification,
-    ) -> Delivery {
+    ) -> Result<Delivery, String> {
         let message = self.message(receiver, receiver, wanted, notification);
         let topic = &message.topic;
         let creator = contact.requesting_entity.clone();
@@ -51,11 +52,11 @@ impl Cse {
             }
         }
         let delivery = if listeners.is_empty() {
-            notification.elsewhere(format!("no MQTT client has subscribed to {topic}"))
+            Err(format!("no MQTT client has subscribed to {topic}"))
         } else {
-            self.push(&listeners, &message, notification).await
+            Ok(self.push(&listeners, &message, notification).await)
         };
-        if delivery.result.http_status == 0 {
+        if !delivery.as_ref().is_ok_and(|delivery| delivery.result.http_status != 0) {
             self.connections.miss(receiver, &creator);
         }
         delivery

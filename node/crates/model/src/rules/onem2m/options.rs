@@ -7,6 +7,7 @@ use crate::{RequestPrimitive, Timestamp, onem2m_request::OneM2mRequest};
 
 const ATTRIBUTES: &str = "$attributes";
 const TIMES: [&str; 3] = ["$start", "$expiry", "$resultExpiry"];
+const RELAY_TARGET: &str = "$relay";
 /// Turns the DELETE of an instance into one of the reads that its `dcnt` allows.
 pub(crate) const COUNTED_READ: &str = "$read";
 
@@ -51,6 +52,18 @@ pub fn attributes(request: &RequestPrimitive) -> Vec<&str> {
 /// Makes the DELETE of an instance count one read of it. Only the last read deletes it.
 pub fn count_read(request: &mut OneM2mRequest) {
     request.filter.push((COUNTED_READ.to_owned(), String::new()));
+}
+
+/// Makes a node pass a request to the edge that holds a connection of this notification target, instead of executing it.
+pub fn relay_to(request: &mut OneM2mRequest, target: &str) {
+    request.filter.push((RELAY_TARGET.to_owned(), target.to_owned()));
+}
+
+/// Reverses [`relay_to`], and returns the target.
+pub fn take_relay_target(request: &mut RequestPrimitive) -> Option<String> {
+    let entries = &mut request.onem2m.as_mut()?.filter;
+    let position = entries.iter().position(|(name, _)| name == RELAY_TARGET)?;
+    Some(entries.remove(position).1)
 }
 
 /// Returns the entries that the state machine evaluates together with a write.
