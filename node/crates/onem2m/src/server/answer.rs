@@ -85,14 +85,14 @@ impl Code {
         let http = match number {
             ..2000 => HttpStatus::ACCEPTED,
             2001 => HttpStatus::CREATED,
-            ..4000 => HttpStatus::OK,
+            2000 | 2002..4000 => HttpStatus::OK,
             4004 | 5103 | 5107 => HttpStatus::NOT_FOUND,
             4005 => HttpStatus::METHOD_NOT_ALLOWED,
             4008 => HttpStatus::GATEWAY_TIMEOUT,
             4101 | 4103 | 4106..=4109 | 4117 | 4127 | 5105 | 5203 => HttpStatus::FORBIDDEN,
             4104 | 4105 => HttpStatus::CONFLICT,
             5001 => HttpStatus::NOT_IMPLEMENTED,
-            ..=4999 => HttpStatus::BAD_REQUEST,
+            4000..=4999 => HttpStatus::BAD_REQUEST,
             _ => HttpStatus::INTERNAL_SERVER_ERROR,
         };
         Code::new(number, http)
