@@ -7,6 +7,7 @@ use super::{
     Dialect,
     definitions::{AttributeDefinition, Definition, FLEX_CONTAINER, Specializations},
     element::{Attributes, Element, check_creatable},
+    members,
     value_type::ValueType,
     values::{not_implemented, text},
 };
@@ -236,6 +237,7 @@ impl Dialect<'_> {
         }
         let mut value: Json = serde_json::from_str(json).map_err(|error| Refusal::attribute(name, error))?;
         let is_converted = self.conform(name, of, &mut value)?;
+        members::check_nested(name, json)?;
         if rules.is_only_false && value == true {
             return Err(not_implemented(&format!("{name}: true")));
         }

@@ -49,23 +49,13 @@ impl<'a> Element<'a> {
                 };
                 Refusal::attribute("body", why)
             })?;
-        let Ok([(name, Members(sent))]) = <[_; 1]>::try_from(members) else {
+        let Ok([(name, attributes)]) = <[_; 1]>::try_from(members) else {
             return Err(Refusal::attribute(
                 "body",
                 "must have a single member named after the resource type",
             ));
         };
-        let mut attributes = Attributes::new();
-        for (name, value) in sent {
-            if attributes.get(&name).is_some_and(|earlier| earlier.get() != value.get()) {
-                return Err(Refusal::attribute(
-                    &name,
-                    "occurs more than once, with different values; send only one",
-                ));
-            }
-            attributes.insert(name, value);
-        }
-        Ok(Element { name, attributes })
+        Ok(Element { name, attributes: attributes.into_map()? })
     }
 
     /// Returns the element name.
