@@ -229,13 +229,17 @@ impl Parameters {
                 "X-M2M-RTU: applies only to a result that is notified; send rt=2",
             ));
         }
-        let has_other_value = |name: &str, value: &str| {
-            SINGLE_VALUED.contains(&name) && pairs.iter().any(|other| other.0 == name && other.1 != value)
-        };
+        for name in SINGLE_VALUED {
+            let mut values = pairs.iter().filter(|pair| pair.0 == name).map(|(_, value)| value);
+            if values.next().is_some_and(|first| values.any(|other| other != first)) {
+                return Err(OneM2mResponse::bad_request(format!(
+                    "{name}: has several values; send only one"
+                )));
+            }
+        }
         let is_search = self.content == Content::Addresses || self.content.has_descendants();
         for (name, value) in &pairs {
             let why = match (name.as_str(), value.as_str()) {
-                (name, value) if has_other_value(name, value) => "has several values; send only one",
                 ("rcn", "1") if self.filter.is_discovery => {
                     "1 is not valid for a discovery; use 6 or 11, or omit rcn"
                 }
