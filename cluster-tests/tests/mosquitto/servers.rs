@@ -8,6 +8,7 @@ use banyan_testkit::skip;
 use banyan_testkit::wait::{TIMEOUT, eventually};
 use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config, free_ports};
+use cluster_tests::mqtt::{Connection, Login, QoS};
 use cluster_tests::process::Process;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -33,7 +34,7 @@ pub(crate) enum Product {
 pub(crate) struct Server {
     pub(crate) product: Product,
     addresses: Vec<SocketAddr>,
-    _mosquitto: Option<(Process, TempDir)>,
+    _mosquitto: Option<(Process, TempDir, Connection)>,
     _cluster: Option<Cluster>,
 }
 
@@ -56,12 +57,17 @@ impl Server {
             Process::start("mosquitto", command, directory.path()).expect("mosquitto can be started");
         let attempt =
             async || TcpStream::connect(address).await.map_err(|error| format!("{error}\n{}", process.log()));
-        eventually(TIMEOUT, attempt).await;
+        let stream = eventually(TIMEOUT, attempt).await;
+        // Mosquitto acknowledges the removal of an unknown filter with 0x00 instead of 0x11 until any client has subscribed
+        // below the same first level that starts with `$`. The result would depend on the other scenarios.
+        let login = Login { client_id: "first-subscriber", is_persistent: false, keep_alive_s: 0 };
+        let mut subscriber = Connection::open(stream, login).await.expect("a CONNACK");
+        subscriber.subscribe("$x/unused", QoS::AtLeastOnce).await.expect("a SUBACK");
         let addresses = vec![address];
         Some(Server {
             product: Product::Mosquitto,
             addresses,
-            _mosquitto: Some((process, directory)),
+            _mosquitto: Some((process, directory, subscriber)),
             _cluster: None,
         })
     }
