@@ -61,7 +61,8 @@ pub(crate) enum AccessMethod {
     Admin,
 }
 
-const WEB: &[AccessMethod] = &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll, Mcc, OneM2mWebSocket];
+const WEB: &[AccessMethod] =
+    &[Http, Readings, Events, LongPoll, OneM2m, OneM2mPoll, Mcc, OneM2mWebSocket, OneM2mWebSocketNotify];
 /// The further routes of readings share the code of the other listeners, so only one listener has columns for them.
 const PLAIN_WEB: &[AccessMethod] = &[
     Http,
@@ -80,7 +81,7 @@ const PLAIN_WEB: &[AccessMethod] = &[
 ];
 const ETSI: &[AccessMethod] = &[Http, Readings, Events, LongPoll];
 const MQTT: &[AccessMethod] = &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe];
-const PLAIN_MQTT: &[AccessMethod] = &[
+const EDGE_MQTT: &[AccessMethod] = &[
     MqttPublish,
     MqttSubscribe,
     MqttShare,
@@ -89,8 +90,6 @@ const PLAIN_MQTT: &[AccessMethod] = &[
     OneM2mMqtt,
     OneM2mMqttNotify,
 ];
-const TLS_MQTT: &[AccessMethod] =
-    &[MqttPublish, MqttSubscribe, MqttShare, WebSocketPublish, WebSocketSubscribe, OneM2mMqtt];
 const COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m];
 const PLAIN_COAP: &[AccessMethod] = &[Coap, CoapObserve, CoapOneM2m, LwM2m, LwM2mKeyless];
 const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
@@ -99,8 +98,8 @@ const GATEWAY_COAP: &[AccessMethod] = &[Coap, CoapObserve, LwM2m];
 pub(crate) const LISTENERS: &[(Role, &str, Transport, &[AccessMethod])] = &[
     (Role::Edge, "listen", Tcp, PLAIN_WEB),
     (Role::Edge, "listen_tls", Tls, WEB),
-    (Role::Edge, "mqtt.listen", Tcp, PLAIN_MQTT),
-    (Role::Edge, "mqtt.listen_tls", Tls, TLS_MQTT),
+    (Role::Edge, "mqtt.listen", Tcp, EDGE_MQTT),
+    (Role::Edge, "mqtt.listen_tls", Tls, EDGE_MQTT),
     (Role::Edge, "coap.listen", Udp, PLAIN_COAP),
     (Role::Edge, "coap.listen_tcp", Tcp, PLAIN_COAP),
     (Role::Edge, "coap.listen_dtls", Dtls, COAP),
