@@ -28,6 +28,8 @@ struct Timers<'a> {
     due: Instant,
     /// The time at which the timeSeries expects its second instance.
     expected: String,
+    /// The expected time before that one.
+    earlier: String,
     /// The address of a request resource.
     result: String,
 }
@@ -46,18 +48,20 @@ impl<'a> Timers<'a> {
             receiver,
             due: Instant::now(),
             expected: String::new(),
+            earlier: String::new(),
             result: String::new(),
         };
         let ae = json!({ "m2m:ae": { "api": "Ntest", "rr": false, "srv": ["3"] } });
         timers.client.create("cse-in", 2, &ae).await.expect("a response").expect(2001);
         let (seconds, half) = (LENGTH.as_secs(), LENGTH.as_millis() as u64 / 2);
-        for name in ["expiring", "batched", "limited", "scheduled"] {
+        for name in ["expiring", "batched", "limited", "scheduled", "stale"] {
             timers.create("", 3, json!({ "m2m:cnt": { "rn": name } })).await;
         }
         timers.create("", 3, json!({ "m2m:cnt": { "rn": "aging", "mia": seconds } })).await;
         let series = |name| json!({ "rn": name, "mdd": true, "pei": half, "mdt": half });
         timers.create("", 29, json!({ "m2m:ts": series("silent") })).await;
         timers.create("", 29, json!({ "m2m:ts": series("window") })).await;
+        timers.create("", 29, json!({ "m2m:ts": series("renewed") })).await;
         let length = format!("PT{seconds}S");
         for (name, mut subscription) in [
             ("expiring", json!({ "enc": { "net": [4] } })),
@@ -66,6 +70,10 @@ impl<'a> Timers<'a> {
             ("scheduled", json!({ "enc": { "net": [3] } })),
             ("silent", json!({ "enc": { "net": [8], "md": { "num": 1, "dur": "PT1H" } } })),
             ("window", json!({ "enc": { "net": [8], "md": { "num": 2, "dur": "PT1H" } } })),
+            (
+                "renewed",
+                json!({ "enc": { "net": [8], "md": { "num": 1, "dur": format!("PT{}S", seconds / 2) } } }),
+            ),
         ] {
             subscription["nu"] = json!([receiver.contact(&format!("/{}/{name}", timers.id))]);
             timers.create(&format!("/{name}"), 23, json!({ "m2m:sub": subscription })).await;
@@ -85,13 +93,23 @@ impl<'a> Timers<'a> {
         self.expected = timestamp(now + LENGTH / 2);
         self.create("/silent", 30, json!({ "m2m:tsi": { "dgt": timestamp(now), "con": 1 } })).await;
         // The first missing time starts the window before the fault, and the second is due with the other timers.
-        self.create("/window", 30, json!({ "m2m:tsi": { "dgt": timestamp(now - LENGTH / 2), "con": 1 } }))
-            .await;
+        self.earlier = timestamp(now);
+        for name in ["/window", "/renewed"] {
+            self.create(name, 30, json!({ "m2m:tsi": { "dgt": timestamp(now - LENGTH / 2), "con": 1 } }))
+                .await;
+        }
         let end = self.receiver.contact(&format!("/{}/ended", self.id));
         self.create("", 23, json!({ "m2m:sub": { "nu": [self.id], "su": end, "et": expiry } })).await;
-        let headers = format!("X-M2M-OET: {expiry}\r\nContent-Type: application/json;ty=4\r\n");
-        let (address, instance) = (format!("{}/scheduled?rt=1", self.id), r#"{"m2m:cin":{"con":"due"}}"#);
-        self.client.send("POST", &address, &headers, instance).await.expect("a response").expect(1001);
+        // The second request expires before the log entry that precedes its execution can be committed.
+        for (name, lifetime) in [("scheduled", TIMEOUT), ("stale", Duration::from_millis(1))] {
+            let headers = format!(
+                "X-M2M-OET: {expiry}\r\nX-M2M-RET: {}\r\nX-M2M-RTU: {}\r\nContent-Type: application/json;ty=4\r\n",
+                timestamp(now + LENGTH + lifetime),
+                self.receiver.contact(&format!("/{}/{name}-result", self.id))
+            );
+            let (address, instance) = (format!("{}/{name}?rt=2", self.id), r#"{"m2m:cin":{"con":"due"}}"#);
+            self.client.send("POST", &address, &headers, instance).await.expect("a response").expect(1002);
+        }
         let accepted = self.client.retrieve(&format!("{}?rt=1&rp={expiry}", self.id)).await;
         let accepted = accepted.expect("a response").expect(1001);
         self.result = accepted["m2m:uri"].as_str().expect("an address").to_owned();
@@ -104,13 +122,15 @@ impl<'a> Timers<'a> {
         }
     }
 
-    async fn assert_notified(&self, name: &str, text: &str) {
+    /// Returns the first notification with this text.
+    async fn assert_notified(&self, name: &str, text: &str) -> String {
         let path = format!("/{}/{name}", self.id);
         let all =
             self.receiver.wait(&path, TIMEOUT, |all| all.iter().any(|one| one.body.contains(text))).await;
         let all = all.unwrap_or_else(|_| panic!("{path} is never notified of {text}"));
         let first = all.iter().find(|one| one.body.contains(text)).expect("a notification");
         assert!(first.at >= self.due, "{path} is notified {:?} early", self.due - first.at);
+        first.body.clone()
     }
 
     /// Polls a container from the start, so that an early removal is seen.
@@ -143,7 +163,13 @@ impl<'a> Timers<'a> {
         self.assert_notified("batched", "m2m:agn").await;
         self.assert_notified("limited", "two").await;
         self.assert_notified("silent", &self.expected).await;
-        self.assert_notified("window", &self.expected).await;
+        for (name, is_same_window) in [("window", true), ("renewed", false)] {
+            let notification = self.assert_notified(name, &self.expected).await;
+            assert_eq!(notification.contains(&self.earlier), is_same_window, "{name}: {notification}");
+        }
+        self.assert_notified("scheduled-result", r#""rsc":2001"#).await;
+        self.assert_notified("stale-result", r#""rsc":4008"#).await;
+        self.assert_emptied(edge, "stale").await;
         self.assert_notified("ended", r#""sud":true"#).await;
         let address = format!("{}/silent", self.id);
         let mut client = Application::new(edge, &self.id);
