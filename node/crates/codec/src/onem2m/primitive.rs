@@ -2,10 +2,13 @@
 //!
 //! Legacy clients send numbers as strings, and may wrap the primitive in `m2m:rqp` or `m2m:rsp`.
 
-use super::values::not_implemented;
+use super::{
+    members::{Members, check_nested},
+    values::not_implemented,
+};
 use banyan_model::Refusal;
 use serde_json::{Value as Json, value::RawValue};
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 /// The parameters that the HTTP binding has in its query.
 const IN_QUERY: [&str; 11] = ["rcn", "rp", "da", "drt", "rids", "tids", "ltids", "tqi", "asi", "auri", "sqi"];
@@ -28,7 +31,7 @@ impl Primitive {
     /// Parses a message.
     ///
     /// # Errors
-    /// The message is not a JSON object.
+    /// The message is not a JSON object, or has two values for a parameter.
     pub fn parse(message: &[u8]) -> Result<Primitive, Refusal> {
         let invalid = |error: serde_json::Error| {
             Refusal::attribute(
@@ -36,16 +39,19 @@ impl Primitive {
                 format_args!(r#"expected JSON such as {{"op": 2, "to": ...}}: {error}"#),
             )
         };
-        let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(message).map_err(invalid)?;
+        let parse =
+            |json| serde_json::from_slice::<Members<'_, &RawValue>>(json).map_err(invalid)?.into_map();
+        let mut members = parse(message)?;
         if let Some(inner) = members.get("m2m:rqp").or(members.get("m2m:rsp")).filter(|_| members.len() == 1)
         {
-            members = serde_json::from_str(inner.get()).map_err(invalid)?;
+            members = parse(inner.get().as_bytes())?;
         }
         members.retain(|_, value| value.get() != "null");
         let content = members.remove("pc").map(RawValue::to_owned);
-        let parameter = |(name, raw): (String, &RawValue)| {
+        let parameter = |(name, raw): (Cow<'_, str>, &RawValue)| {
             let value: Json = serde_json::from_str(raw.get()).map_err(invalid)?;
-            Ok((name, scalar(&value).map_or(value, Json::String)))
+            check_nested(&name, raw.get())?;
+            Ok((name.into_owned(), scalar(&value).map_or(value, Json::String)))
         };
         Ok(Primitive {
             parameters: members.into_iter().map(parameter).collect::<Result<_, Refusal>>()?,
@@ -184,6 +190,18 @@ mod tests {
             (r#"{"tkns":["t"]}"#, "tkns: not implemented"),
         ] {
             assert_eq!(query(message), expected, "{message}");
+        }
+    }
+
+    #[test]
+    fn a_parameter_with_two_values_is_rejected() {
+        for (message, name) in [
+            (r#"{"to":"Ca","to":"Cb"}"#, "to: "),
+            (r#"{"m2m:rqp":{"op":2,"op":4}}"#, "op: "),
+            (r#"{"fc":{"lbl":"a","lbl":"b"}}"#, "fc: lbl: "),
+        ] {
+            let error = Primitive::parse(message.as_bytes()).unwrap_err().info;
+            assert!(error.starts_with(name) && error.contains("more than once"), "{error}");
         }
     }
 
