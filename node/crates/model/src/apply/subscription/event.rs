@@ -224,7 +224,7 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
     status: Option<StatusCode>,
 ) -> Result<(), V::Error> {
     match status {
-        None => close_batches(writer, subscription)?,
+        None => drop_undelivered(writer, subscription)?,
         Some(StatusCode::PermissionDenied) => drop_queues(writer, subscription, &[])?,
         Some(StatusCode::Deleted) => {
             let terms = &subscription.representation;
@@ -237,6 +237,7 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
         }
         Some(_) => {}
     }
+    close_batches(writer, subscription)?;
     for target in event::targets(&subscription.representation, extra::END_TARGET) {
         let end = event_of(writer, subscription, target, EventKind::End)?;
         let queue = event::queue(&subscription.path, &subscription.representation, target);
@@ -245,25 +246,45 @@ pub(in crate::apply) fn enqueue_final<V: TreeView>(
     Ok(())
 }
 
-/// Sends the incomplete batches of a deleted subscription, and removes its other pending events.
+/// Returns the size of a subscription's batches, if an incomplete one is sent when the subscription ends.
+fn final_batch_size(subscription: &Representation) -> Option<u64> {
+    // Replicas of release 0.3.0 do not do that.
+    subscription.get(extra::RELEASE)?;
+    subscription.long(extra::BATCH_SIZE)?.try_into().ok()
+}
+
+/// Removes the pending events of a deleted subscription, unless they only wait for their batch to fill.
+fn drop_undelivered<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: &Resource,
+) -> Result<(), V::Error> {
+    let Resource { path, representation, .. } = subscription;
+    let Some(size) = final_batch_size(representation) else { return drop_queues(writer, subscription, &[]) };
+    for target in event::targets(representation, extra::TARGETS) {
+        let queue = event::queue(path, representation, target);
+        if waiting::has(&writer.staged, &queue, size)? {
+            queue::drop_queue(writer, &queue)?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends the incomplete batches of a terminated subscription without further delay, because no event can follow.
 fn close_batches<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     subscription: &Resource,
 ) -> Result<(), V::Error> {
     let Resource { path, representation, .. } = subscription;
-    // Replicas of release 0.3.0 remove the batches.
-    let size =
-        representation.long(extra::BATCH_SIZE).filter(|_| representation.get(extra::RELEASE).is_some());
-    let Some(size) = size else { return drop_queues(writer, subscription, &[]) };
+    let Some(size) = final_batch_size(representation) else { return Ok(()) };
     for target in event::targets(representation, extra::TARGETS) {
         let queue = event::queue(path, representation, target);
-        let is_full = waiting::has(&writer.staged, &queue, size.try_into().unwrap_or_default())?;
-        match waiting::last(&writer.staged, &queue)?.filter(|_| !is_full) {
-            Some(last) if let Message::Event(mut event) = last.message.clone() => {
-                event.subscription.set(extra::BATCH_DELAY, Value::Long(0));
-                queue::replace(writer, last, Message::Event(event), None)?;
-            }
-            _ => queue::drop_queue(writer, &queue)?,
+        // A complete batch may be in flight, and would be sent again if it changed.
+        if !waiting::has(&writer.staged, &queue, size)?
+            && let Some(last) = waiting::last(&writer.staged, &queue)?
+            && let Message::Event(mut event) = last.message.clone()
+        {
+            event.subscription.set(extra::BATCH_DELAY, Value::Long(0));
+            queue::replace(writer, last, Message::Event(event), None)?;
         }
     }
     Ok(())
