@@ -1,11 +1,13 @@
 //! `load compare onem2m`: the cost of creating an instance through oneM2M, compared with ETSI M2M.
 //!
-//! The two APIs alternate on the same cluster and containers, so that drift in the machine's speed affects them
-//! equally.
+//! The two APIs take turns on the same cluster and containers, so that drift in the machine's speed affects them
+//! equally. ETSI M2M is measured twice, and the ratio between these two rows shows the error of the run.
 
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
+
+use rand::seq::SliceRandom;
 
 use crate::observe::ObservedProcesses;
 use crate::pace::{Pace, drive};
@@ -19,7 +21,7 @@ const CONNECTIONS: usize = 64;
 const CONTAINERS: usize = 64;
 const CONTENT_BYTES: usize = 256;
 
-/// Loads each API for this duration in total, and prints the table.
+/// Loads each row for this duration in total, and prints the table.
 ///
 /// # Errors
 /// The cluster rejects requests.
@@ -30,12 +32,17 @@ pub(crate) async fn run(folder: &Path, duration: Duration) -> Result<(), String>
     let edges = cluster.edges();
     let by_etsi = set_up(&edges[0], "both", CONTAINERS, CONTENT_BYTES).await?;
     let by_onem2m: Rc<[_]> = by_etsi.iter().map(|container| container.by_onem2m(&edges[0])).collect();
-    let mut standards = [("ETSI M2M", by_etsi.into()), ("oneM2M", by_onem2m)].map(|(name, containers)| {
-        (name, HttpWorker::many(&edges, &containers, Work::Create, CONNECTIONS, 1), 0.0, Duration::ZERO)
+    let by_etsi: Rc<[_]> = by_etsi.into();
+    let rows = [("ETSI M2M", &by_etsi), ("oneM2M", &by_onem2m), ("ETSI M2M again", &by_etsi)];
+    let mut standards = rows.map(|(name, containers)| {
+        (name, HttpWorker::many(&edges, containers, Work::Create, CONNECTIONS, 1), 0.0, Duration::ZERO)
     });
     let processes = ObservedProcesses { pids: cluster.pids(), admins: Vec::new() };
     for _ in 0..TURNS {
-        for (name, workers, creates, cpu) in &mut standards {
+        // In a fixed order, the periodic work of the nodes could always fall into the turns of one API.
+        let mut order = standards.each_mut();
+        order.shuffle(&mut rand::rng());
+        for (name, workers, creates, cpu) in order {
             let before = processes.sample().await.map_err(|error| error.to_string())?;
             let measurement = drive(workers, Pace::Closed, duration / TURNS).await;
             let after = processes.sample().await.map_err(|error| error.to_string())?;
