@@ -25,7 +25,7 @@ const FOLLOWERS_APPLY_WITHIN: Duration = Duration::from_millis(100);
 
 /// 5% above the measured count, because a busy machine batches fewer messages and entries together.
 const CREATE_MAX: u64 = 430;
-const ONEM2M_CREATE_MAX: u64 = 530;
+const ONEM2M_CREATE_MAX: u64 = 490;
 
 #[derive(Parser)]
 struct Program {

@@ -1,6 +1,7 @@
 //! oneM2M: the transcripts in `onem2m/cases`, and tests that need fault injection or authentication.
 
 mod approval;
+mod audit;
 mod bindings;
 mod contacts;
 mod definitions;

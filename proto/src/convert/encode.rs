@@ -7,12 +7,13 @@
 //! Invariant: the output is identical to that of the generated types. For messages with rare fields, the functions
 //! return `None` and the caller falls back to the generated types.
 
-use super::{number, outbox, primitive};
+use super::{number, onem2m, outbox, primitive};
 use crate::v1;
 use banyan_model::{
     Body, Command, Content, Operation, Path, Representation, RequestId, RequestPrimitive, ResponsePrimitive,
     Timestamp, Value, envelope,
     filter::FilterCriteria,
+    onem2m_request::OneM2mRequest,
     primitive::{Conditions, Listing},
     readings::{MeasuredSpan, NewReadings, ReadingsRequest},
     record::{Instance, InstancesState, Record},
@@ -21,7 +22,7 @@ use banyan_model::{
 };
 use bytes::Bytes;
 use prost::Message;
-use std::cell::Cell;
+use std::{cell::Cell, net::IpAddr};
 
 /// Initial buffer size for a message, excluding its content.
 const USUAL_BYTES: usize = 768;
@@ -88,7 +89,7 @@ pub(super) fn request(request: &RequestPrimitive) -> Option<Bytes> {
     }
     let mut to = Encoder::new(body_bytes(&request.body)?);
     if let Some(onem2m) = &request.onem2m {
-        to.text(v1::RequestPrimitive::ONEM2M, &v1::OneM2mRequest::from(onem2m.as_ref()).encode_to_vec());
+        to.message(v1::RequestPrimitive::ONEM2M, |to| to.onem2m(onem2m));
     }
     if request.listing == Listing::First {
         to.message(v1::RequestPrimitive::LISTING, |_| ());
@@ -292,6 +293,29 @@ impl Encoder {
 
     fn path(&mut self, path: &Path) {
         path.segments().iter().rev().for_each(|segment| self.text(v1::Path::SEGMENTS, segment.as_bytes()));
+    }
+
+    fn onem2m(&mut self, request: &OneM2mRequest) {
+        self.nonempty(v1::OneM2mRequest::NOTE, &request.note);
+        self.nonzero(v1::OneM2mRequest::IS_PROVED, request.is_proved.into());
+        match request.source {
+            Some(IpAddr::V4(address)) => self.text(v1::OneM2mRequest::SOURCE, &address.octets()),
+            Some(IpAddr::V6(address)) => self.text(v1::OneM2mRequest::SOURCE, &address.octets()),
+            None => {}
+        }
+        if !request.filter.is_empty() {
+            self.message(v1::OneM2mRequest::FILTER, |to| {
+                for (name, value) in request.filter.iter().rev() {
+                    to.message(v1::OneM2mFilter::PARAMETERS, |to| {
+                        to.nonempty(v1::OneM2mParameter::VALUE, value.as_bytes());
+                        to.nonempty(v1::OneM2mParameter::NAME, name.as_bytes());
+                    });
+                }
+            });
+        }
+        request.names.iter().rev().for_each(|name| self.text(v1::OneM2mRequest::NAMES, name.as_bytes()));
+        self.optional(v1::OneM2mRequest::ROOT_NAME, request.root_name.as_deref());
+        self.nonzero(v1::OneM2mRequest::PURPOSE, onem2m::purpose_to_wire(request.purpose) as u64);
     }
 
     /// Writes a body for which [`body_bytes`] returns a length.

@@ -26,6 +26,9 @@ fields! {
         METHOD = 1, TARGET = 2, REQUESTING_ENTITY = 3, BODY = 4, CONDITIONS = 7, NOTIFY_MEDIA = 8,
         REFERENCE_POINT = 9, VIA = 10, READINGS = 13, REACHED_AT = 20, HOPS = 25, LISTING = 35, ONEM2M = 500,
     }
+    OneM2mRequest { PURPOSE = 1, ROOT_NAME = 2, NAMES = 3, FILTER = 4, SOURCE = 5, IS_PROVED = 6, NOTE = 7 }
+    OneM2mFilter { PARAMETERS = 1 }
+    OneM2mParameter { NAME = 1, VALUE = 2 }
     ReadingsRequest { STORE = 1 }
     StoreReadings { SPAN = 1, ONCE = 2, IS_RETAINED = 3 }
     ResponsePrimitive {

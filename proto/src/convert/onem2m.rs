@@ -9,18 +9,21 @@ use banyan_model::{
 use bytes::Bytes;
 use std::net::IpAddr;
 
+pub(super) fn purpose_to_wire(purpose: Purpose) -> v1::OneM2mPurpose {
+    match purpose {
+        Purpose::Operation => v1::OneM2mPurpose::Operation,
+        Purpose::Search => v1::OneM2mPurpose::Search,
+        Purpose::Location => v1::OneM2mPurpose::Location,
+        Purpose::Name => v1::OneM2mPurpose::Name,
+        Purpose::Contact => v1::OneM2mPurpose::Contact,
+        Purpose::Result => v1::OneM2mPurpose::Result,
+    }
+}
+
 impl From<&OneM2mRequest> for v1::OneM2mRequest {
     fn from(request: &OneM2mRequest) -> v1::OneM2mRequest {
-        let purpose = match request.purpose {
-            Purpose::Operation => v1::OneM2mPurpose::Operation,
-            Purpose::Search => v1::OneM2mPurpose::Search,
-            Purpose::Location => v1::OneM2mPurpose::Location,
-            Purpose::Name => v1::OneM2mPurpose::Name,
-            Purpose::Contact => v1::OneM2mPurpose::Contact,
-            Purpose::Result => v1::OneM2mPurpose::Result,
-        };
         v1::OneM2mRequest {
-            purpose: purpose.into(),
+            purpose: purpose_to_wire(request.purpose).into(),
             root_name: request.root_name.clone(),
             names: request.names.clone(),
             filter: (!request.filter.is_empty()).then(|| filter_to_wire(&request.filter)),

@@ -46,6 +46,11 @@ pub trait HttpApi: Send + Sync {
         peer: &'a Peer,
     ) -> BoxFuture<'a, Response>;
 
+    /// Returns true if such a request only stores a value, which the audit log never records.
+    fn stores_value(&self, _request: &Request<RequestBody>) -> bool {
+        false
+    }
+
     /// Adds the API's own status code to the rejection of a foreign web page.
     fn mark_forbidden(&self, response: &mut Response);
 }
@@ -108,23 +113,18 @@ impl WebService {
             None => timeout(CLUSTER_TIMEOUT, self.binding.wait()).await,
         };
         let mut response = match binding {
-            Ok(binding) => match self.early_response(binding, &request, peer) {
-                Some(answer) => answer,
-                None if self.apis.get().is_some()
-                    && self.api_for(&request).is_none()
-                    && binding.is_influx_request(&request) =>
-                {
+            Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
+                (Some(answer), _) => answer,
+                (None, None) if self.apis.get().is_some() && binding.is_influx_request(&request) => {
                     rarely(|| binding.respond_as_influx(request, peer)).await
                 }
-                None if may_be_audited(&request) => {
+                (None, api) if may_be_audited(&request, api) => {
                     let actor = actor(binding, &request, peer);
-                    rarely(|| actor.run(self.dispatch(binding, request, peer))).await
+                    rarely(|| actor.run(dispatch(api, binding, request, peer))).await
                 }
-                None => match self.api_for(&request) {
-                    // Not through `dispatch`, because each layer of futures holds another copy of the request.
-                    Some(api) => api.respond(binding, request, peer).await,
-                    None => binding.respond(request, peer).await,
-                },
+                // Not through `dispatch`, because each layer of futures holds another copy of the request.
+                (None, Some(api)) => api.respond(binding, request, peer).await,
+                (None, None) => binding.respond(request, peer).await,
             },
             Err(_) => cluster_unknown(&request),
         };
@@ -132,13 +132,6 @@ impl WebService {
             Cors::expose(origin, &mut response);
         }
         response
-    }
-
-    async fn dispatch(&self, binding: &EdgeBinding, request: Request<RequestBody>, peer: &Peer) -> Response {
-        match self.api_for(&request) {
-            Some(api) => api.respond(binding, request, peer).await,
-            None => binding.respond(request, peer).await,
-        }
     }
 
     /// Returns the response to a request that does not reach the tree: one from a foreign web page, or one for the welcome
@@ -177,14 +170,30 @@ impl WebService {
     }
 }
 
+async fn dispatch(
+    api: Option<&dyn HttpApi>,
+    binding: &EdgeBinding,
+    request: Request<RequestBody>,
+    peer: &Peer,
+) -> Response {
+    match api {
+        Some(api) => api.respond(binding, request, peer).await,
+        None => binding.respond(request, peer).await,
+    }
+}
+
 /// Returns false for reads and for new values, which are nearly all requests. The client decides about the others.
-fn may_be_audited(request: &Request<RequestBody>) -> bool {
+fn may_be_audited(request: &Request<RequestBody>, api: Option<&dyn HttpApi>) -> bool {
+    !request.method().is_safe() && !api.map_or_else(|| stores_value(request), |api| api.stores_value(request))
+}
+
+/// Returns true if an ETSI M2M request creates an instance or stores readings.
+fn stores_value(request: &Request<RequestBody>) -> bool {
     let path = request.uri().path().trim_end_matches('/');
-    let is_value = request.method() == Method::POST
-        && (path.ends_with("/contentInstances") || path.ends_with("/readings"));
-    // `targetID` overrides the path.
-    let has_target = || request.uri().query().is_some_and(|query| query.contains("targetID"));
-    !request.method().is_safe() && (!is_value || has_target())
+    request.method() == Method::POST
+        && (path.ends_with("/contentInstances") || path.ends_with("/readings"))
+        // `targetID` overrides the path.
+        && !request.uri().query().is_some_and(|query| query.contains("targetID"))
 }
 
 fn actor(binding: &EdgeBinding, request: &Request<RequestBody>, peer: &Peer) -> Actor {

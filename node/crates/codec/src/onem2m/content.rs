@@ -63,7 +63,7 @@ impl Dialect<'_> {
             ContentForm::Binary
         };
         let content = Content { content_type, bytes: bytes.into(), form };
-        if format == content_info(&content) {
+        if !format.is_empty() && format == content_info(&content) {
             instance.remove("cnf");
         }
         if is_json {

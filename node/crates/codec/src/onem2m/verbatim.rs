@@ -34,6 +34,21 @@ pub fn to_text(value: &Json) -> String {
     }
 }
 
+/// Like [`to_text`], but does not copy the text if the whole value is a placeholder.
+///
+/// # Panics
+/// As for [`to_text`].
+pub fn into_text(mut value: Json) -> String {
+    match value
+        .as_object_mut()
+        .filter(|members| members.len() == 1)
+        .and_then(|members| members.get_mut(MEMBER))
+    {
+        Some(Json::String(text)) => std::mem::take(text),
+        _ => to_text(&value),
+    }
+}
+
 /// Returns true if `value`, which may be a placeholder, equals `parsed`.
 pub fn equals(value: &Json, parsed: &Json) -> bool {
     match text_of(value) {

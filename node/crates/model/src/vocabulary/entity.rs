@@ -90,11 +90,15 @@ impl Scl {
 
     /// Returns the address of a path with the segments of `below` appended.
     pub(crate) fn address_below(&self, path: &crate::Path, below: &[&str]) -> String {
-        let segments = || path.segments().iter().map(String::as_str).chain(below.iter().copied());
-        let length = self.base.len() + segments().map(|segment| 1 + segment.len()).sum::<usize>();
+        self.address_of(path.segments().iter().map(String::as_str).chain(below.iter().copied()))
+    }
+
+    /// Returns the address of the path with these segments.
+    pub(crate) fn address_of<'a>(&self, segments: impl Iterator<Item = &'a str> + Clone) -> String {
+        let length = self.base.len() + segments.clone().map(|segment| 1 + segment.len()).sum::<usize>();
         let mut address = String::with_capacity(length);
         address.push_str(&self.base);
-        for segment in segments() {
+        for segment in segments {
             address.push('/');
             push_encoded(segment, &mut address);
         }

@@ -286,7 +286,7 @@ pub(crate) fn decode_segment(text: &str) -> Option<String> {
     is_sound(&segment).then_some(segment)
 }
 
-fn is_sound(segment: &str) -> bool {
+pub(crate) fn is_sound(segment: &str) -> bool {
     !segment.is_empty()
         && segment.len() <= SEGMENT_BYTES_MAX
         && segment != "."

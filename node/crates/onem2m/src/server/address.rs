@@ -53,11 +53,14 @@ impl Address {
                 ))
             })?,
         };
-        Ok(Address { start, names: below.to_vec(), request: None })
+        let skipped = path.segments().len() - below.len();
+        let mut names = path.into_segments();
+        names.drain(..skipped);
+        Ok(Address { start, names, request: None })
     }
 
     pub(super) fn is_cse_base(&self) -> bool {
-        *self == Address::default()
+        self.start.segments().is_empty() && self.names.is_empty() && self.request.is_none()
     }
 
     /// Returns the root name, if the address starts with the name of a child of CSEBase.

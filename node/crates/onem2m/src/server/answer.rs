@@ -208,9 +208,11 @@ impl OneM2mResponse {
         let OneM2mResponse { code, content, details } = self;
         let Details { resource, next_offset, retry_after_ms, on_sent, .. } =
             details.map(|details| *details).unwrap_or_default();
+        let created = resource.as_ref().filter(|_| code == Code::CREATED);
+        let location = created.and_then(|path| location(path, &content));
         let has_content = !content.is_null();
         let (serialization, body) = if has_content {
-            wanted.from_json(verbatim::to_text(&content), None)
+            wanted.from_json(verbatim::into_text(content), None)
         } else {
             (wanted, Bytes::new())
         };
@@ -245,11 +247,7 @@ impl OneM2mResponse {
         if let Some(millis) = retry_after_ms {
             headers.insert(header::RETRY_AFTER, millis.div_ceil(1_000).into());
         }
-        let created = resource.as_ref().filter(|_| code == Code::CREATED);
-        let in_body = content["m2m:uri"].as_str().or(content["m2m:rce"]["uri"].as_str());
-        let location = created.map(|path| in_body.map_or_else(|| resource_id(path), str::to_owned));
-        if let Some(location) = location.and_then(|address| HeaderValue::try_from(format!("/{address}")).ok())
-        {
+        if let Some(location) = location {
             headers.insert(header::CONTENT_LOCATION, location);
         }
         response.extensions_mut().insert(OneM2mOutcome { resource, code: code.number });
@@ -258,6 +256,14 @@ impl OneM2mResponse {
         }
         response
     }
+}
+
+/// Returns the `Content-Location` of a new resource: the address in the content, or else its resource-ID.
+fn location(created: &Path, content: &Json) -> Option<HeaderValue> {
+    let in_content = content["m2m:uri"].as_str().or(content["m2m:rce"]["uri"].as_str());
+    let mut address = in_content.map_or_else(|| resource_id(created), str::to_owned);
+    address.insert(0, '/');
+    HeaderValue::try_from(address).ok()
 }
 
 /// Converts an error of the edge, which already names attributes as the client does.

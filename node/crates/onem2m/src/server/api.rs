@@ -1,6 +1,6 @@
 //! Adds the oneM2M API to an edge. The API has no port of its own.
 
-use super::{Cse, mqtt::MqttBinding, notify::Notifier};
+use super::{Cse, http_binding, mqtt::MqttBinding, notify::Notifier};
 use crate::{config::OneM2m, metrics::OneM2mCounters};
 use banyan_edge_core::{
     inbound::{ClusterContext, EdgeBinding, EdgeContext, Inbound, Port, StartError},
@@ -78,6 +78,10 @@ impl HttpApi for CseApi {
         peer: &'a Peer,
     ) -> BoxFuture<'a, Response> {
         Box::pin(self.0.respond(binding, request, peer))
+    }
+
+    fn stores_value(&self, request: &Request<RequestBody>) -> bool {
+        http_binding::creates_instance(request)
     }
 
     fn mark_forbidden(&self, response: &mut Response) {

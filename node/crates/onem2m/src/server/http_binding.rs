@@ -13,7 +13,7 @@ use super::{
 use banyan_codec::onem2m::Serialization;
 use banyan_edge_core::inbound::EdgeBinding;
 use banyan_http::{HeaderSpelling, RequestBody, Response};
-use banyan_model::onem2m::id::CseNames;
+use banyan_model::onem2m::{id::CseNames, types::number};
 use banyan_net::Peer;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, header, request::Parts};
@@ -130,6 +130,14 @@ impl Cse {
         }
         call.answer(address).await
     }
+}
+
+/// Returns true for the CREATE of a contentInstance or a timeSeriesInstance.
+pub(super) fn creates_instance<B>(request: &Request<B>) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let number = content_type.and_then(|content_type| type_number(content_type).ok()?);
+    request.method() == Method::POST
+        && matches!(number, Some(number::INSTANCE | number::TIME_SERIES_INSTANCE))
 }
 
 /// Returns the `Via` of this CSE's requests.

@@ -47,7 +47,9 @@ impl InheritedExpiry {
         for (distance, ancestor) in ancestors.enumerate() {
             tree.inspect(&ancestor, |resource| {
                 let own = &resource.representation;
-                limits.latest = limits.latest.into_iter().chain(own.datetime("expirationTime")).min();
+                // An SCL that never expires is stored with the last time, which is no limit.
+                let expiry = own.datetime("expirationTime").filter(|time| *time < Timestamp::LAST);
+                limits.latest = limits.latest.into_iter().chain(expiry).min();
                 if let (0, Some(Value::Duration(age))) = (distance, own.get("maxInstanceAge")) {
                     limits.instance_age =
                         Some(*age).filter(|age| !age.negative && (age.months > 0 || age.millis > 0));

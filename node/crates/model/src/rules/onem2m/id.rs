@@ -10,9 +10,10 @@ use super::address;
 use crate::{
     Entity, Path, Scl,
     group::MEMBERS_CONTENT,
+    path::{SEGMENT_BYTES_MAX, is_sound},
     record::{instance_id, instance_sequence},
 };
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt::Write};
 
 /// Collections with their letters. Clients store resource-IDs that contain the letters, so never change or reuse one.
 const COLLECTIONS: [(&str, char); 17] = [
@@ -61,21 +62,27 @@ pub fn is_name(text: &str) -> bool {
 
 /// Returns the AE-ID of an application.
 pub fn ae_id(application: &str) -> String {
-    let is_own = application.starts_with(['C', 'S'])
+    if is_own_ae_id(application) {
+        application.to_owned()
+    } else {
+        [ETSI_PREFIX, &escaped(application)].concat()
+    }
+}
+
+fn is_own_ae_id(application: &str) -> bool {
+    application.starts_with(['C', 'S'])
         && !application.starts_with(ETSI_PREFIX)
         && application != ADMINISTRATOR
-        && is_name(application);
-    if is_own { application.to_owned() } else { [ETSI_PREFIX, &escaped(application)].concat() }
+        && is_name(application)
 }
 
 /// Returns the id of the application with this AE-ID; `None` if the text is not a valid AE-ID.
 pub fn application_id(ae_id: &str) -> Option<String> {
-    let application = match ae_id.strip_prefix(ETSI_PREFIX) {
-        Some(foreign) => unescaped(foreign)?,
-        None => ae_id.to_owned(),
+    let Some(foreign) = ae_id.strip_prefix(ETSI_PREFIX) else {
+        return is_own_ae_id(ae_id).then(|| ae_id.to_owned());
     };
     // Each application has one AE-ID.
-    (self::ae_id(&application) == ae_id).then_some(application)
+    unescaped(foreign).filter(|application| !is_own_ae_id(application) && escaped(application) == foreign)
 }
 
 /// Returns the resource-ID of a resource. sclBase has that of the CSE.
@@ -95,7 +102,7 @@ pub fn resource_id(path: &Path) -> String {
         match (letter, before) {
             (Some((_, letter)), _) => id.push(*letter),
             (None, Some(INSTANCES)) => match instance_sequence(segment) {
-                Some(sequence) => id.push_str(&format!("{sequence:x}")),
+                Some(sequence) => write!(id, "{sequence:x}").expect("a String accepts any text"),
                 None => id.extend(["-", &escaped(segment)]),
             },
             // A single letter would be read as a collection here.
@@ -165,6 +172,11 @@ pub fn reference(scl: &Scl, cse: &str, uri: &str) -> String {
 /// Returns the id by which oneM2M knows a requestingEntity: an AE-ID, the CSE-ID of a registered SCL, or both for an
 /// application of that SCL. Any other entity keeps its URI.
 pub fn originator(scl: &Scl, entity: &str) -> String {
+    // Nearly every request is from an application whose address needs no decoding.
+    let application = entity.strip_prefix(&scl.base).and_then(|below| below.strip_prefix("/applications/"));
+    if let Some(id) = application.filter(|id| is_name(id) && id.len() <= SEGMENT_BYTES_MAX) {
+        return ae_id(id);
+    }
     match scl.local_path(entity).as_ref().map(Path::segments) {
         Some([]) => ADMINISTRATOR.to_owned(),
         Some([applications, id]) if applications == "applications" => ae_id(id),
@@ -181,23 +193,25 @@ pub fn originator(scl: &Scl, entity: &str) -> String {
 /// local entity; callers first remove their own provider ([`without_provider`]).
 pub fn entity(scl: &Scl, names: &CseNames, originator: &str) -> Option<Entity> {
     let application = |stem: &str| application_id(stem).unwrap_or_else(|| stem.to_owned());
-    let parts: Vec<&str> = originator.split('/').collect();
-    let segments = match parts.as_slice() {
-        [ADMINISTRATOR] => Vec::new(),
-        ["", cse] | ["", cse, ADMINISTRATOR] if *cse == names.id => Vec::new(),
-        [stem] => vec!["applications".to_owned(), application(stem)],
-        ["", cse, stem] if *cse == names.id => vec!["applications".to_owned(), application(stem)],
-        // An AE-ID that starts with `S` is unique within the provider.
-        ["", stem] if stem.starts_with('S') => vec!["applications".to_owned(), application(stem)],
-        ["", "", ..] => return None,
-        ["", cse] => vec!["scls".to_owned(), (*cse).to_owned()],
-        ["", cse, stem] => {
-            vec!["scls".to_owned(), (*cse).to_owned(), "applications".to_owned(), application(stem)]
-        }
-        _ => return None,
+    let at = |segments: &[&str]| {
+        segments
+            .iter()
+            .all(|segment| is_sound(segment))
+            .then(|| Entity(scl.address_of(segments.iter().copied())))
     };
-    let path = Path::from_segments(segments);
-    path.is_sound().then(|| Entity(scl.address(&path)))
+    let parts: Vec<&str> = originator.split('/').collect();
+    match *parts.as_slice() {
+        [ADMINISTRATOR] => at(&[]),
+        ["", cse] | ["", cse, ADMINISTRATOR] if cse == names.id => at(&[]),
+        [stem] => at(&["applications", &application(stem)]),
+        ["", cse, stem] if cse == names.id => at(&["applications", &application(stem)]),
+        // An AE-ID that starts with `S` is unique within the provider.
+        ["", stem] if stem.starts_with('S') => at(&["applications", &application(stem)]),
+        ["", "", ..] => None,
+        ["", cse] => at(&["scls", cse]),
+        ["", cse, stem] => at(&["scls", cse, "applications", &application(stem)]),
+        _ => None,
+    }
 }
 
 /// Returns the name of the provider in an absolute id or address: `acme.example.com` for `//acme.example.com/id-in`.
