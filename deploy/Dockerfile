@@ -1,7 +1,7 @@
 # Banyan's images: `node` contains banyan (node, gateway and ctl), and `edge` contains banyan-edge.
 #
-#     docker build -f deploy/Dockerfile --target node -t banyan:0.4.0 .
-#     docker build -f deploy/Dockerfile --target edge -t banyan-edge:0.4.0 .
+#     docker build -f deploy/Dockerfile --target node -t banyan:0.5.0 .
+#     docker build -f deploy/Dockerfile --target edge -t banyan-edge:0.5.0 .
 #
 # `--platform linux/arm64` builds them for that architecture. There is no `syntax=` line, because every engine's built-in frontend
 # is sufficient.
@@ -46,7 +46,7 @@ COPY --from=build /programs /programs
 RUN assemble /programs/banyan /node && assemble /programs/banyan-edge /edge
 
 FROM scratch AS node
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="banyan" \
       org.opencontainers.image.description="Node, gateway and CLI for Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \
@@ -57,7 +57,7 @@ USER 65532:65532
 ENTRYPOINT ["/usr/bin/banyan"]
 
 FROM scratch AS edge
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="banyan-edge" \
       org.opencontainers.image.description="Edge server for Banyan, a replicated ETSI M2M Service Capability Layer" \
       org.opencontainers.image.version="$VERSION" \

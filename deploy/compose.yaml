@@ -21,7 +21,7 @@ x-container: &container
 
 x-node: &node
   <<: *container
-  image: banyan:0.4.0
+  image: banyan:0.5.0
   configs:
     - {source: node, target: /etc/banyan/node.toml}
     - {source: key, target: /etc/banyan/kek}
@@ -32,7 +32,7 @@ x-node: &node
 
 x-edge: &edge
   <<: *container
-  image: banyan-edge:0.4.0
+  image: banyan-edge:0.5.0
   command: [--config=/etc/banyan/edge.toml]
   configs:
     - {source: edge, target: /etc/banyan/edge.toml}
@@ -71,7 +71,7 @@ services:
   # Imports the gateway's root key into the cluster and exits. The import is idempotent.
   gateway-key:
     <<: *container
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     restart: on-failure
     command: [ctl, keys, import, /etc/banyan/gateway.sealed, --transfer-key=/etc/banyan/transfer-key, "--node=node-0:7000"]
     configs:
@@ -80,7 +80,7 @@ services:
     depends_on: {node-0: {condition: service_healthy}}
   gateway:
     <<: *container
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     command: [gateway, --config=/etc/banyan/gateway.toml]
     configs:
       - {source: gateway, target: /etc/banyan/gateway.toml}

@@ -2,7 +2,7 @@
 # Grafana is disabled.
 services:
   prometheus:
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     pull_policy: never
     user: "0"
     entrypoint: [prometheus, --config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
