@@ -10,19 +10,29 @@
 //! - `query`: the responses to RETRIEVE and discovery
 //! - `placement`: the shards, their replicas and the nodes that host them
 //!
-//! The modules of the first four layers are re-exported at the crate root, for example `crate::path`.
+//! The modules of the first four layers are re-exported at the crate root, for example `crate::path`. The public
+//! lists are released and do not grow (docs/style.md).
 
 mod vocabulary;
-pub use vocabulary::*;
+use vocabulary::deferred_path;
+pub use vocabulary::{
+    command_values, contact, entity, onem2m_request, path, primitive, readings, security, status, tables,
+    time, trace, uri, value,
+};
 
 mod stored;
-pub use stored::*;
+pub use stored::{
+    envelope, key, late, late_group, memory, name_index, record, restored, tombstone, tree, view, waiting,
+};
 
 mod rules;
-pub use rules::*;
+pub use rules::{
+    aggregation, announce, apoc, channel, conditions, deferred, dependent, execute, filter, forwarded, group,
+    holds, index, links, onem2m, outbox, partial, repetition, represent, route, saf,
+};
 
 mod decide;
-pub use decide::*;
+pub use decide::{access, admit, command, validate};
 
 pub mod apply;
 

@@ -25,13 +25,6 @@ impl Layers {
                     count += 1;
                     layers.insert((*module).to_owned(), count);
                 }
-                ["use", layer, "::", "*", ..] => {
-                    for entry in fs::read_dir(src().join(layer)).expect("a layer has a directory") {
-                        let module = entry.expect("readable").path().with_extension("");
-                        let module = module.file_name().expect("a module has a name").to_string_lossy();
-                        layers.insert(module.into_owned(), layers[*layer]);
-                    }
-                }
                 ["use", module, "::", names @ ..] => {
                     let layer = layers[*module];
                     layers.extend(first_names(names).into_iter().map(|name| (name.to_owned(), layer)));
@@ -172,7 +165,8 @@ fn owners() -> BTreeMap<String, String> {
     let mut owners = BTreeMap::new();
     for at in 0..lib.len() {
         match &lib[at..] {
-            ["use", _, "::", "*", ..] => {}
+            // A layer re-exports modules, each of which is its own owner.
+            ["use", layer, ..] if src().join(layer).is_dir() => {}
             ["use", module, "::", names @ ..] => {
                 let own = |name: &str| (name.to_owned(), (*module).to_owned());
                 owners.extend(first_names(names).into_iter().map(own));
