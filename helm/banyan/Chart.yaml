@@ -2,8 +2,8 @@ apiVersion: v2
 name: banyan
 description: A replicated ETSI M2M Service Capability Layer. Nodes store the data, and edges serve devices and applications.
 type: application
-version: 0.4.0
-appVersion: 0.4.0
+version: 0.5.0
+appVersion: 0.5.0
 kubeVersion: ">=1.29.0-0"
 keywords: [etsi, m2m, iot, scl, raft]
 annotations:
@@ -11,8 +11,4 @@ annotations:
   artifacthub.io/category: database
   artifacthub.io/changes: |
     - kind: changed
-      description: Installs Banyan 0.4.0. Upgrade nodes before edges.
-    - kind: added
-      description: A cluster-internal Service lets an Ingress reach MQTT over WebSocket (edge.mqtt.ingress).
-    - kind: added
-      description: values-aws.yaml replaces the session affinity that AWS rejects with the stickiness of its load balancer.
+      description: Installs Banyan 0.5.0. Upgrade nodes before edges.

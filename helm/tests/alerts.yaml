@@ -197,6 +197,10 @@ BanyanGatewayNotRegistered:
   after: 12m
   bad: {banyan_gateway_registered: 0x15}
   good: {banyan_gateway_registered: 0 0 0 1x15}
+BanyanGatewayClockSkew:
+  after: 12m
+  bad: {banyan_gateway_clock_skew_seconds: -7200x15}
+  good: {banyan_gateway_clock_skew_seconds: 1x15}
 BanyanCertificateUnusable:
   after: 2m
   bad: {'banyan_certificate_usable{settings="tls"}': 0x9}

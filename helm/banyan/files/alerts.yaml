@@ -262,6 +262,13 @@ groups:
         annotations:
           summary: A gateway cannot reach its NSCL, or the NSCL rejects it.
           runbook: docs/runbooks.md#banyangatewaynotregistered
+      - alert: BanyanGatewayClockSkew
+        expr: abs(banyan_gateway_clock_skew_seconds) > 30
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A gateway's clock is wrong, so its readings get wrong times.
+          runbook: docs/runbooks.md#banyangatewayclockskew
   - name: banyan-programs
     rules:
       - alert: BanyanCertificateUnusable

@@ -25,8 +25,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -52,8 +52,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -66,8 +66,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -112,7 +112,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.4.0
+        image: banyan-edge:0.5.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -191,8 +191,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-leave
   namespace: scl
 spec:
@@ -221,7 +221,7 @@ spec:
           value: banyan-peers.scl.svc.cluster.local:7000
         - name: BANYAN_CONNECT_SECONDS
           value: '30'
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -259,8 +259,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-test
   namespace: scl
 spec:
@@ -279,7 +279,7 @@ spec:
       value: banyan-nodes.scl.svc.cluster.local:7000
     - name: BANYAN_CONNECT_SECONDS
       value: '30'
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -314,8 +314,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -340,8 +340,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-nodes
   namespace: scl
 spec:
@@ -363,8 +363,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-peers
   namespace: scl
 spec:
@@ -392,8 +392,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -407,8 +407,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -421,8 +421,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -476,7 +476,7 @@ spec:
           value: info
         - name: BANYAN_NODE
           value: 127.0.0.1:7000
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

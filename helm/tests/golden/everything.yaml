@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-dashboard-cluster
   namespace: scl
@@ -27,9 +27,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-dashboard-edges
   namespace: scl
@@ -45,9 +45,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-dashboard-shard
   namespace: scl
@@ -63,9 +63,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-dashboard-storage
   namespace: scl
@@ -165,8 +165,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -216,8 +216,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -236,8 +236,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-backup
   namespace: scl
@@ -288,7 +288,7 @@ spec:
                   name: bucket
             - name: SSL_CERT_FILE
               value: /roots/ca.crt
-            image: banyan:0.4.0
+            image: banyan:0.5.0
             imagePullPolicy: IfNotPresent
             name: verify
             resources:
@@ -350,7 +350,7 @@ spec:
               value: '30'
             - name: SSL_CERT_FILE
               value: /roots/ca.crt
-            image: banyan:0.4.0
+            image: banyan:0.5.0
             imagePullPolicy: IfNotPresent
             name: backup
             resources:
@@ -406,8 +406,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -452,7 +452,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.4.0
+        image: banyan-edge:0.5.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -619,8 +619,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-export
   namespace: scl
@@ -676,7 +676,7 @@ spec:
               name: bucket
         - name: SSL_CERT_FILE
           value: /roots/ca.crt
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           httpGet:
@@ -750,8 +750,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -776,8 +776,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -814,8 +814,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -858,8 +858,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-leave
   namespace: scl
@@ -901,7 +901,7 @@ spec:
           value: '30'
         - name: SSL_CERT_FILE
           value: /roots/ca.crt
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -960,8 +960,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1004,7 +1004,7 @@ spec:
           value: info
         - name: SSL_CERT_FILE
           value: /roots/ca.crt
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: secrets
         resources:
@@ -1052,8 +1052,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1119,8 +1119,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-jobs
   namespace: scl
@@ -1152,8 +1152,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1210,8 +1210,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-test
   namespace: scl
@@ -1239,7 +1239,7 @@ spec:
       value: '30'
     - name: SSL_CERT_FILE
       value: /roots/ca.crt
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -1294,8 +1294,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1316,8 +1316,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1339,8 +1339,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     release: prometheus
     team: metering
   name: banyan-alerts
@@ -1360,8 +1360,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1397,8 +1397,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1422,8 +1422,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-coap
   namespace: scl
@@ -1458,8 +1458,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-devices
   namespace: scl
@@ -1490,8 +1490,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-devices-udp
   namespace: scl
@@ -1522,8 +1522,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1564,8 +1564,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge-metrics
   namespace: scl
@@ -1591,8 +1591,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-mid
   namespace: scl
@@ -1628,8 +1628,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-mqtt
   namespace: scl
@@ -1661,8 +1661,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-nodes
   namespace: scl
@@ -1685,8 +1685,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-peers
   namespace: scl
@@ -1715,8 +1715,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-edge
   namespace: scl
@@ -1733,8 +1733,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1753,8 +1753,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-secrets
   namespace: scl
@@ -1768,8 +1768,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     release: prometheus
     team: metering
   name: banyan-edge
@@ -1799,8 +1799,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     release: prometheus
     team: metering
   name: banyan-node
@@ -1830,8 +1830,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
     team: metering
   name: banyan-node
   namespace: scl
@@ -1904,7 +1904,7 @@ spec:
         envFrom:
         - configMapRef:
             name: more
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -65,8 +65,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -79,8 +79,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -126,7 +126,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.4.0
+        image: banyan-edge:0.5.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -223,8 +223,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-leave
   namespace: scl
 spec:
@@ -259,7 +259,7 @@ spec:
           value: /etc/banyan/tls/tls.key
         - name: BANYAN_CONNECT_SECONDS
           value: '30'
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -304,8 +304,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 spec:
@@ -340,7 +340,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: secrets
         resources:
@@ -375,8 +375,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-test
   namespace: scl
 spec:
@@ -401,7 +401,7 @@ spec:
       value: /etc/banyan/tls/tls.key
     - name: BANYAN_CONNECT_SECONDS
       value: '30'
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -442,8 +442,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -463,8 +463,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -488,8 +488,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 rules:
@@ -525,8 +525,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 roleRef:
@@ -547,8 +547,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -573,8 +573,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-nodes
   namespace: scl
 spec:
@@ -596,8 +596,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-peers
   namespace: scl
 spec:
@@ -625,8 +625,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -640,8 +640,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -659,8 +659,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 ---
@@ -673,8 +673,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -737,7 +737,7 @@ spec:
           value: /etc/banyan/tls/tls.crt
         - name: BANYAN_KEY
           value: /etc/banyan/tls/tls.key
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

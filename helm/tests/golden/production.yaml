@@ -7,8 +7,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-ca
   namespace: scl
 spec:
@@ -37,8 +37,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge-tls
   namespace: scl
 spec:
@@ -72,8 +72,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-https
   namespace: scl
 spec:
@@ -110,8 +110,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node-tls
   namespace: scl
 spec:
@@ -147,9 +147,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-dashboard-cluster
   namespace: scl
 ---
@@ -164,9 +164,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-dashboard-edges
   namespace: scl
 ---
@@ -181,9 +181,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-dashboard-shard
   namespace: scl
 ---
@@ -198,9 +198,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     grafana_dashboard: '1'
-    helm.sh/chart: banyan-0.4.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-dashboard-storage
   namespace: scl
 ---
@@ -240,8 +240,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -277,8 +277,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -291,8 +291,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -337,7 +337,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.4.0
+        image: banyan-edge:0.5.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -434,8 +434,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -469,8 +469,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-ca
   namespace: scl
 spec:
@@ -486,8 +486,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-self-signed
   namespace: scl
 spec:
@@ -505,8 +505,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-leave
   namespace: scl
 spec:
@@ -541,7 +541,7 @@ spec:
           value: /etc/banyan/tls/tls.key
         - name: BANYAN_CONNECT_SECONDS
           value: '30'
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -589,8 +589,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 spec:
@@ -622,7 +622,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: secrets
         resources:
@@ -657,8 +657,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -688,8 +688,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-jobs
   namespace: scl
 spec:
@@ -720,8 +720,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -769,8 +769,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-test
   namespace: scl
 spec:
@@ -795,7 +795,7 @@ spec:
       value: /etc/banyan/tls/tls.key
     - name: BANYAN_CONNECT_SECONDS
       value: '30'
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -839,8 +839,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -860,8 +860,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -881,8 +881,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -908,8 +908,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -935,8 +935,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-alerts
   namespace: scl
 spec: files/alerts.yaml
@@ -954,8 +954,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 rules:
@@ -988,8 +988,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 roleRef:
@@ -1010,8 +1010,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -1036,8 +1036,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-nodes
   namespace: scl
 spec:
@@ -1059,8 +1059,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-peers
   namespace: scl
 spec:
@@ -1088,8 +1088,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -1103,8 +1103,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -1122,8 +1122,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 ---
@@ -1136,8 +1136,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -1200,7 +1200,7 @@ spec:
           value: /etc/banyan/tls/tls.crt
         - name: BANYAN_KEY
           value: /etc/banyan/tls/tls.key
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6

@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -67,8 +67,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -81,8 +81,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -128,7 +128,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan-edge:0.4.0
+        image: banyan-edge:0.5.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -228,8 +228,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-leave
   namespace: scl
 spec:
@@ -264,7 +264,7 @@ spec:
           value: /etc/banyan/tls/tls.key
         - name: BANYAN_CONNECT_SECONDS
           value: '30'
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: leave
         resources:
@@ -312,8 +312,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 spec:
@@ -348,7 +348,7 @@ spec:
         env:
         - name: RUST_LOG
           value: info
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         name: secrets
         resources:
@@ -386,8 +386,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-test
   namespace: scl
 spec:
@@ -412,7 +412,7 @@ spec:
       value: /etc/banyan/tls/tls.key
     - name: BANYAN_CONNECT_SECONDS
       value: '30'
-    image: banyan:0.4.0
+    image: banyan:0.5.0
     imagePullPolicy: IfNotPresent
     name: test
     resources:
@@ -456,8 +456,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -477,8 +477,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -502,8 +502,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 rules:
@@ -539,8 +539,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 roleRef:
@@ -561,8 +561,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 spec:
@@ -587,8 +587,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-nodes
   namespace: scl
 spec:
@@ -610,8 +610,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-peers
   namespace: scl
 spec:
@@ -639,8 +639,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-edge
   namespace: scl
 ---
@@ -654,8 +654,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 ---
@@ -673,8 +673,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-secrets
   namespace: scl
 ---
@@ -687,8 +687,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: banyan
     app.kubernetes.io/part-of: banyan
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: banyan-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: banyan-0.5.0
   name: banyan-node
   namespace: scl
 spec:
@@ -767,7 +767,7 @@ spec:
             secretKeyRef:
               key: AWS_SECRET_ACCESS_KEY
               name: bucket
-        image: banyan:0.4.0
+        image: banyan:0.5.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
