@@ -22,6 +22,10 @@ mod release_0_3_0 {
     include!("0.3.0.rs");
 }
 
+mod release_0_4_0 {
+    include!("0.4.0.rs");
+}
+
 /// Every release that has golden files has checks, so a release cannot be forgotten here.
 #[test]
 fn every_release_is_included() {
