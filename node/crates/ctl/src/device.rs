@@ -5,7 +5,7 @@ mod import;
 mod list;
 mod outcome;
 mod record;
-mod root_keys;
+pub(crate) mod root_keys;
 mod scls;
 mod secrets;
 mod wakes;
@@ -86,7 +86,7 @@ pub(crate) enum Command {
     Unblock(Named),
     /// Block a device, and also revoke its root keys and tokens
     Remove(Named),
-    /// Delete a device with its credentials and all its data
+    /// Delete a device or a gateway with its credentials and all its data
     Delete(Named),
     /// Set or remove labels
     ///

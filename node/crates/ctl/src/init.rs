@@ -1,42 +1,32 @@
 //! `banyan init`: writes the settings, certificates and credentials for a single machine, or for each initial member of
 //! a cluster.
-//!
-//! The settings templates are `init/node.toml` and `init/edge.toml`. This module fills in the placeholders in braces.
 
 mod guide;
+mod settings;
 
 use crate::{
     CtlError,
     certs::{CertsError, Files},
-    new_files::{self, NewFile, NewFilesError, PRIVATE_DIRECTORY_MODE, SECRET},
+    device_ca,
+    new_files::{self, NewFile, NewFilesError, PRIVATE_DIRECTORY_MODE, PUBLIC, SECRET},
     profile::{self, Profile},
-    secrets::generate_key,
-    token,
+    template::{HTTPS_PORT, Interfaces, SERVICE_SETTINGS, address, host, loopback},
 };
 use banyan_program::{exit_reason, machine, output};
-use clap::Args;
-use serde_json::Value;
+use clap::{Args, ValueEnum};
+use settings::Settings;
 use std::{
+    collections::BTreeSet,
     io,
-    net::IpAddr,
     path::{Path, PathBuf},
 };
 
-/// The nodes' gRPC port and the edges' HTTPS port.
+/// The nodes' gRPC port.
 const NODE_PORT: u16 = 7000;
-const HTTPS_PORT: u16 = 8443;
 /// Address of the edge for local clients.
 const LOCAL_EDGE: &str = "127.0.0.1:8080";
-/// The settings directory of the systemd services, and the node service's data directory.
-const SERVICE_SETTINGS: &str = "/etc/banyan";
-const SERVICE_DATA: &str = "/var/lib/banyan/node";
-/// CA certificates that Debian trusts.
-const PUBLIC_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// A cluster of two members cannot survive the loss of one.
 const INITIAL_MEMBERS_MIN: usize = 3;
-/// The console user's name and password length.
-const CONSOLE_USER: &str = "operator";
-const PASSWORD_DIGITS: usize = 20;
 
 /// Options of `banyan init`.
 #[derive(Args, Debug)]
@@ -52,19 +42,49 @@ pub struct Arguments {
     /// that machine
     #[arg(long, alias = "founders", value_name = "HOST,HOST,HOST", value_delimiter = ',', value_parser = host)]
     initial_members: Vec<String>,
+    /// Run all initial members on this machine, each from its own directory and on its own loopback address
+    #[arg(long, requires = "initial_members")]
+    local: bool,
+    /// Protocols to serve in addition to HTTPS, all encrypted and authenticated
+    #[arg(long, value_name = "PROTOCOL,PROTOCOL", value_delimiter = ',')]
+    enable: Vec<Protocol>,
+    /// Back up continuously to s3://bucket/prefix, or to a directory that all nodes share
+    #[arg(long, value_name = "LOCATION", value_parser = backup_location)]
+    backup: Option<String>,
+    /// CA certificates to trust for https contacts and webhooks instead of the public CAs, PEM
+    #[arg(long, value_name = "FILE")]
+    contact_ca: Option<PathBuf>,
+    /// URL of the webhook that returns the positions of devices and gateways
+    #[arg(long, value_name = "URL", value_parser = http_url)]
+    location_hook: Option<String>,
 }
 
-/// Parses a host name or IP address without a port. The value is also used as a directory name.
-fn host(text: &str) -> Result<String, &'static str> {
-    let is_name = text.split('.').all(|label| {
-        let takes = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        !label.is_empty() && label.bytes().all(takes)
-    });
-    if is_name || text.parse::<IpAddr>().is_ok() {
-        Ok(text.to_owned())
-    } else {
-        Err("must be a host name or IP address, without a port")
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Protocol {
+    /// mId on ports 8444 and 8445. Clients must then use one of the hosts in --host and --initial-members
+    Gateways,
+    /// MQTT over TLS on port 8883
+    Mqtt,
+    /// CoAP and LwM2M over DTLS on port 5684
+    Coap,
+    /// TR-069 and OMA DM over HTTPS on port 7547
+    Devices,
+    /// oneM2M on the HTTP and MQTT ports
+    Onem2m,
+}
+
+fn backup_location(text: &str) -> Result<String, &'static str> {
+    match text.split_once("://") {
+        Some(("s3", bucket)) if !bucket.is_empty() && !bucket.starts_with('/') => Ok(text.to_owned()),
+        None if !text.is_empty() => Ok(text.to_owned()),
+        _ => Err("must be a directory or s3://bucket/prefix"),
     }
+}
+
+fn http_url(text: &str) -> Result<String, &'static str> {
+    let is_valid =
+        text.parse::<http::Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    is_valid.then(|| text.to_owned()).ok_or("must be an http or https URL")
 }
 
 /// Failure of `banyan init`.
@@ -87,7 +107,7 @@ pub enum InitError {
     /// The current directory no longer exists.
     #[error("failed to resolve the absolute path of the directory")]
     Path(#[source] io::Error),
-    /// Token generation or printing failed.
+    /// An option cannot be used, or token generation or printing failed.
     #[error(transparent)]
     Ctl(#[from] CtlError),
 }
@@ -100,15 +120,7 @@ struct Machine {
     /// The node's listen address and advertised address.
     listen: String,
     advertise: String,
-}
-
-/// Values that are the same on all machines.
-struct Shared {
-    /// Addresses of all nodes, as a TOML array.
-    nodes: String,
-    public_uri: String,
-    token: String,
-    password: String,
+    interfaces: Interfaces,
 }
 
 /// Writes the files, saves a profile for `banyan ctl`, and prints the next steps.
@@ -116,6 +128,10 @@ struct Shared {
 /// # Errors
 /// [`InitError`]. Existing files are never replaced.
 pub fn run(arguments: &Arguments) -> Result<(), InitError> {
+    if arguments.enables(Protocol::Gateways) && arguments.public_host().is_none() {
+        let why = "--enable gateways needs --host, the name at which gateways reach this machine";
+        return Err(CtlError::NotPlaced(why.to_owned()).into());
+    }
     let dir = std::path::absolute(&arguments.folder).map_err(InitError::Path)?;
     let machines = arguments.machines(&dir)?;
     let own = if arguments.initial_members.is_empty() {
@@ -124,30 +140,31 @@ pub fn run(arguments: &Arguments) -> Result<(), InitError> {
     } else {
         arguments.initial_members.clone()
     };
-    // The first host becomes the SCL's public URI. Without one, use the loopback address, because a single machine may
-    // have no name that devices can resolve.
-    let public_uri = match arguments.hosts.first().or(arguments.initial_members.first()) {
-        Some(host) => format!("https://{}", address(host, HTTPS_PORT)),
-        None => format!("http://{LOCAL_EDGE}"),
-    };
-    let nodes: Vec<String> = machines.iter().map(|machine| format!("\"{}\"", machine.advertise)).collect();
-    let shared = Shared {
-        nodes: format!("[{}]", nodes.join(", ")),
-        public_uri,
-        token: token::draw()?.to_string(),
-        password: generate_key()?[..PASSWORD_DIGITS].to_owned(),
-    };
     let hosts: Vec<String> = arguments.hosts.iter().chain(&own).cloned().collect();
     let certificates = Files::new(&hosts)?;
+    let settings = Settings::new(arguments, &machines, &hosts)?;
     let mut files = Vec::new();
     for machine in &machines {
         files.extend(certificates.at(&machine.folder));
-        files.extend(machine.files(&shared)?);
+        files.extend(settings.files(machine)?);
+    }
+    if arguments.enables(Protocol::Gateways) {
+        files.extend(device_ca_files(&dir, &machines)?);
     }
     new_files::write(&files, PRIVATE_DIRECTORY_MODE)?;
     let profile = save_profile(&dir, &machines[0], arguments.initial_members.first());
-    let guide = guide::text(&arguments.folder, &machines, &profile);
+    let guide = guide::text(arguments, &machines, &profile);
     output::print(guide).map_err(|error| CtlError::Print(error).into())
+}
+
+/// Returns a new device CA. Each machine gets the certificate, and the key stays in the top directory.
+fn device_ca_files(dir: &Path, machines: &[Machine]) -> Result<Vec<NewFile>, CertsError> {
+    let (certificate, key) = device_ca::generate()?;
+    let directories: BTreeSet<&Path> = machines.iter().map(|machine| &*machine.folder).chain([dir]).collect();
+    let copy =
+        |dir: &Path| NewFile { path: dir.join("device-ca.pem"), mode: PUBLIC, content: certificate.clone() };
+    let key = NewFile { path: dir.join("device-ca.key"), mode: SECRET, content: key };
+    Ok(directories.into_iter().map(copy).chain([key]).collect())
 }
 
 /// Saves a profile for `banyan ctl` and the data commands. Returns the `--profile` option that those commands need, if
@@ -183,11 +200,26 @@ fn save_profile(dir: &Path, first: &Machine, member: Option<&String>) -> String 
 }
 
 impl Arguments {
+    fn enables(&self, protocol: Protocol) -> bool {
+        self.enable.contains(&protocol)
+    }
+
+    /// Returns the host of the SCL's public URI.
+    fn public_host(&self) -> Option<&String> {
+        self.hosts.first().or(self.initial_members.first())
+    }
+
     fn machines(&self, dir: &Path) -> Result<Vec<Machine>, InitError> {
         if self.initial_members.is_empty() {
             let local = format!("127.0.0.1:{NODE_PORT}");
             let home = dir.to_owned();
-            return Ok(vec![Machine { folder: home.clone(), home, listen: local.clone(), advertise: local }]);
+            return Ok(vec![Machine {
+                folder: home.clone(),
+                home,
+                listen: local.clone(),
+                advertise: local,
+                interfaces: Interfaces::new(None),
+            }]);
         }
         let is_repeated = |(at, member)| self.initial_members[..at].contains(member);
         if self.initial_members.len() < INITIAL_MEMBERS_MIN
@@ -195,65 +227,22 @@ impl Arguments {
         {
             return Err(InitError::Founders);
         }
-        let machine = |member: &String| Machine {
-            folder: dir.join(member),
-            home: SERVICE_SETTINGS.into(),
-            listen: format!("0.0.0.0:{NODE_PORT}"),
-            advertise: address(member, NODE_PORT),
+        if self.local {
+            for member in &self.initial_members {
+                loopback(member)
+                    .map_err(|why| CtlError::NotPlaced(format!("with --local, {member} {why}")))?;
+            }
+        }
+        let machine = |member: &String| {
+            let interfaces = Interfaces::new(self.local.then_some(member));
+            Machine {
+                folder: dir.join(member),
+                home: if self.local { dir.join(member) } else { SERVICE_SETTINGS.into() },
+                listen: address(&interfaces.public, NODE_PORT),
+                advertise: address(member, NODE_PORT),
+                interfaces,
+            }
         };
         Ok(self.initial_members.iter().map(machine).collect())
     }
-}
-
-impl Machine {
-    /// Returns the node and edge settings, the console's user file, and the administrator token.
-    fn files(&self, shared: &Shared) -> Result<Vec<NewFile>, InitError> {
-        let data = if self.home == Path::new(SERVICE_SETTINGS) {
-            SERVICE_DATA.into()
-        } else {
-            self.home.join("data")
-        };
-        let data = quoted(&data)?;
-        let folder = quoted(&self.home)?;
-        let node = format!(
-            include_str!("init/node.toml"),
-            folder = folder,
-            data = data,
-            listen = self.listen,
-            advertise = self.advertise,
-            initial_members = shared.nodes,
-        );
-        // Where the systemd services are installed, their package provides `PUBLIC_ROOTS`.
-        let has_roots = self.home == Path::new(SERVICE_SETTINGS) || Path::new(PUBLIC_ROOTS).exists();
-        let trusted = format!("{}trusted = \"{PUBLIC_ROOTS}\"", if has_roots { "" } else { "#" });
-        let edge = format!(
-            include_str!("init/edge.toml"),
-            folder = folder,
-            nodes = shared.nodes,
-            public_uri = shared.public_uri,
-            token = shared.token,
-            trusted = trusted,
-        );
-        let people = format!("[[people]]\nname = \"{CONSOLE_USER}\"\npassword = \"{}\"\n", shared.password);
-        let files = [
-            ("node.toml", node),
-            ("edge.toml", edge),
-            ("edge.people.toml", people),
-            ("token", format!("{}\n", shared.token)),
-        ];
-        let file = |(name, content)| NewFile { path: self.folder.join(name), mode: SECRET, content };
-        Ok(files.into_iter().map(file).collect())
-    }
-}
-
-/// Returns `host:port`.
-fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// Escapes a path for a quoted TOML string, which accepts JSON escapes.
-fn quoted(path: &Path) -> Result<String, InitError> {
-    let text = path.to_str().ok_or_else(|| InitError::Name(path.to_owned()))?;
-    let string = Value::from(text).to_string();
-    Ok(string[1..string.len() - 1].to_owned())
 }

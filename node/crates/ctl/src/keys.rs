@@ -163,7 +163,7 @@ fn octets(node: M2mNodeId) -> bytes::Bytes {
     node.0.to_vec().into()
 }
 
-fn read(file: &Path) -> Result<Zeroizing<String>, CtlError> {
+pub(crate) fn read(file: &Path) -> Result<Zeroizing<String>, CtlError> {
     let text = fs::read_to_string(file);
     text.map(Zeroizing::new).map_err(|source| CtlError::File { file: file.to_owned(), source })
 }
@@ -225,7 +225,7 @@ async fn import(file: &Path, key: &Path, node: &NodeArguments) -> Result<(), Ctl
     Err(CtlError::NotTaken(refused.len()))
 }
 
-async fn all(node: &NodeArguments) -> Result<Vec<ListedNode>, CtlError> {
+pub(crate) async fn all(node: &NodeArguments) -> Result<Vec<ListedNode>, CtlError> {
     let mut nodes: Vec<ListedNode> = Vec::new();
     loop {
         let after = nodes.last().map(|last| last.node.clone()).unwrap_or_default();

@@ -9,11 +9,13 @@ pub mod certs;
 mod check;
 mod definitions;
 mod device;
+mod device_ca;
 mod edges;
 mod encryption;
 mod explain;
 mod feature;
 mod flex;
+mod gateway;
 pub mod init;
 mod keys;
 mod leave;
@@ -34,6 +36,7 @@ mod sealed;
 pub mod secrets;
 mod status;
 mod table;
+mod template;
 mod token;
 mod top;
 mod tree;
@@ -176,6 +179,9 @@ enum Command {
     /// Import, find, block and configure devices, and execute commands on them
     #[command(subcommand)]
     Device(device::Command),
+    /// Add gateways
+    #[command(subcommand)]
+    Gateway(gateway::Command),
     /// Keep the settings of many devices as desired
     #[command(subcommand)]
     Preset(preset::Command),
@@ -514,6 +520,7 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Token(command) => token::run(command, output).await?,
         Command::Saf { node } => saf::run(&node, output).await?,
         Command::Device(command) => device::run(command, output).await?,
+        Command::Gateway(command) => gateway::run(command, output).await?,
         Command::Preset(command) => preset::run(command, output).await?,
         Command::Object(command) => object::run(command, output).await?,
         Command::Flex(command) => flex::run(command, output).await?,

@@ -59,7 +59,10 @@ fn write_one(file: &NewFile, folder_mode: u32) -> io::Result<()> {
     }
     let mut options = OpenOptions::new();
     let mut written = options.write(true).create_new(true).mode(file.mode).open(&file.path)?;
-    written.write_all(file.content.as_bytes()).inspect_err(|_| remove(&file.path))
+    written
+        .write_all(file.content.as_bytes())
+        .and_then(|()| written.sync_all())
+        .inspect_err(|_| remove(&file.path))
 }
 
 fn remove(file: &Path) {

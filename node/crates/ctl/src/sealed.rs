@@ -104,7 +104,7 @@ fn secret(bytes: &[u8]) -> Option<Secret> {
     Some(secret)
 }
 
-fn from_hex(text: &str) -> Option<Secret> {
+pub(crate) fn from_hex(text: &str) -> Option<Secret> {
     let mut key = Secret::default();
     read_hex(text, key.as_mut()).then_some(key)
 }

@@ -73,8 +73,18 @@ pub(super) async fn unblock(Named { device, node }: Named, output: Output) -> Re
 }
 
 pub(super) async fn delete(Named { device, node }: Named, output: Output) -> Result<(), CtlError> {
-    let (_, registry) = registry::open(&node).await?;
-    registry.delete(&device).await.map_err(failed)?;
+    let (tree, registry) = registry::open(&node).await?;
+    match registry.delete(&device).await {
+        // A gateway that is not registered has root keys, but no record.
+        Err(missing @ RegistryError::NotFound(_)) => {
+            let keys = root_keys::status(&tree, &device).await?;
+            if !keys.is_known || keys.is_removed {
+                return Err(failed(missing));
+            }
+            root_keys::remove(&tree, &device, &node).await?;
+        }
+        result => drop(result.map_err(failed)?),
+    }
     output.print(json!({ "deleted": device }), || {
         format!("deleted {device} with its credentials and its data\n")
     })

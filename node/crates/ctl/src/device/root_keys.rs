@@ -77,7 +77,7 @@ pub(super) async fn remove(tree: &Tree, scl: &str, node: &NodeArguments) -> Resu
 }
 
 /// Returns the device's status in the key group.
-pub(super) async fn status(tree: &Tree, scl: &str) -> Result<DeviceStatus, CtlError> {
+pub(crate) async fn status(tree: &Tree, scl: &str) -> Result<DeviceStatus, CtlError> {
     let status = tree.client.device_status(scl, tree.deadline()).await;
     status.map_err(|error| CtlError::NotPlaced(error.to_string()))
 }

@@ -1,6 +1,7 @@
 //! The next steps that `banyan init` prints.
 
-use super::{Machine, SERVICE_SETTINGS};
+use super::{Arguments, Machine, Protocol};
+use crate::template::{SERVICE_SETTINGS, shell_word};
 use std::path::Path;
 
 /// Commands that let each service read its own files, and then start the services.
@@ -9,11 +10,18 @@ const START_SERVICES: &str = "
     systemctl enable --now banyan-node banyan-edge
 ";
 
-/// Returns the next steps. `dir` is the path as typed, and `profile` is the option that the commands need.
-pub(super) fn text(dir: &Path, machines: &[Machine], profile: &str) -> String {
-    let at = |name: &str| shell_word(&dir.join(name).to_string_lossy());
+/// Returns the next steps. `profile` is the option that the commands need.
+pub(super) fn text(arguments: &Arguments, machines: &[Machine], profile: &str) -> String {
+    let at = |name: &str| shell_word(&arguments.folder.join(name));
     let [first, others @ ..] = machines else { return String::new() };
-    let start = if !others.is_empty() {
+    let start = if arguments.local {
+        let start = |machine: &Machine| {
+            let directory = at(&name(machine));
+            ["node", "edge"].map(|role| format!("    banyan {role} --config {directory}/{role}.toml\n"))
+        };
+        let commands: String = machines.iter().flat_map(start).collect();
+        format!("Start the nodes and the edges, each in its own terminal:\n\n{commands}")
+    } else if !others.is_empty() {
         let copy = |machine: &Machine| {
             let name = name(machine);
             format!("    scp -r {}/. root@{name}:{SERVICE_SETTINGS}\n", at(&name))
@@ -33,12 +41,18 @@ pub(super) fn text(dir: &Path, machines: &[Machine], profile: &str) -> String {
             at("edge.toml"),
         )
     };
+    let gateways = if arguments.enables(Protocol::Gateways) {
+        let location = if arguments.local { "--local LOOPBACK_ADDRESS" } else { "--host GATEWAY_HOST" };
+        format!("Add a gateway:\n\n    banyan ctl{profile} gateway add gw-1 --out gw-1 {location}\n\n")
+    } else {
+        String::new()
+    };
     format!(
         "{start}\nCheck the status, then store a value and read it back:\n\n    \
         banyan ctl{profile} status\n    \
         banyan put{profile} meter/power 21.5\n    \
         banyan get{profile} meter/power\n\n\
-        Keep a copy of {kek} in a safe place: it encrypts the gateways' keys.\n",
+        {gateways}Keep a copy of {kek} in a safe place: it encrypts the gateways' keys.\n",
         kek = if others.is_empty() { at("kek") } else { at(&format!("{}/kek", name(first))) },
     )
 }
@@ -46,10 +60,4 @@ pub(super) fn text(dir: &Path, machines: &[Machine], profile: &str) -> String {
 /// Returns the name of a machine's directory, which is its host name.
 fn name(machine: &Machine) -> String {
     machine.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// Quotes a word for the shell if necessary.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

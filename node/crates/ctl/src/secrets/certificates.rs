@@ -1,10 +1,10 @@
-//! Certificates that are valid for ten years, from CAs whose keys are discarded after use.
+//! Certificates that are valid for ten years. The keys of the cluster CA and the HTTPS CA are discarded after use.
 
 use super::api::Entries;
 use banyan_client::{EDGE_NAME, NODE_NAME};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, Error,
-    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -26,7 +26,7 @@ pub(crate) fn of_cluster() -> Result<Entries, Error> {
     let both = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let mut entries = Entries::from([(CA.to_owned(), ca.pem())]);
     for (role, certificate, key) in [(NODE_NAME, CERTIFICATE, KEY), (EDGE_NAME, EDGE_CERTIFICATE, EDGE_KEY)] {
-        let issued = issue(&ca, role, vec![role.to_owned()], &both)?;
+        let issued = issue(&ca, wanted(role, vec![role.to_owned()])?, &both)?;
         entries.extend([(certificate.to_owned(), issued.0), (key.to_owned(), issued.1)]);
     }
     Ok(entries)
@@ -42,7 +42,7 @@ pub(crate) fn of_edges(nodes: &Entries) -> Option<Entries> {
 pub(crate) fn of_hosts(hosts: &[String]) -> Result<Entries, Error> {
     let ca = authority("banyan HTTPS CA")?;
     let (certificate, key) =
-        issue(&ca, "banyan HTTPS", hosts.to_vec(), &[ExtendedKeyUsagePurpose::ServerAuth])?;
+        issue(&ca, wanted("banyan HTTPS", hosts.to_vec())?, &[ExtendedKeyUsagePurpose::ServerAuth])?;
     Ok(Entries::from([
         (CA.to_owned(), ca.pem()),
         (CERTIFICATE.to_owned(), certificate),
@@ -50,21 +50,23 @@ pub(crate) fn of_hosts(hosts: &[String]) -> Result<Entries, Error> {
     ]))
 }
 
-fn authority(name: &str) -> Result<CertifiedIssuer<'static, KeyPair>, Error> {
+pub(crate) fn authority(name: &str) -> Result<CertifiedIssuer<'static, KeyPair>, Error> {
+    CertifiedIssuer::self_signed(authority_parameters(name)?, KeyPair::generate()?)
+}
+
+pub(crate) fn authority_parameters(name: &str) -> Result<CertificateParams, Error> {
     let mut params = wanted(name, Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    CertifiedIssuer::self_signed(params, KeyPair::generate()?)
+    Ok(params)
 }
 
 /// Issues a certificate; returns it with its key.
-fn issue(
-    ca: &CertifiedIssuer<'static, KeyPair>,
-    name: &str,
-    hosts: Vec<String>,
+pub(crate) fn issue(
+    ca: &Issuer<'static, KeyPair>,
+    mut params: CertificateParams,
     usages: &[ExtendedKeyUsagePurpose],
 ) -> Result<(String, String), Error> {
-    let mut params = wanted(name, hosts)?;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = usages.to_vec();
     params.use_authority_key_identifier_extension = true;
@@ -72,7 +74,7 @@ fn issue(
     Ok((params.signed_by(&key, ca)?.pem(), key.serialize_pem()))
 }
 
-fn wanted(name: &str, hosts: Vec<String>) -> Result<CertificateParams, Error> {
+pub(crate) fn wanted(name: &str, hosts: Vec<String>) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
