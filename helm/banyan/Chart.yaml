@@ -12,3 +12,7 @@ annotations:
   artifacthub.io/changes: |
     - kind: changed
       description: Installs Banyan 0.5.0. Upgrade nodes before edges.
+    - kind: changed
+      description: A change of scl.authorities applies to an existing cluster. The notes warn of mId listeners without it.
+    - kind: added
+      description: The alert BanyanGatewayClockSkew reports a gateway whose clock is wrong.

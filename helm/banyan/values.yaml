@@ -44,7 +44,8 @@ scl:
   # -- Path of sclBase. Applies only when the cluster is initialized.
   base: /m2m
   # @schema {items: {type: string}}
-  # -- `host[:port]` values that refer to this SCL; empty: any. Applies only when the cluster is initialized.
+  # -- `host[:port]` values that refer to this SCL; empty: any. Set it if gateways register here. After a change, restart
+  # the edges once the nodes have restarted. The values from the first start stay valid.
   authorities: []
   # @schema {items: {type: string}}
   # -- Host names at which devices, applications and other SCLs reach the edges. Used for certificates, the Ingress and the

@@ -153,5 +153,11 @@ def test_notes_warn(name, warnings):
     assert render.files(render.values_of(name))["banyan/templates/NOTES.txt"].count("WARNING: ") == warnings
 
 
+@pytest.mark.parametrize("authorities, warns", [([], True), (["m2m.example.com"], False)])
+def test_notes_warn_of_gateways_without_authorities(authorities, warns):
+    values = {"keys": {"enabled": True}, "edge": {"mid": {"psk": True}}, "scl": {"authorities": authorities}}
+    assert ("set scl.authorities" in render.files(values)["banyan/templates/NOTES.txt"]) == warns
+
+
 def test_notes_warn_of_a_load_balancer_without_a_name():
     assert "scl.publicUri" in render.files({"edge": {"service": {"type": "LoadBalancer"}}})["banyan/templates/NOTES.txt"]
