@@ -399,6 +399,18 @@ async fn a_single_voter_serves_reads_without_heartbeat_responses() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_single_voter_serves_no_read_before_its_election() {
+    let mut cluster = Cluster::of_one().await;
+    write_all(&cluster, 1, 0..3).await;
+    let term = cluster.nodes[&NODES[0]].group.status().term;
+    cluster.close(NODES[0]).await;
+    cluster.open(NODES[0]).await;
+    let group = &cluster.nodes[&NODES[0]].group;
+    until("the voter to serve reads", || async { group.serves_reads().ok() }).await;
+    assert!(group.status().term > term, "after a crash, the state of the old term may lack entries");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_is_not_confirmed_though_its_lease_holds() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     let leader = cluster.leader().await;
