@@ -126,7 +126,7 @@ impl Inbound for Mid {
             };
             edge.serve(port, Arc::new(channel), Arc::new(handler), tasks);
         }
-        let sessions = config.has_sessions().then(|| Arc::new(MidSessions { sessions, keys }));
+        let sessions = config.has_sessions().then(|| Arc::new(MidSessions::new(sessions, keys)));
         self.open = Some(OpenMid { by_session, by_address, sessions });
         Ok(())
     }

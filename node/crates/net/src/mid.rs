@@ -6,7 +6,8 @@
 //! gateways.
 //!
 //! Invariants: no handshake succeeds without a key from [`KeyLookup`]; the session names the owner of the key that was
-//! used; a peer cannot distinguish an unknown identity from a wrong key.
+//! used; a peer cannot distinguish an unknown identity from a wrong key; a failed lookup is never reported as a wrong
+//! key.
 
 mod gate;
 mod psk;
@@ -31,3 +32,28 @@ pub trait KeyLookup: Send + Sync + 'static {
     /// delays only its own handshake, up to the handshake timeout. `peer` is the address that sent the identity.
     fn key(&self, identity: &[u8], peer: SocketAddr) -> impl Future<Output = Option<(Key, KeyOwner)>> + Send;
 }
+
+/// A [`KeyLookup`] whose store can be unavailable.
+pub trait FallibleKeyLookup: Send + Sync + 'static {
+    /// Like [`KeyLookup::key`]. After an error, the connection is reset without an alert.
+    fn try_key(
+        &self,
+        identity: &[u8],
+        peer: SocketAddr,
+    ) -> impl Future<Output = Result<Option<(Key, KeyOwner)>, KeysUnavailable>> + Send;
+}
+
+impl<L: KeyLookup> FallibleKeyLookup for L {
+    async fn try_key(
+        &self,
+        identity: &[u8],
+        peer: SocketAddr,
+    ) -> Result<Option<(Key, KeyOwner)>, KeysUnavailable> {
+        Ok(self.key(identity, peer).await)
+    }
+}
+
+/// A lookup failed, so the identity may or may not have a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the key store is unavailable")]
+pub struct KeysUnavailable;

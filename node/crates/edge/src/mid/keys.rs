@@ -3,7 +3,7 @@
 //! A known key is cached for at most a minute, and the absence of a key for five seconds, so that neither reconnecting
 //! gateways nor guessed identities cause a query each time. Revoked keys are evicted immediately (`closures`); while
 //! this edge receives no revocation updates, cached keys are not used. Concurrent handshakes with the same identity
-//! share one query; the audit log records the address of the first.
+//! share one query; the audit log records the address of the first. A failed query is not cached, and rejects no key.
 //!
 //! Invariants: both maps are bounded, and a flood of unknown identities does not evict known ones; secrets are wiped
 //! when they are dropped.
@@ -15,7 +15,7 @@ use banyan_client::{
 };
 use banyan_edge_core::cluster::{KEYS_TIMEOUT, now};
 use banyan_net::{
-    mid::KeyLookup,
+    mid::{FallibleKeyLookup, KeysUnavailable},
     session::{Key, KeyOwner},
 };
 use parking_lot::Mutex;
@@ -66,7 +66,7 @@ pub(crate) struct Keys<R = Client> {
 struct Cache {
     keys: HashMap<Arc<[u8]>, (ResolvedKey, Instant)>,
     unknown: HashMap<Arc<[u8]>, Instant>,
-    /// Lookups in flight, by identity; the handshake that runs the query holds the sender.
+    /// Lookups in flight, by identity; the handshake that runs the query holds the sender, and sends if it fails.
     lookups: HashMap<Arc<[u8]>, watch::Receiver<()>>,
     swept_at: Option<Instant>,
 }
@@ -100,33 +100,38 @@ impl<R: KeySource> Keys<R> {
     }
 
     /// Returns true if an identity still has a key, bypassing the cache.
-    pub(crate) async fn is_known(&self, identity: &[u8]) -> bool {
-        matches!(self.source.resolve(identity, RECHECK_SOURCE).await, Ok(Some(_)))
+    pub(crate) async fn is_known(&self, identity: &[u8]) -> Result<bool, RequestError> {
+        Ok(self.source.resolve(identity, RECHECK_SOURCE).await?.is_some())
     }
 
-    async fn find(&self, identity: &Arc<[u8]>, peer: SocketAddr) -> Option<ResolvedKey> {
+    async fn find(
+        &self,
+        identity: &Arc<[u8]>,
+        peer: SocketAddr,
+    ) -> Result<Option<ResolvedKey>, KeysUnavailable> {
         loop {
-            let end = match self.turn(identity) {
-                CacheOutcome::Kept(key) => return key,
-                CacheOutcome::Wait(mut end) => {
-                    // Nothing is sent on this channel; it closes when the other handshake's lookup finishes.
-                    let _ = end.changed().await;
-                    continue;
-                }
-                CacheOutcome::Ask(end) => LookUpGuard { keys: self, identity, _end: end },
+            let lookup = match self.turn(identity) {
+                CacheOutcome::Kept(key) => return Ok(key),
+                CacheOutcome::Wait(mut failed) => match failed.changed().await {
+                    Ok(()) => return Err(KeysUnavailable),
+                    // The other handshake's lookup has finished or was aborted.
+                    Err(_) => continue,
+                },
+                CacheOutcome::Ask(failed) => LookUpGuard { keys: self, identity, failed },
             };
             let epoch = self.sessions.epoch();
             let response = self.source.resolve(identity, &peer.to_string()).await;
-            let key = response.unwrap_or_else(|failure| {
+            let key = response.map_err(|failure| {
                 warn!(%failure, "key lookup failed");
-                None
-            });
+                lookup.failed.send_replace(());
+                KeysUnavailable
+            })?;
             // Not cached if the key may have been revoked in the meantime; opening a session detects that case.
             if self.sessions.epoch() == epoch {
                 self.cache.lock().keep(identity, key.as_ref());
             }
-            drop(end);
-            return key;
+            drop(lookup);
+            return Ok(key);
         }
     }
 
@@ -157,7 +162,7 @@ impl<R: KeySource> Keys<R> {
 struct LookUpGuard<'a, R> {
     keys: &'a Keys<R>,
     identity: &'a Arc<[u8]>,
-    _end: watch::Sender<()>,
+    failed: watch::Sender<()>,
 }
 
 impl<R> Drop for LookUpGuard<'_, R> {
@@ -191,24 +196,25 @@ impl Cache {
 /// Key lookup for a listener.
 pub(crate) struct Lookup<R = Client>(pub(crate) Arc<Keys<R>>);
 
-impl<R: KeySource> KeyLookup for Lookup<R> {
-    async fn key(&self, identity: &[u8], peer: SocketAddr) -> Option<(Key, KeyOwner)> {
+impl<R: KeySource> FallibleKeyLookup for Lookup<R> {
+    async fn try_key(
+        &self,
+        identity: &[u8],
+        peer: SocketAddr,
+    ) -> Result<Option<(Key, KeyOwner)>, KeysUnavailable> {
         let Lookup(keys) = self;
         let identity: Arc<[u8]> = identity.into();
         for _ in 0..ATTEMPTS {
             let epoch = keys.sessions.epoch();
-            let resolved_key = keys.find(&identity, peer).await?;
-            if resolved_key.expires <= now() {
-                return None;
-            }
-            let ResolvedKey { secret, key, node, scl, expires } = resolved_key;
+            let valid = keys.find(&identity, peer).await?.filter(|key| key.expires > now());
+            let Some(ResolvedKey { secret, key, node, scl, expires }) = valid else { return Ok(None) };
             let owner = Owner { node, scl, key, expires, identity: Some(Arc::clone(&identity)) };
             if let Some(owner) = keys.sessions.open(owner, epoch) {
-                return Some((Key::from_slice(secret.as_slice())?, owner));
+                return Ok(Key::from_slice(secret.as_slice()).map(|key| (key, owner)));
             }
             debug!("a revocation arrived during a key lookup; retrying");
         }
-        None
+        Err(KeysUnavailable)
     }
 }
 

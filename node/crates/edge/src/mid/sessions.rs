@@ -187,6 +187,17 @@ impl Sessions {
         inner.sessions.values().filter_map(|entry| entry.identity.clone()).collect()
     }
 
+    /// Returns those of the PSK identities that have a session.
+    pub(crate) fn still_open(&self, identities: &HashSet<Arc<[u8]>>) -> HashSet<Arc<[u8]>> {
+        let inner = self.inner.lock();
+        inner
+            .sessions
+            .values()
+            .filter_map(|entry| identities.get(entry.identity.as_ref()?))
+            .cloned()
+            .collect()
+    }
+
     /// Closes the sessions of an identity, and returns their number.
     pub(crate) fn close_identity(&self, identity: &[u8]) -> usize {
         let mut inner = self.inner.lock();

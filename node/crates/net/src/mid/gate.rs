@@ -46,6 +46,10 @@ impl<S> HandshakeGate<S> {
         }
     }
 
+    pub(super) fn socket(&self) -> &S {
+        &self.inner
+    }
+
     /// Returns the next identities that block the stream. Reading resumes once all have been taken.
     pub(super) fn next_identities(&mut self) -> Option<PskIdentities> {
         self.identities.pop_front()

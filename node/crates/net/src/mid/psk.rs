@@ -5,7 +5,7 @@
 //! key, with the same alerts and timing, so that a peer cannot enumerate the nodes.
 
 use super::{
-    KeyLookup,
+    FallibleKeyLookup, KeysUnavailable,
     gate::HandshakeGate,
     scan::PskIdentities,
     suites::{LEGACY_SUITE, PskError, SUITES, context, export, handshake_error},
@@ -77,7 +77,7 @@ enum Step {
     Done,
 }
 
-impl<L: KeyLookup> Psk<L> {
+impl<L: FallibleKeyLookup> Psk<L> {
     /// Creates the channel for a listener. Key lookups count toward the server's handshake timeout.
     ///
     /// # Errors
@@ -117,7 +117,11 @@ impl<L: KeyLookup> Psk<L> {
                 }
             };
             identified_at.get_or_insert_with(Instant::now);
-            let response = self.look_up(identities, address).await;
+            let Ok(response) = self.look_up(identities, address).await else {
+                // Gateways before 0.5.0 take any alert, and even an orderly close, for a rejection of their key.
+                stream.get_ref().socket().set_zero_linger()?;
+                return Err(io::Error::other(KeysUnavailable));
+            };
             responses.lock().answers.extend(response);
         }
         stream.get_mut().open();
@@ -132,20 +136,26 @@ impl<L: KeyLookup> Psk<L> {
     }
 
     /// Looks up the first known identity. If none is known, returns the first identity with a dummy key.
-    async fn look_up(&self, identities: PskIdentities, peer: SocketAddr) -> Option<LookupResult> {
+    async fn look_up(
+        &self,
+        identities: PskIdentities,
+        peer: SocketAddr,
+    ) -> Result<Option<LookupResult>, KeysUnavailable> {
         // Always computed, so that an unknown identity takes no longer.
-        let first = identities.first()?.clone();
-        let stand_in = Key::from_slice(hmac::sign(&self.stand_in, &first).as_ref())?;
+        let stand_in = identities.first().and_then(|first| {
+            let key = Key::from_slice(hmac::sign(&self.stand_in, first).as_ref())?;
+            Some(LookupResult { identity: first.clone(), key, owner: None })
+        });
         for identity in identities {
-            if let Some((key, owner)) = self.lookup.key(&identity, peer).await {
-                return Some(LookupResult { identity, key, owner: Some(owner) });
+            if let Some((key, owner)) = self.lookup.try_key(&identity, peer).await? {
+                return Ok(Some(LookupResult { identity, key, owner: Some(owner) }));
             }
         }
-        Some(LookupResult { identity: first, key: stand_in, owner: None })
+        Ok(stand_in)
     }
 }
 
-impl<L: KeyLookup> Channel for Psk<L> {
+impl<L: FallibleKeyLookup> Channel for Psk<L> {
     fn accept(&self, socket: TcpStream, address: SocketAddr) -> AcceptFuture<'_> {
         Box::pin(self.handshake(socket, address))
     }

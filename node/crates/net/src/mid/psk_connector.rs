@@ -1,6 +1,6 @@
 //! The client side of TLS-PSK, for gateways and tests.
 
-use super::suites::{PskError, SUITES, context, export, handshake_error};
+use super::suites::{PskError, SUITES, context, export};
 use crate::session::Key;
 use banyan_model::security::IDENTITY_OCTETS_MAX;
 use openssl::{
@@ -11,6 +11,12 @@ use parking_lot::Mutex;
 use std::{fmt, io, pin::Pin, sync::Arc};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_openssl::SslStream;
+
+/// The alerts with which servers reject an identity or a key (RFC 8446 6.2): bad_record_mac, handshake_failure,
+/// illegal_parameter, access_denied, decrypt_error and unknown_psk_identity.
+const KEY_ALERTS: [i32; 6] = [20, 40, 47, 49, 51, 115];
+/// OpenSSL reports a received alert as its number plus `SSL_AD_REASON_OFFSET`.
+const ALERT_REASON_OFFSET: i32 = 1_000;
 
 /// Options that the client offers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,8 +76,8 @@ impl PskConnector {
     /// timeout.
     ///
     /// # Errors
-    /// `InvalidInput` if the identity is empty, too long or contains a zero, which OpenSSL cannot send. Other errors:
-    /// the connection broke, or the server does not know this identity with this key.
+    /// `InvalidInput` if the identity is empty, too long or contains a zero, which OpenSSL cannot send. `Other` if the
+    /// server rejects the identity or the key with an alert. Any other kind says nothing about the key.
     pub async fn connect<S>(&self, socket: S, identity: &[u8], key: &Key) -> io::Result<(SslStream<S>, Key)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -89,10 +95,24 @@ impl PskConnector {
         let mut stream = SslStream::new(ssl, socket)?;
         let connected = Pin::new(&mut stream).connect().await;
         *shared.lock() = None;
-        connected.map_err(handshake_error)?;
+        connected.map_err(connect_error)?;
         let exporter = export(stream.ssl())?;
         Ok((stream, exporter))
     }
+}
+
+/// Distinguishes a rejected key from a peer that closes the connection, fails internally or does not speak TLS.
+fn connect_error(failure: openssl::ssl::Error) -> io::Error {
+    let causes = failure.ssl_error().map_or(&[][..], |stack| stack.errors());
+    if causes.iter().any(|cause| KEY_ALERTS.contains(&(cause.reason_code() - ALERT_REASON_OFFSET))) {
+        return io::Error::other(failure);
+    }
+    failure.into_io_error().unwrap_or_else(|failure| {
+        io::Error::new(
+            io::ErrorKind::ConnectionAborted,
+            format!("the TLS handshake did not complete: {failure}"),
+        )
+    })
 }
 
 impl Secret {

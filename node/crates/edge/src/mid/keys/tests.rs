@@ -1,7 +1,9 @@
 //! Key lookups against a fake key group that counts the queries.
 
 use super::*;
-use banyan_client::keys::{Closure, Secret};
+use crate::mid::closures::MidSessions;
+use banyan_client::keys::{Closure, Closures, Secret};
+use banyan_edge_core::cluster::Revocable;
 use banyan_model::{
     Timestamp,
     security::{KeyRef, M2mNodeId},
@@ -14,6 +16,8 @@ struct Group {
     lookups: AtomicUsize,
     gate: Semaphore,
     is_closed: Mutex<bool>,
+    is_down: Mutex<bool>,
+    expected_source: Mutex<&'static str>,
 }
 
 const NODE: M2mNodeId = M2mNodeId([7; 16]);
@@ -23,9 +27,12 @@ const KMR: KeyRef = KeyRef::Kmr { node: NODE, index: 1 };
 impl KeySource for Arc<Group> {
     async fn resolve(&self, identity: &[u8], source: &str) -> Result<Option<ResolvedKey>, RequestError> {
         self.lookups.fetch_add(1, Ordering::SeqCst);
-        assert_eq!(source, PEER, "the query carries the peer's address");
+        assert_eq!(source, *self.expected_source.lock(), "the query names its source");
         let is_known = identity == b"known" && !*self.is_closed.lock();
         self.gate.acquire().await.expect("open").forget();
+        if *self.is_down.lock() {
+            return Err(RequestError::Unavailable { why: "no cluster map", retry_after: Duration::ZERO });
+        }
         let expires = Timestamp(now().0 + 3_600_000);
         let secret = Secret::new([9; 32]);
         Ok(is_known.then_some(ResolvedKey {
@@ -43,6 +50,8 @@ fn bench() -> (Arc<Group>, Arc<Sessions>, Arc<Keys<Arc<Group>>>) {
         lookups: AtomicUsize::new(0),
         gate: Semaphore::new(1_000),
         is_closed: Mutex::new(false),
+        is_down: Mutex::new(false),
+        expected_source: Mutex::new(PEER),
     });
     let sessions = Sessions::new(Duration::from_secs(3_600));
     let keys = Arc::new(Keys::new(Arc::clone(&group), Arc::clone(&sessions)));
@@ -50,8 +59,44 @@ fn bench() -> (Arc<Group>, Arc<Sessions>, Arc<Keys<Arc<Group>>>) {
     (group, sessions, keys)
 }
 
+async fn open(keys: &Arc<Keys<Arc<Group>>>, identity: &[u8]) -> Result<Option<KeyOwner>, KeysUnavailable> {
+    let found = Lookup(Arc::clone(keys)).try_key(identity, PEER.parse().expect("an address")).await?;
+    Ok(found.map(|(_, owner)| owner))
+}
+
 async fn is_found(keys: &Arc<Keys<Arc<Group>>>, identity: &[u8]) -> bool {
-    Lookup(Arc::clone(keys)).key(identity, PEER.parse().expect("an address")).await.is_some()
+    open(keys, identity).await.expect("the key group responds").is_some()
+}
+
+#[tokio::test]
+async fn a_failed_lookup_is_shared_by_its_waiters_and_not_cached() {
+    let (group, _, keys) = bench();
+    *group.is_down.lock() = true;
+    group.gate.forget_permits(1_000);
+    let respond = async { group.gate.add_permits(1_000) };
+    let (first, second, ()) = tokio::join!(open(&keys, b"known"), open(&keys, b"known"), respond);
+    assert!(first.is_err() && second.is_err());
+    assert_eq!(group.lookups.load(Ordering::SeqCst), 1);
+    *group.is_down.lock() = false;
+    assert!(is_found(&keys, b"known").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_recheck_keeps_the_session_and_is_repeated() {
+    for is_revoked in [false, true] {
+        let (group, sessions, keys) = bench();
+        let session = open(&keys, b"known").await.expect("a response").expect("a key");
+        let revocable = MidSessions::new(sessions, keys);
+        *group.expected_source.lock() = RECHECK_SOURCE;
+        *group.is_down.lock() = true;
+        *group.is_closed.lock() = is_revoked;
+        revocable.apply(Instant::now(), &Closures { number: 1, closed: Vec::new(), everything: true }).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert!(!*session.closed.borrow());
+        *group.is_down.lock() = false;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(*session.closed.borrow(), is_revoked);
+    }
 }
 
 #[tokio::test(start_paused = true)]
