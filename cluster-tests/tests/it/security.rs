@@ -11,6 +11,7 @@ mod inventory;
 mod leader_killed;
 mod leaks;
 mod names;
+mod outages;
 mod refusals;
 mod replaced_files;
 

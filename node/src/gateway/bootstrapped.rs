@@ -2,7 +2,8 @@
 //! the stored key (docs/standard/security.md 3.1).
 //!
 //! Invariants: a key is on disk before it is used; only one bootstrap runs at a time, with increasing backoff until a
-//! channel succeeds, so that a blocked node retries rarely.
+//! channel succeeds, so that a blocked node retries rarely; a key stays in use until another replaces it; the NSCL
+//! decides when a key has expired, because the local clock may be wrong.
 
 pub use crate::renamed::gateway::bootstrapped::*;
 
@@ -13,15 +14,13 @@ use super::{
     root_key::{self, RootKeyError},
     uplink::{MidConnectFuture, MidConnector},
 };
-use banyan_member::clock;
-use banyan_model::Timestamp;
 use banyan_net::{Stream, tls::ClientConfig};
 use parking_lot::Mutex;
 use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
 
-/// Number of consecutive rejections after which a key is discarded. More than one, because an edge that has lost its
-/// cluster also rejects keys for a while.
+/// Number of consecutive rejections after which a key is replaced. More than one, because an edge before 0.5.0 also
+/// rejects keys while it cannot reach its cluster.
 const REJECTIONS_MAX: u32 = 3;
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
@@ -51,11 +50,9 @@ pub struct BootstrapConnector<H> {
 
 struct State<H> {
     connected: Option<Arc<ServiceConnector<H>>>,
-    /// Expiry of the root key.
-    expires: Option<Timestamp>,
     refusals: u32,
     backoff: Backoff,
-    not_before: Timestamp,
+    not_before: Instant,
 }
 
 impl<H: Handshake + Clone> BootstrapConnector<H> {
@@ -72,10 +69,9 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
     ) -> Result<BootstrapConnector<H>, RootKeyError> {
         let state = State {
             connected: None,
-            expires: None,
             refusals: 0,
             backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
-            not_before: Timestamp(0),
+            not_before: Instant::now(),
         };
         let root_key = root_key::read(&file)?;
         let bootstrapped = BootstrapConnector {
@@ -96,7 +92,10 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
     async fn channel(&self, edge: &str) -> io::Result<Box<dyn Stream>> {
         let connected = match self.known() {
             Some(connected) => connected,
-            None => self.bootstrap().await?,
+            // If the bootstrap fails, the NSCL may still accept the rejected key again.
+            None => {
+                self.bootstrap().await.or_else(|error| self.state.lock().connected.clone().ok_or(error))?
+            }
         };
         let channel = connected.connect(edge).await;
         let mut state = self.state.lock();
@@ -107,10 +106,9 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
             }
             Err(error) if is_root_key_rejected(error) => {
                 let is_this = state.connected.as_ref().is_some_and(|known| Arc::ptr_eq(known, &connected));
-                state.refusals += u32::from(is_this);
-                if is_this && state.refusals >= REJECTIONS_MAX {
+                state.refusals = state.refusals.saturating_add(u32::from(is_this));
+                if is_this && state.refusals == REJECTIONS_MAX {
                     tracing::warn!("root key rejected repeatedly; bootstrapping a new one");
-                    state.connected = None;
                 }
             }
             Err(_) => {}
@@ -118,19 +116,18 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
         channel
     }
 
+    /// Returns the connector of the root key, unless the key is missing or needs to be replaced.
     fn known(&self) -> Option<Arc<ServiceConnector<H>>> {
         let state = self.state.lock();
-        let lives = state.expires.is_none_or(|expires| clock::now() < expires);
-        state.connected.clone().filter(|_| lives)
+        state.connected.clone().filter(|_| state.refusals < REJECTIONS_MAX)
     }
 
     fn take(&self, root: RootKey) -> Arc<ServiceConnector<H>> {
-        let expires = root.expires;
         let connected = ServiceConnector::new(self.handshake.clone(), root, &self.scl_id, &self.nscl);
         let connected = Arc::new(connected);
         let mut state = self.state.lock();
         state.connected = Some(Arc::clone(&connected));
-        (state.expires, state.refusals) = (expires, 0);
+        state.refusals = 0;
         connected
     }
 
@@ -142,13 +139,11 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
         }
         {
             let mut state = self.state.lock();
-            let now = clock::now();
+            let now = Instant::now();
             if now < state.not_before {
                 return Err(io::Error::other("no root key; waiting to retry the bootstrap"));
             }
-            let pause = state.backoff.failed(rand::random());
-            let pause = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
-            state.not_before = Timestamp(now.0.saturating_add(pause));
+            state.not_before = now + state.backoff.failed(rand::random());
         }
         let Msbf { address, tls } = &self.msbf;
         let root = bootstrap(address, Arc::clone(tls)).await.map_err(|error| {
@@ -159,7 +154,11 @@ impl<H: Handshake + Clone> BootstrapConnector<H> {
         let file = self.file.clone();
         let root_copy = root.clone();
         let result = spawn_blocking(move || root_key::write(&file, &root_copy)).await;
-        result.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        result.map_err(io::Error::other)?.map_err(|error| {
+            let why = error.source().map(ToString::to_string).unwrap_or_default();
+            tracing::warn!(%error, why, "failed to store the root key");
+            io::Error::other(error)
+        })?;
         tracing::info!(msbf = address, node = %root.node, index = root.index, "root key bootstrapped");
         Ok(self.take(root))
     }
@@ -198,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_repeatedly_rejected_key_is_discarded_and_bootstraps_back_off() {
+    async fn only_repeated_rejections_start_a_bootstrap_and_the_key_is_tried_until_one_succeeds() {
         let dir = tempfile::tempdir().expect("a directory");
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         let trusted = dir.path().join("trusted.pem");
@@ -214,22 +213,25 @@ mod tests {
         let file = dir.path().join("kmr.toml");
         let node = M2mNodeId([7; 16]);
         let key = Key::new([1; KEY_OCTETS]);
-        let root = RootKey { node, index: 1, mas: "mas".to_owned(), expires: None, key };
+        // The key has expired by the local clock.
+        let expires = Some(banyan_model::Timestamp(1));
+        let root = RootKey { node, index: 1, mas: "mas".to_owned(), expires, key };
         root_key::write(&file, &root).expect("it is written");
         let shaken = Refusing::default();
         let channels = BootstrapConnector::new(msbf, file.clone(), shaken.clone(), "gw", "nscl")
             .expect("a key is there");
         for _ in 0..REJECTIONS_MAX {
+            assert!(channels.known().is_some(), "no bootstrap is due");
             let refused = channels.connect(&address).await.err().expect("refused");
             assert!(is_root_key_rejected(&refused), "{refused}");
         }
-        assert!(channels.known().is_none(), "the key is discarded");
+        assert!(channels.known().is_none(), "a bootstrap is due");
         for _ in 0..2 {
             assert!(channels.connect(&address).await.is_err(), "the MSBF is unreachable");
         }
-        let pause = channels.state.lock().not_before.0 - clock::now().0;
-        assert!(pause > 0 && pause <= BACKOFF_MIN.as_millis() as i64, "backoff after one attempt: {pause}");
-        assert_eq!(shaken.0.load(Ordering::SeqCst), REJECTIONS_MAX as usize);
+        let pause = channels.state.lock().not_before - Instant::now();
+        assert!(!pause.is_zero() && pause <= BACKOFF_MIN, "backoff after one attempt: {pause:?}");
+        assert_eq!(shaken.0.load(Ordering::SeqCst), REJECTIONS_MAX as usize + 2);
         assert!(root_key::read(&file).expect("it is read").is_some(), "only another key replaces it");
     }
 }

@@ -6,7 +6,8 @@
 //! is used again.
 //!
 //! Invariants: one service connection is set up at a time, and other tasks that need one wait for it; a Kmc that the
-//! response did not confirm is never used; no error or log line contains a key.
+//! response did not confirm is never used; only an alert or a 403 counts as a rejection, and a broken connection
+//! discards no key; the lifetime of Kmc follows the NSCL's clock; no error or log line contains a key.
 
 pub use crate::renamed::gateway::connection::*;
 
@@ -27,8 +28,13 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use std::{fmt, io, pin::Pin, sync::Arc};
-use tokio::{net::TcpStream, sync::Semaphore, task::JoinSet};
+use std::{
+    fmt, io,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::{net::TcpStream, sync::Semaphore, task::JoinSet, time::Instant};
 use zeroize::Zeroizing;
 
 /// Result of [`Handshake::shake`]: the channel, and 32 bytes from its TLS exporter.
@@ -36,7 +42,8 @@ pub type HandshakeFuture<'a> = Pin<Box<dyn Future<Output = io::Result<(Box<dyn S
 
 /// Establishes TLS channels with pre-shared keys and exports keys for service connections.
 pub trait Handshake: fmt::Debug + Send + Sync + 'static {
-    /// Performs the TLS handshake over a TCP connection.
+    /// Performs the TLS handshake over a TCP connection. An error of the kind `Other` means that the peer rejected the
+    /// key.
     fn shake(&self, socket: TcpStream, identity: PskIdentity, key: Key) -> HandshakeFuture<'_>;
 }
 
@@ -69,7 +76,7 @@ pub struct RootKey {
 struct ConnectionKey {
     name: KeyRef,
     key: Key,
-    expires: Timestamp,
+    expires: Instant,
 }
 
 /// Reason why a service connection could not be set up.
@@ -109,6 +116,15 @@ pub(super) fn is_root_key_rejected(error: &io::Error) -> bool {
     )
 }
 
+/// Returns true if an error of [`Handshake::shake`] is a rejection of the key.
+fn is_key_alert(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Other
+}
+
+/// Allowance for the age of a `Date` header, which has whole seconds and spends time in transit.
+const DATE_AGE_MAX: Duration = Duration::from_secs(2);
+/// Minimum lifetime of a Kmc whose response has no `Date`, because the local clock may be ahead.
+const UNDATED_LIFETIME_MIN: Duration = Duration::from_secs(600);
 /// Maximum size of a response in bytes.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// AES key wrap adds eight bytes (RFC 3394).
@@ -160,11 +176,12 @@ impl<H: Handshake> ServiceConnector<H> {
 
     /// Opens a channel with the current Kmc. Returns `None` if there is no Kmc or the edge rejects it.
     async fn with_current(&self, edge: &str) -> io::Result<Option<Box<dyn Stream>>> {
-        let connection = self.current.lock().clone().filter(|connection| clock::now() < connection.expires);
+        let connection = self.current.lock().clone().filter(|connection| Instant::now() < connection.expires);
         let Some(connection) = connection else { return Ok(None) };
         let socket = tcp(edge).await?;
         match self.handshake.shake(socket, self.identity(&connection), connection.key.clone()).await {
             Ok((stream, _)) => Ok(Some(stream)),
+            Err(broken) if !is_key_alert(&broken) => Err(broken),
             Err(refused) => {
                 tracing::info!(edge, connection = %connection.name, %refused, "edge rejected the connection key");
                 let mut current = self.current.lock();
@@ -191,18 +208,22 @@ impl<H: Handshake> ServiceConnector<H> {
             PskIdentity { key: KeyRef::Kmr { node: *node, index: *index }, authority: mas.clone() };
         let socket = tcp(edge).await?;
         let handshake_result = self.handshake.shake(socket, identity, key.clone()).await;
-        let (stream, exporter) = handshake_result.map_err(|failure| match failure.kind() {
-            // A TLS alert; errors of other kinds mean that the connection broke.
-            io::ErrorKind::Other => io::Error::other(ConnectionError::RootRefused(failure)),
-            _ => failure,
+        let (stream, exporter) = handshake_result.map_err(|failure| {
+            if is_key_alert(&failure) {
+                io::Error::other(ConnectionError::RootRefused(failure))
+            } else {
+                failure
+            }
         })?;
-        let reply = response(post(stream, "/m2m/connection", mas).await?, &Limits::default());
+        let reply = post(stream, "/m2m/connection", mas).await?;
+        let date = date(reply.headers());
+        let reply = response(reply, &Limits::default());
         let Body::Message(params) = reply.body else {
             let status = reply.status;
             let info = reply.info;
             return Err(io::Error::other(ConnectionError::Refused { status, info }));
         };
-        confirmed(&params, &self.root, &exporter, &self.scl_id).map_err(io::Error::other)
+        confirmed(&params, &self.root, &exporter, &self.scl_id, date).map_err(io::Error::other)
     }
 }
 
@@ -247,6 +268,7 @@ fn confirmed(
     root: &RootKey,
     exporter: &Key,
     scl_id: &str,
+    date: Option<Timestamp>,
 ) -> Result<ConnectionKey, ConnectionError> {
     let number = |name: &'static str| match params.get(name) {
         Some(Value::Long(number)) => Ok(*number),
@@ -273,7 +295,24 @@ fn confirmed(
         Some(key) if key == *exporter => {}
         _ => return Err(ConnectionError::OtherKey),
     }
-    Ok(ConnectionKey { name: KeyRef::Kmc { connection, index }, key: exporter.clone(), expires: *expires })
+    let expires = Instant::now() + lifetime(*expires, date);
+    Ok(ConnectionKey { name: KeyRef::Kmc { connection, index }, key: exporter.clone(), expires })
+}
+
+/// Returns the time in a response's `Date` header.
+pub(super) fn date(headers: &http::HeaderMap) -> Option<Timestamp> {
+    let date = httpdate::parse_http_date(headers.get(header::DATE)?.to_str().ok()?).ok()?;
+    Some(Timestamp(date.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()?))
+}
+
+/// Returns how long to use a Kmc, given the NSCL's current time. Too long a time costs only one rejected handshake.
+fn lifetime(expires: Timestamp, date: Option<Timestamp>) -> Duration {
+    let left_at =
+        |now: Timestamp| Duration::from_millis(expires.0.saturating_sub(now.0).max(0).cast_unsigned());
+    match date {
+        Some(date) => left_at(date).saturating_sub(DATE_AGE_MAX),
+        None => left_at(clock::now()).max(UNDATED_LIFETIME_MIN),
+    }
 }
 
 /// Unwraps a key (RFC 3394).

@@ -4,8 +4,7 @@ pub use crate::renamed::gateway::uplink::*;
 
 use super::{backoff::Backoff, connection::is_root_key_rejected, edges::Edges};
 use banyan_http::{ConnectFuture, Uplink};
-use banyan_member::clock;
-use banyan_model::entity::normal_authority;
+use banyan_model::{Timestamp, entity::normal_authority};
 use banyan_net::Stream;
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
@@ -18,7 +17,10 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout},
+};
 
 /// Result of [`MidConnector::connect`].
 pub type MidConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
@@ -76,6 +78,9 @@ pub struct NsclUplink {
     secure: Arc<dyn MidConnector>,
     /// True if the last edge that responded rejected the root key.
     key_refused: AtomicBool,
+    /// Why the last attempt to open a channel failed at every edge that it tried.
+    failure: Mutex<Option<String>>,
+    started: Instant,
 }
 
 impl NsclUplink {
@@ -88,6 +93,8 @@ impl NsclUplink {
             edges: Mutex::new(Edges::new(edges, &backoff)),
             secure,
             key_refused: AtomicBool::new(false),
+            failure: Mutex::new(None),
+            started: Instant::now(),
         }
     }
 
@@ -97,16 +104,27 @@ impl NsclUplink {
         self.key_refused.load(Ordering::Relaxed)
     }
 
+    /// Returns why the last attempt to open a channel failed, or `None` if it succeeded.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.lock().clone()
+    }
+
+    /// Returns the time for the edges' backoffs, which a jump of the wall clock must not prolong.
+    fn uptime(&self) -> Timestamp {
+        Timestamp(i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX))
+    }
+
     async fn try_in_order(&self) -> io::Result<Box<dyn Stream>> {
-        let order = self.edges.lock().order(clock::now());
+        let order = self.edges.lock().order(self.uptime());
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "no edge is configured");
         for edge in order {
             let attempt = timeout(EDGE_TIMEOUT, self.secure.connect(&edge)).await;
             let attempt = attempt.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-            self.edges.lock().tried(&edge, attempt.is_ok(), clock::now(), rand::random());
+            self.edges.lock().tried(&edge, attempt.is_ok(), self.uptime(), rand::random());
             match attempt {
                 Ok(stream) => {
                     self.key_refused.store(false, Ordering::Relaxed);
+                    *self.failure.lock() = None;
                     return Ok(stream);
                 }
                 Err(error) => {
@@ -118,6 +136,7 @@ impl NsclUplink {
                 }
             }
         }
+        *self.failure.lock() = Some(failure.to_string());
         Err(failure)
     }
 }
@@ -153,7 +172,7 @@ mod tests {
         drop(gone);
         let uplink = NsclUplink::new("http", "nscl", &edges, Arc::new(PlainConnector));
         assert!(uplink.connect().await.is_ok());
-        assert_eq!(uplink.edges.lock().order(clock::now()), [edges[1].clone()]);
+        assert_eq!(uplink.edges.lock().order(uplink.uptime()), [edges[1].clone()]);
         drop(there);
         assert!(uplink.connect().await.is_err());
     }

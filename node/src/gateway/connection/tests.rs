@@ -16,6 +16,9 @@ use tokio::{
 };
 
 const SCL: &str = "gw-42";
+/// The mock edge's clock, which differs from the local clock by years.
+const NSCL_NOW: Timestamp = Timestamp(1_000_000_000_000);
+const NSCL_DATE: &str = "Sun, 09 Sep 2001 01:46:40 GMT";
 
 fn root() -> RootKey {
     let node = M2mNodeId::parse("000102030405060708090a0b0c0d0e0f").expect("32 digits");
@@ -50,7 +53,7 @@ fn params(connection: i64, kmc: u8, scl: &str, expires: Timestamp) -> Struct {
 }
 
 fn later() -> Timestamp {
-    Timestamp(clock::now().0 + 60_000)
+    Timestamp(NSCL_NOW.0 + 600_000)
 }
 
 /// A mock handshake with scripted rejections, which records the identities that it is given.
@@ -94,7 +97,7 @@ async fn edge(responses: Vec<Struct>) -> (String, Arc<AtomicUsize>) {
                 let at = answered.fetch_add(1, Ordering::SeqCst);
                 let body = encode_message(Format::Xml, &responses[at]).expect("a message");
                 let head = format!(
-                    "HTTP/1.1 200 OK\r\ncontent-type: application/xml\r\ncontent-length: {}\r\n\r\n",
+                    "HTTP/1.1 200 OK\r\ndate: {NSCL_DATE}\r\ncontent-type: application/xml\r\ncontent-length: {}\r\n\r\n",
                     body.len()
                 );
                 let whole = [head.as_bytes(), &body].concat();
@@ -129,7 +132,7 @@ async fn a_service_connection_is_set_up_once_and_its_key_secures_all_channels() 
 async fn a_rejected_or_expired_connection_key_falls_back_to_the_root_key() {
     let pretender = Arc::new(MockHandshake::default());
     let connected = connected(&pretender);
-    let ended = Timestamp(clock::now().0 - 1);
+    let ended = Timestamp(NSCL_NOW.0 - 1);
     let (edge, _) =
         edge(vec![params(255, 9, SCL, later()), params(256, 9, SCL, ended), params(255, 9, SCL, later())])
             .await;
@@ -156,7 +159,7 @@ async fn a_rejected_root_key_fails_and_leaves_no_connection_key() {
 #[test]
 fn a_key_that_differs_from_the_exported_key_is_never_used() {
     let exporter = Key::new([9; KEY_OCTETS]);
-    let said = |params: &Struct| match confirmed(params, &root(), &exporter, SCL) {
+    let said = |params: &Struct| match confirmed(params, &root(), &exporter, SCL, None) {
         Ok(key) => key.name.to_string(),
         Err(error) => error.to_string().split(':').next().unwrap_or_default().to_owned(),
     };
@@ -171,4 +174,42 @@ fn a_key_that_differs_from_the_exported_key_is_never_used() {
         assert_eq!(said(&params), missing);
     }
     assert!(!format!("{:?}", root()).contains("1, 1"), "no key is shown");
+}
+
+#[test]
+fn without_a_date_a_key_is_used_even_if_the_local_clock_is_past_its_expiry() {
+    assert_eq!(lifetime(later(), None), UNDATED_LIFETIME_MIN);
+    assert!(lifetime(Timestamp(clock::now().0 + 86_400_000), None) > Duration::from_secs(86_000));
+}
+
+#[tokio::test]
+async fn only_an_alert_about_the_key_rejects_the_root_key() {
+    let alert = |number: u8| vec![21, 3, 3, 0, 2, 2, number];
+    for (name, reply, is_rejection) in [
+        ("a closed connection", Vec::new(), false),
+        ("a truncated record", vec![22, 3, 3, 0, 90, 2], false),
+        ("a captive portal", b"HTTP/1.1 302 Found\r\n\r\n".to_vec(), false),
+        ("close_notify", vec![21, 3, 3, 0, 2, 1, 0], false),
+        ("internal_error", alert(80), false),
+        ("bad_record_mac", alert(20), true),
+        ("illegal_parameter", alert(47), true),
+        ("decrypt_error", alert(51), true),
+        ("unknown_psk_identity", alert(115), true),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let server = async {
+            let (mut socket, _) = listener.accept().await.expect("a client");
+            socket.readable().await.expect("the client starts the handshake");
+            socket.write_all(&reply).await.expect("the client reads");
+            socket.shutdown().await.expect("the socket is open");
+            socket
+        };
+        let tls =
+            PskConnector::new(&banyan_net::mid::ConnectorConfig::default()).expect("OpenSSL can be set up");
+        let connector = ServiceConnector::new(Arc::new(tls), root(), SCL, "nscl.example.com");
+        let (result, _socket) = tokio::join!(connector.connect(&address), server);
+        let error = result.err().expect(name);
+        assert_eq!(is_root_key_rejected(&error), is_rejection, "{name}: {error}");
+    }
 }
