@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::http::{Connection, Error};
+use crate::http::{Answer, Connection, Error};
 
 /// A complete response, copied out of the connection.
 #[derive(Clone, Debug)]
@@ -28,6 +28,32 @@ impl Reply {
     /// The body is not UTF-8, which every representation must be.
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.body).expect("a representation is UTF-8")
+    }
+
+    /// Returns the body as JSON.
+    ///
+    /// # Panics
+    /// The body is not JSON.
+    #[track_caller]
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
+    }
+
+    /// Asserts the status, and returns the response.
+    #[track_caller]
+    pub fn expect(self, status: u16) -> Reply {
+        assert_eq!(self.status, status, "{}", String::from_utf8_lossy(&self.body));
+        self
+    }
+}
+
+impl From<Answer<'_>> for Reply {
+    fn from(response: Answer<'_>) -> Reply {
+        Reply {
+            status: response.status,
+            headers: response.headers().map(|(n, v)| (n.to_owned(), v.to_owned())).collect(),
+            body: response.body.to_vec(),
+        }
     }
 }
 
@@ -150,11 +176,7 @@ impl Device {
             let response = tokio::time::timeout(self.timeout, connection.send(request, no_body))
                 .await
                 .map_err(|_| Error::TimedOut(self.timeout))??;
-            Reply {
-                status: response.status,
-                headers: response.headers().map(|(n, v)| (n.to_owned(), v.to_owned())).collect(),
-                body: response.body.to_vec(),
-            }
+            Reply::from(response)
         };
         self.connection = Some(connection);
         Ok(reply)

@@ -29,6 +29,7 @@ pub mod onem2m;
 pub mod oracle;
 pub mod power_cut;
 pub mod process;
+pub mod reference;
 pub mod repeat;
 pub mod s3;
 pub mod small_disk;

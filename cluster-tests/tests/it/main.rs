@@ -52,6 +52,7 @@ mod power_cut;
 mod quiet_logs;
 mod readings;
 mod recover;
+mod reference;
 mod registry;
 mod released_data;
 mod reuse_of_data;

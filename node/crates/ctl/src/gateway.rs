@@ -1,6 +1,6 @@
 //! `banyan ctl gateway add`: writes a gateway's settings and credentials, and enrolls the gateway in the cluster.
 //!
-//! The files are on disk before the cluster changes, so no key exists only in the cluster. One of the files records the
+//! The files are on disk before the key is stored, so no key exists only in the cluster. One of the files records the
 //! unfinished enrollment, which a repeated command completes.
 
 mod enrollment;
@@ -128,6 +128,9 @@ pub(crate) async fn run(Command::Add(add): Command, output: Output) -> Result<()
         None => {
             let enrollment = Enrollment::plan(&site.name, &settings.link(), options, &cluster).await?;
             let mut files = settings.files(enrollment.node()?)?;
+            // From now on, grants below this link name the gateway's applications, even without `authorities`.
+            let entered = tree.client.enter_link(&settings.link(), &site.name, tree.deadline()).await;
+            entered.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
             files.push(enrollment.file(out));
             new_files::write(&files, PRIVATE_DIRECTORY_MODE).map_err(|error| match error {
                 NewFilesError::Write { file, source } => CtlError::File { file, source },

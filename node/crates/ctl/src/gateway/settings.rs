@@ -16,7 +16,7 @@ use crate::{
     },
     token,
 };
-use banyan_model::{Scl, Uri, security::M2mNodeId};
+use banyan_model::{Scl, Uri, entity::normal, security::M2mNodeId};
 use std::{collections::BTreeSet, path::Path};
 
 pub(super) const SETTINGS_FILE: &str = "gateway.toml";
@@ -64,6 +64,11 @@ impl<'a> Settings<'a> {
             if site.mid.is_empty() { vec![with_port(uri.authority, MID_PORT)] } else { site.mid.clone() };
         let home = if site.local.is_some() { absolute(directory)? } else { SERVICE_SETTINGS.to_owned() };
         let public_uri = site.public_uri.clone().unwrap_or_else(|| format!("https://{name}.invalid"));
+        if normal(&public_uri) == normal(&nscl) {
+            return Err(CtlError::NotPlaced(format!(
+                "--public-uri {public_uri} is the cluster's URI; the gateway needs its own"
+            )));
+        }
         Ok(Settings { site, scl, directory, home: escaped(&home), public_uri, nscl, edges })
     }
 
