@@ -8,6 +8,7 @@ use banyan::config::{
     gateway,
 };
 use banyan_program::settings_file;
+use documented::DocumentedFields;
 use serde::de::DeserializeOwned;
 use std::{
     collections::BTreeMap,
@@ -115,7 +116,7 @@ fn literal(default: &str) -> Option<String> {
 }
 
 /// Checks that the tables below a heading have exactly one row for each setting, in the order of the code, and that
-/// each documented default matches the code. `elsewhere` lists the tables that are not described below this heading.
+/// each documented default matches the code. `elsewhere` lists the tables and keys that are not described below this heading.
 /// `effect` returns the settings that result from a line that sets the named setting.
 fn check<T: DeserializeOwned + Default + Debug>(
     heading: &str,
@@ -126,7 +127,7 @@ fn check<T: DeserializeOwned + Default + Debug>(
     let table = |name: &String| name.rsplit_once('.').map(|(table, _)| table.to_owned());
     let mut expected = Vec::new();
     add_settings::<T>("", &mut expected);
-    expected.retain(|name| table(name).is_none_or(|table| !elsewhere.contains(&table.as_str())));
+    expected.retain(|name| !elsewhere.contains(&name.split('.').next().unwrap_or_default()));
     expected.sort_by_key(table);
     let mut names: Vec<String> = rows.iter().map(|(name, _)| name.clone()).collect();
     names.sort_by_key(table);
@@ -180,8 +181,10 @@ fn a_node_has_the_documented_settings() {
 
 #[test]
 fn a_gateway_has_the_documented_settings() {
-    // These tables are documented for the node and the edge.
-    let elsewhere = ["policy", "storage", "credentials", "coap", "coap.keys", "coap.plain"];
+    // These settings are documented for the node and the edge.
+    let mut elsewhere = vec!["policy", "storage", "delivery", "credentials", "coap"];
+    let own = gateway::Config::FIELD_NAMES;
+    elsewhere.extend(banyan_edge::Config::FIELD_NAMES.iter().filter(|key| !own.contains(key)));
     check::<gateway::Config>("banyan gateway", &elsewhere, |_, line| {
         format!("{:?}", parse::<gateway::Config>(line))
     });
@@ -274,7 +277,8 @@ fn the_printed_settings_are_the_effective_ones() {
         assert_eq!(format!("{:?}", parse::<banyan_edge::Config>(file)), format!("{edge:?}"));
     }
 
-    let gateway: gateway::Config = parse("scl_id = \"gw\"\nstorage.log_bytes_max = 1\n");
+    let gateway: gateway::Config =
+        parse("scl_id = \"gw\"\nstorage.log_bytes_max = 1\nplain_forms = true\negress.slots = 3\n");
     let printed = gateway.to_file().expect("a file");
     check_printed::<gateway::Config>(&printed);
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));

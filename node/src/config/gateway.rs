@@ -18,7 +18,12 @@
 //!
 //! [reach]
 //! polling = true                                # or: poc = "http://10.0.0.7:8080"
+//!
+//! [mqtt]                                        # any other setting of an edge
+//! listen = "127.0.0.1:1883"
 //! ```
+
+mod edge_settings;
 
 pub use crate::renamed::config::gateway::*;
 
@@ -28,30 +33,30 @@ use crate::gateway::{
     connection::RootKey,
     root_key::{self, RootKeyError},
 };
-use banyan_member::config::{ConfigError, PolicySettings, Storage, setting_error};
+use banyan_member::config::{ConfigError, Delivery, PolicySettings, Storage, setting_error};
 use banyan_model::{Uri, security::M2mNodeId, uri::is_http_origin};
 use banyan_net::tls::{self, KeyFiles};
 use banyan_program::{
+    error_chain::with_causes,
     settings,
     settings_sample::{self, SampleTable},
 };
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
 /// The settings of a gateway.
-#[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
+#[derive(Clone, Debug, Serialize, DocumentedFields)]
 pub struct Config {
     /// Data directory of the gateway; created if it does not exist. Required.
     pub data: Option<PathBuf>,
-    /// Address for device applications (dIa) over plain HTTP. Must be loopback or the address of a single interface.
-    /// Required.
+    /// Address for device applications (dIa) over plain HTTP. Must be loopback or the address of a single interface,
+    /// unless `plaintext_anywhere` is set. A gateway needs `listen`, `listen_tls`, or an MQTT or CoAP listener.
     pub listen: Option<SocketAddr>,
     /// Address for liveness, readiness and metrics over HTTP. Default: none.
     pub admin: Option<SocketAddr>,
@@ -59,15 +64,17 @@ pub struct Config {
     pub scl_id: String,
     /// Path of sclBase. Default `/m2m`. Only used when the data directory is initialized.
     pub scl_base: String,
-    /// `http://host[:port]` at which others address this SCL. Required. Only used when the data directory is
-    /// initialized.
+    /// `http://host[:port]` at which others address this SCL. Required.
     pub public_uri: String,
-    /// Additional `host[:port]` values that address this SCL, besides those in `public_uri` and `listen`.
+    /// Additional `host[:port]` values that address this SCL, besides those in `public_uri`, `listen` and
+    /// `listen_tls`.
     pub authorities: Vec<String>,
-    /// Edition of TS 102 921 for the representations sent on `listen`; both editions are accepted. Default 2.1.1.
+    /// Edition of TS 102 921 for the representations sent to devices; both editions are accepted. Default 2.1.1.
     pub edition: banyan_edge::config::Edition,
-    /// Trust `From` on `listen` without authentication. Default false: `credentials` are required.
+    /// Trust `From` without authentication. Default false: `credentials` are required.
     pub open: bool,
+    /// Also accept passwords and tokens on listeners without TLS, where they can be intercepted. Default true.
+    pub plaintext_credentials: bool,
     /// Announce application resources to the NSCL even if they have no announceTo. Default false.
     pub announce_all: bool,
     /// Executable that runs this gateway's management commands. Default: none, so the gateway offers no commands.
@@ -84,7 +91,7 @@ pub struct Config {
     pub reach: ReachSettings,
     /// The registration at the NSCL.
     pub registration: Registration,
-    /// Credentials of entities on `listen`, as for an edge.
+    /// Credentials of local entities, as for an edge.
     pub credentials: Vec<banyan_edge::config::CredentialEntry>,
     /// CoAP listeners for dIa, as for an edge.
     pub coap: banyan_edge::config::Coap,
@@ -92,6 +99,12 @@ pub struct Config {
     pub policy: PolicySettings,
     /// Storage settings, as for a node; a gateway has smaller defaults.
     pub storage: Storage,
+    /// Notification delivery settings, as for a node. Deliveries to the NSCL are never given up.
+    pub delivery: Delivery,
+    /// All other settings of the embedded edge, which are at the top level of the file. A field above takes precedence
+    /// over the edge's field of the same name.
+    #[serde(flatten, serialize_with = "edge_settings::serialize")]
+    pub edge: banyan_edge::Config,
 }
 
 /// The NSCL and its edges.
@@ -153,17 +166,18 @@ pub struct ReachSettings {
 #[derive(Clone, Debug, Deserialize, Serialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Registration {
-    /// Requested lifetime; the registration is refreshed at half of the granted lifetime. Default 3,600,000 (an hour).
+    /// Requested lease of the gateway's m2mPoc, which is renewed at half of the granted time. The scl resource does not
+    /// expire. Default 3,600,000 (an hour).
     pub lifetime_ms: u64,
     /// searchStrings of this SCL at the NSCL. Default: none.
     pub search_strings: Vec<String>,
-    /// Deregister when the gateway stops. Default true.
+    /// Delete the gateway's scl resource at the NSCL, with everything below it, on every stop. Default false.
     pub deregister_on_stop: bool,
 }
 
 impl Default for Registration {
     fn default() -> Registration {
-        Registration { lifetime_ms: 3_600_000, search_strings: Vec::new(), deregister_on_stop: true }
+        Registration { lifetime_ms: 3_600_000, search_strings: Vec::new(), deregister_on_stop: false }
     }
 }
 
@@ -179,6 +193,7 @@ impl Default for Config {
             authorities: Vec::new(),
             edition: banyan_edge::config::Edition::default(),
             open: false,
+            plaintext_credentials: true,
             announce_all: false,
             management_program: None,
             worker_threads: 0,
@@ -191,6 +206,8 @@ impl Default for Config {
             coap: banyan_edge::config::Coap::default(),
             policy: PolicySettings::default(),
             storage: Storage::default(),
+            delivery: Delivery::default(),
+            edge: banyan_edge::Config::default(),
         }
     }
 }
@@ -200,6 +217,7 @@ impl Default for Config {
 #[allow(missing_docs)]
 pub struct ValidConfig {
     pub data: PathBuf,
+    /// `listen`, or else `listen_tls`; `0.0.0.0:0` if the gateway has no HTTP listener.
     pub listen: SocketAddr,
     pub admin: Option<SocketAddr>,
     pub gateway: gateway::Config,
@@ -248,17 +266,19 @@ impl Config {
     /// # Errors
     /// [`ConfigError::Setting`]: a number is too large for TOML.
     pub fn to_file(&self) -> Result<String, ConfigError> {
-        let tables = [
-            SampleTable::of::<Config>(""),
+        let mut tables = vec![SampleTable::of::<Config>("").without("edge")];
+        tables.extend(banyan_edge::internal::sample_tables(edge_settings::is_passed_on));
+        tables.extend([
+            SampleTable::of::<banyan_edge::config::Coap>("coap"),
             SampleTable::of::<Nscl>("nscl"),
             SampleTable::of::<RootKeySettings>("key"),
             SampleTable::of::<Device>("device"),
             SampleTable::of::<ReachSettings>("reach"),
             SampleTable::of::<Registration>("registration"),
-            SampleTable::of::<banyan_edge::config::Coap>("coap"),
             SampleTable::of::<PolicySettings>("policy"),
             SampleTable::of::<Storage>("storage").without_defaults(),
-        ];
+            SampleTable::of::<Delivery>("delivery"),
+        ]);
         let complete = |config: &Config| Config { storage: config.storage(), ..config.clone() };
         let file = settings_sample::write(&complete(self), &complete(&Config::default()), &tables);
         file.map_err(|error| setting_error("a setting", &error.to_string()))
@@ -288,13 +308,7 @@ impl Config {
     pub fn check(&self) -> Result<ValidConfig, ConfigError> {
         let wrong = |setting: &str, why: &str| Err(setting_error(setting, why));
         let Some(data) = self.data.clone() else { return wrong("data", "must be set") };
-        let Some(listen) = self.listen else { return wrong("listen", "must be set") };
-        if listen.ip().is_unspecified() {
-            return wrong(
-                "listen",
-                "must be loopback or the address of a single interface, because it serves plain HTTP",
-            );
-        }
+        let http = self.listen.or(self.edge.listen_tls);
         if self.scl_id.is_empty() || self.scl_id.contains('/') {
             return wrong("scl_id", "must be set, and must not contain a slash");
         }
@@ -307,7 +321,9 @@ impl Config {
         if !is_http_origin(&self.public_uri) {
             return wrong("public_uri", "must be http(s)://host[:port] with no path");
         }
-        if self.open != self.credentials.is_empty() && (self.open || !self.coap.knows_peers()) {
+        let has_client_ca = self.edge.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
+        let knows_peers = has_client_ca || self.coap.knows_peers();
+        if self.open != self.credentials.is_empty() && (self.open || !knows_peers) {
             return wrong("credentials", "set exactly one of [[credentials]] and open = true");
         }
         let base = Uri::parse(&self.nscl.base).filter(|base| {
@@ -334,12 +350,19 @@ impl Config {
                     "requires open = true, because its callers are not authenticated; otherwise use polling = true",
                 );
             }
+            (Some(_), false) if http.is_none() => return wrong("reach.poc", "requires listen or listen_tls"),
             (Some(poc), false) => Reach::Poc(poc.clone()),
             (None, true) => Reach::Polling,
             _ => return wrong("reach", "set exactly one of poc and polling = true"),
         };
         if self.registration.lifetime_ms < LIFETIME_MS_MIN {
             return wrong("registration.lifetime_ms", "must be at least 1000");
+        }
+        if self.edge.egress.slots == 0 {
+            return wrong(
+                "egress.slots",
+                "must be greater than 0, because a gateway has no other edge that delivers",
+            );
         }
         let nscl_id = if self.nscl.scl_id.is_empty() { host } else { &self.nscl.scl_id };
         if nscl_id == self.scl_id {
@@ -358,12 +381,14 @@ impl Config {
         };
         let edges = self.nscl.edges.clone();
         // The remaining settings belong to the embedded node and edge, which report their own errors.
-        self.node(listen, listen).check()?;
-        self.edge(&[listen.to_string()]).validate().map_err(|error| {
-            let text =
-                std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
-            setting_error("credentials", &text)
+        let rpc = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+        self.node_behind(rpc, &[]).check()?;
+        self.edge(&[rpc.to_string()]).validate().map_err(|error| {
+            let text = with_causes(&error);
+            let (setting, why) = text.split_once(": ").unwrap_or(("a setting", &text));
+            setting_error(setting, why)
         })?;
+        let listen = http.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
         let admin = self.admin;
         Ok(ValidConfig { data, listen, admin, gateway, nscl_scheme, nscl_authority, edges, protection })
     }
@@ -393,13 +418,15 @@ impl Config {
     /// Returns the settings of the embedded node, which has one replica and serves only this process. `rpc` is the
     /// node's address and `dia` the edge's.
     pub fn node(&self, rpc: SocketAddr, dia: SocketAddr) -> banyan_member::config::Config {
-        let mut authorities: Vec<String> =
-            Uri::parse(&self.public_uri).map(|uri| uri.authority.to_owned()).into_iter().collect();
-        authorities.push(dia.to_string());
-        if dia.ip().is_loopback() {
-            authorities.push(format!("localhost:{}", dia.port()));
-        }
-        authorities.extend(self.authorities.iter().cloned());
+        self.node_behind(rpc, &[dia])
+    }
+
+    /// Returns the settings of the embedded node, whose edge serves HTTP at `listeners`.
+    pub(crate) fn node_behind(
+        &self,
+        rpc: SocketAddr,
+        listeners: &[SocketAddr],
+    ) -> banyan_member::config::Config {
         let mut policy = self.policy.clone();
         policy.announce_all = Some(self.announce_all);
         banyan_member::config::Config {
@@ -410,13 +437,41 @@ impl Config {
             replication_factor: 1,
             scl_id: self.scl_id.clone(),
             scl_base: self.scl_base.clone(),
-            authorities,
+            authorities: self.all_authorities(listeners),
             public_uri: Some(self.public_uri.clone()),
             plaintext: true,
             policy,
             storage: self.storage(),
+            delivery: self.delivery.clone(),
             ..banyan_member::config::Config::default()
         }
+    }
+
+    /// Returns the `host[:port]` values that address this SCL, starting with that of `public_uri`.
+    fn all_authorities(&self, listeners: &[SocketAddr]) -> Vec<String> {
+        let public = Uri::parse(&self.public_uri).map(|uri| uri.authority);
+        let public_host = public.and_then(|authority| authority.parse::<http::uri::Authority>().ok());
+        let mut derived = Vec::new();
+        for listener in listeners {
+            let at = |host: &str| format!("{host}:{}", listener.port());
+            if listener.ip().is_unspecified() {
+                derived.extend(["127.0.0.1", "[::1]", "localhost"].map(at));
+            } else {
+                derived.push(listener.to_string());
+                derived.extend(listener.ip().is_loopback().then(|| at("localhost")));
+            }
+            derived.extend(public_host.as_ref().map(|public| at(public.host())));
+        }
+        // `nscl.base` need not resolve, so it may look like the address of a listener.
+        let nscl = Uri::parse(&self.nscl.base).map(|uri| uri.authority);
+        derived.retain(|authority| Some(authority.as_str()) != nscl);
+        let mut authorities = Vec::from_iter(public.map(str::to_owned));
+        for authority in derived.iter().chain(&self.authorities) {
+            if !authorities.contains(authority) {
+                authorities.push(authority.clone());
+            }
+        }
+        authorities
     }
 
     /// Returns the settings of the embedded edge, which serves dIa.
@@ -426,13 +481,13 @@ impl Config {
             nodes: nodes.to_vec(),
             plaintext: true,
             open: self.open,
-            // dIa has no TLS, so `listen` must be loopback or on the gateway's private network.
-            plaintext_credentials: true,
+            plaintext_credentials: self.plaintext_credentials,
+            admin: None,
             public_uri: Some(self.public_uri.clone()),
             credentials: self.credentials.clone(),
             coap: self.coap.clone(),
             edition: self.edition,
-            ..banyan_edge::Config::default()
+            ..self.edge.clone()
         }
     }
 }

@@ -1,14 +1,16 @@
 //! `banyan gateway`: a GSCL in one process, with its own tree (one replica on the same engine as a cluster's), dIa for
 //! device applications, and the registration at the NSCL.
 //!
-//! Shutdown order: deregister while both connections still work, then close dIa, then stop the tree.
+//! Shutdown order: sign off at the NSCL while both connections still work, then close dIa, then stop the tree.
+
+mod internal_tls;
 
 pub use crate::renamed::roles::gateway::*;
 
 use crate::{
     config::gateway::{Config, Protection, ValidConfig},
     gateway::{
-        Gateway, Status,
+        EmbeddedEdge, Gateway, Status,
         bootstrapped::BootstrapConnector,
         connection::ServiceConnector,
         managed::ManagedGateway,
@@ -16,14 +18,16 @@ use crate::{
         uplink::{MidConnector, NsclUplink, PlainConnector},
     },
 };
-use banyan_edge::Edge;
+use banyan_edge::{Edge, internal::PolledHandler};
+use banyan_http::polled::PolledRequest;
 use banyan_member::{
     admin::{self, Probe},
-    config::ConfigError,
+    config::{ConfigError, setting_error},
     node::{self, Node, RunError, StartError},
     task,
 };
 use banyan_metrics::Page;
+use banyan_model::value::Struct;
 use banyan_net::mid::{ConnectorConfig, PskConnector, PskError};
 use banyan_program::{output, signals};
 use clap::Args;
@@ -133,7 +137,7 @@ impl From<banyan_edge::StartError> for GatewayError {
 /// A gateway that has started.
 #[derive(Clone, Debug)]
 pub struct RunningGateway {
-    /// Address for device applications.
+    /// Address for device applications: that of `listen`, or else of `listen_tls`; `0.0.0.0:0` without either.
     pub dia: SocketAddr,
     /// Status of the registration.
     pub status: Status,
@@ -180,18 +184,28 @@ pub async fn serve(
     };
     let rpc_listener = listen((Ipv4Addr::LOCALHOST, 0).into()).await?;
     let rpc = bound(&rpc_listener, checked.listen)?;
-    let edge = Edge::bind(config.edge(&[rpc.to_string()])).await?;
-    let dia = edge.addresses().http.unwrap_or(checked.listen);
+    let store = node::open(&checked.data, config.node_behind(rpc, &[]).check()?.storage).await?;
+    let tls = internal_tls::open(&checked.data).map_err(|error| {
+        setting_error("data", &format!("failed to create {}: {error}", internal_tls::FILE))
+    })?;
+    let edge = config.edge(&[rpc.to_string()]);
+    let edge =
+        Edge::bind(banyan_edge::Config { plaintext: false, node_tls: Some(tls.clone()), ..edge }).await?;
+    let listeners: Vec<SocketAddr> =
+        edge.addresses().http.into_iter().chain(edge.addresses().https).collect();
+    let dia = listeners.first().copied().unwrap_or(checked.listen);
     let secure = secure(&checked)?;
-    let mut node_config = config.node(rpc, dia).check()?;
+    let node_config = config.node_behind(rpc, &listeners);
+    let mut node_config =
+        crate::config::Config { plaintext: false, tls: Some(tls), ..node_config }.check()?;
     node_config.request.others_by = Some(checked.gateway.nscl_id.clone());
-    let store = node::open(&node_config.data, node_config.storage.clone()).await?;
     let node = Node::start_on(node_config, store, rpc_listener).await?;
 
     let scheme = &checked.nscl_scheme;
     let authority = &checked.nscl_authority;
     let uplink = Arc::new(NsclUplink::new(scheme, authority, &checked.edges, secure));
-    let edge = edge.with_uplink(uplink.clone());
+    let mut edge = edge.with_uplink(uplink.clone()).with_authorities(vec![authority.clone()]);
+    let polled = PolledHandler::attach(&mut edge);
     let counted = edge.metrics();
     let key = uplink.clone();
     let managed = ManagedGateway {
@@ -200,11 +214,16 @@ pub async fn serve(
         nscl_base: checked.gateway.nscl_base.clone(),
         program: config.management_program.clone(),
     };
-    let gateway = Gateway::new(checked.gateway, uplink, node.router());
+    let gateway = Gateway::new(checked.gateway, uplink, node.router()).with_edge(Arc::new(polled.clone()));
     let status = gateway.status();
     let [leaving, ending, stopping, closing] = [(); 4].map(|()| watch::Sender::new(false));
-    let probe =
-        Arc::new(GatewayProbe { node: node.probe(), edge: counted, status: status.clone(), uplink: key });
+    let probe = Arc::new(GatewayProbe {
+        node: node.probe(),
+        edge: counted,
+        polled,
+        status: status.clone(),
+        uplink: key,
+    });
     let admin =
         admin_listener.map(|listener| task::spawn(admin::serve(listener, probe, closing.subscribe())));
     let mut node = spawn(node.run(set_or_closed(&stopping)));
@@ -259,6 +278,17 @@ fn secure(checked: &ValidConfig) -> Result<Arc<dyn MidConnector>, GatewayError> 
     })
 }
 
+impl EmbeddedEdge for PolledHandler {
+    fn execute<'a>(
+        &'a self,
+        request: &'a PolledRequest<'a>,
+        sender: &'a str,
+        limit: Duration,
+    ) -> BoxFuture<'a, Struct> {
+        PolledHandler::execute(self, request, sender, limit)
+    }
+}
+
 type Part = JoinSet<Result<(), GatewayError>>;
 
 fn spawn<E: Into<GatewayError>>(part: impl Future<Output = Result<(), E>> + Send + 'static) -> Part {
@@ -300,6 +330,7 @@ fn bound(listener: &TcpListener, address: SocketAddr) -> Result<SocketAddr, Gate
 struct GatewayProbe {
     node: Arc<dyn Probe>,
     edge: Arc<banyan_edge::Metrics>,
+    polled: PolledHandler,
     status: Status,
     uplink: Arc<NsclUplink>,
 }
@@ -307,11 +338,16 @@ struct GatewayProbe {
 impl Probe for GatewayProbe {
     fn not_ready(&self) -> Option<String> {
         let why = match (self.uplink.is_key_refused(), self.status.is_registered()) {
-            (true, _) => Some("the NSCL rejects the root key of this node"),
-            (false, false) => Some("not registered at the NSCL"),
-            (false, true) => None,
+            (true, _) => Some("the NSCL rejects the root key of this node".to_owned()),
+            (false, false) => Some(match self.uplink.failure() {
+                Some(why) => format!("not registered at the NSCL: the NSCL is unreachable: {why}"),
+                None => "not registered at the NSCL".to_owned(),
+            }),
+            (false, true) => {
+                (!self.polled.is_open()).then(|| "not accepting requests; see the log".to_owned())
+            }
         };
-        self.node.not_ready().or_else(|| why.map(str::to_owned))
+        self.node.not_ready().or(why)
     }
 
     fn write_metrics(&self, page: &mut Page<'_>) -> fmt::Result {
@@ -326,6 +362,11 @@ impl Probe for GatewayProbe {
             "gateway_key_refused",
             "Whether the NSCL rejects the root key of this node.",
             u64::from(is_refused),
+        )?;
+        page.gauge(
+            "gateway_clock_skew_seconds",
+            "How far this gateway's clock is ahead of the NSCL's.",
+            self.status.clock_skew_seconds(),
         )?;
         self.node.write_metrics(page)?;
         self.edge.tell(page)

@@ -34,6 +34,7 @@
 //! ```
 
 mod mid;
+pub(crate) mod sample;
 
 pub(crate) use mid::ValidatedMid;
 
@@ -42,10 +43,7 @@ use banyan_edge_core::config::{SharedConfig, is_origin};
 use banyan_management::mapping::Mapping;
 use banyan_model::{Scl, uri::is_http_origin};
 use banyan_net::tls::{self, Certificates, KeyFiles, TlsError};
-use banyan_program::{
-    settings,
-    settings_sample::{self, SampleTable},
-};
+use banyan_program::{settings, settings_sample};
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, path::Path, sync::Arc};
@@ -212,21 +210,7 @@ impl Config {
     /// # Errors
     /// A number is too large for TOML.
     pub fn to_file(&self) -> Result<String, toml::ser::Error> {
-        let tables = [
-            SampleTable::of::<Config>("").without("further"),
-            SampleTable::of::<ServerTls>("tls"),
-            SampleTable::of::<NodeTls>("node_tls"),
-            SampleTable::of::<Limits>("limits"),
-            SampleTable::of::<Egress>("egress"),
-            SampleTable::of::<Mid>("mid"),
-            SampleTable::of::<Devices>("devices"),
-            SampleTable::of::<Coap>("coap"),
-            SampleTable::of::<Mqtt>("mqtt"),
-            SampleTable::of::<OneM2m>("onem2m"),
-            SampleTable::of::<Console>("console"),
-            SampleTable::of::<Cors>("cors"),
-        ];
-        settings_sample::write(self, &Config::default(), &tables)
+        settings_sample::write(self, &Config::default(), &sample::sample_tables(|_| true))
     }
 
     /// Returns the settings that open a listener, such as `listen` and `mqtt.listen_tls`: all whose name starts with

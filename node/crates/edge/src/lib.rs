@@ -14,6 +14,7 @@ pub mod program;
 mod arguments;
 mod mid;
 mod operator;
+mod polled;
 mod run;
 mod web;
 
@@ -21,6 +22,12 @@ pub use arguments::Arguments;
 pub use banyan_edge_core::{inbound::StartError, metrics::Metrics};
 pub use config::{Config, ConfigError};
 pub use run::{Addresses, Edge, run};
+
+/// Items for Banyan's other crates, which may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{config::sample::sample_tables, polled::PolledHandler};
+}
 
 // Released paths of modules that are now in other crates.
 pub use banyan_http::ready;

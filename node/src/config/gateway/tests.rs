@@ -48,6 +48,51 @@ fn the_edition_setting_is_passed_to_the_edge() {
 }
 
 #[test]
+fn the_edge_checks_its_own_settings() {
+    let polling = format!("{SOUND}reach.polling = true\n");
+    let without_http = polling.replace("listen = \"127.0.0.1:8080\"", "");
+    check(&without_http, "listen");
+    let mqtt_only = format!("{without_http}mqtt.listen = \"127.0.0.1:1883\"");
+    check(&mqtt_only, "");
+    check(&mqtt_only.replace("polling = true", "poc = \"http://10.0.0.7:8080\""), "reach.poc");
+    check(&format!("{}plaintext_anywhere = true", polling.replace("127.0.0.1", "0.0.0.0")), "");
+    check(&format!("{polling}listen_tls = \"127.0.0.1:8443\""), "tls");
+    check(&format!("{polling}limits.polls_max = 0"), "limits.polls_max");
+    check(&format!("{polling}egress.slots = 0"), "egress.slots");
+    check(&format!("{polling}delivery.timeout_ms = 0"), "delivery.timeout_ms");
+    assert!(config(SOUND).edge(&[]).plaintext_credentials);
+    assert!(!config("plaintext_credentials = false").edge(&[]).plaintext_credentials);
+}
+
+#[test]
+fn a_wrong_key_is_reported_with_its_line_and_a_hint() {
+    for (text, expected) in [
+        ("scl_idd = 1", "2: unknown setting \"scl_idd\"; did you mean \"scl_id\"?"),
+        ("[mqt]", "2: unknown setting \"mqt\"; did you mean \"mqtt\"?"),
+        ("[mqtt]\nlistn = 1", "3: unknown setting \"listn\"; did you mean \"listen\"?"),
+        ("[nscl]\nbas = 1", "3: unknown setting \"bas\"; did you mean \"base\"?"),
+        ("[edge]", "2: unknown setting \"edge\""),
+        ("plain_forms = 1", "2: invalid type: integer `1`, expected true or false"),
+        ("nodes = []", "2: remove \"nodes\", which has no effect at a gateway: its edge uses"),
+        ("[mid]", "2: remove \"mid\", which has no effect at a gateway: other SCLs"),
+    ] {
+        let error =
+            banyan_program::settings_file::parse::<Config>(&format!("open = true\n{text}")).unwrap_err();
+        assert!(error.starts_with(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn the_addresses_of_http_listeners_are_authorities() {
+    let listeners = ["10.0.0.7:8080", "0.0.0.0:8443"].map(|address| address.parse().unwrap());
+    let config = config(&SOUND.replace("nscl.example.com", "localhost:8443"));
+    assert_eq!(
+        config.all_authorities(&listeners).join(" "),
+        "gw.example.com 10.0.0.7:8080 gw.example.com:8080 127.0.0.1:8443 [::1]:8443 gw.example.com:8443"
+    );
+}
+
+#[test]
 fn a_point_of_contact_requires_open_mode() {
     let closed = SOUND.replace("open = true", "reach.poc = \"http://10.0.0.7:8080\"");
     let entry = "[[credentials]]\nuser = \"meter\"\npassword = \"p\"\nentity = \"/m2m/applications/meter\"";
