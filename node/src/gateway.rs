@@ -7,8 +7,8 @@
 //! clause 8, starting from a root key that [`bootstrap`] obtains and [`root_key`] stores. [`managed`] lets the NSCL
 //! manage the gateway.
 //!
-//! Invariants: no registration state is stored on disk, because every step is idempotent; the local scl that represents
-//! the NSCL expires together with the registration.
+//! Invariants: no registration state is stored on disk, because every step is idempotent; no stop or outage deletes
+//! data, because only the m2mPoc has a lease.
 
 pub mod bootstrap;
 pub mod bootstrapped;
@@ -23,18 +23,16 @@ mod nscl;
 mod poller;
 
 pub use banyan_program::backoff;
+pub(crate) use poller::EmbeddedEdge;
 
 use backoff::Backoff;
 use banyan_http::Uplink;
-use banyan_member::{clock, request::RequestRouter};
+use banyan_member::request::RequestRouter;
 use banyan_model::Timestamp;
-use nscl::Nscl;
+use nscl::{Nscl, clock::NsclClock};
 use registration::{NextAction, Outcome, Registration};
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::{Notify, watch},
-    time::sleep,
-};
+use tokio::{sync::watch, time::sleep};
 
 /// How the NSCL reaches this SCL.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +56,7 @@ pub struct Config {
     pub nscl_base: String,
     /// SCL-ID of the NSCL: the name of the local scl that represents it.
     pub nscl_id: String,
-    /// Registration lifetime to request.
+    /// Lease of the m2mPoc.
     pub lifetime: Duration,
     /// How the NSCL reaches this SCL.
     pub reach: Reach,
@@ -76,12 +74,21 @@ const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Status of a gateway's registration; cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Status(watch::Receiver<Option<Timestamp>>);
+pub struct Status {
+    /// The uptime at which the lease ends.
+    until: watch::Receiver<Option<Timestamp>>,
+    clock: Arc<NsclClock>,
+}
 
 impl Status {
     /// Returns true if the NSCL has registered this SCL and can reach it.
     pub fn is_registered(&self) -> bool {
-        self.0.borrow().is_some_and(|until| clock::now() < until)
+        self.until.borrow().is_some_and(|until| self.clock.uptime() < until)
+    }
+
+    /// Returns how many seconds this machine's clock is ahead of the NSCL's.
+    pub(crate) fn clock_skew_seconds(&self) -> i64 {
+        self.clock.skew_seconds()
     }
 }
 
@@ -90,7 +97,7 @@ pub struct Gateway {
     nscl: Arc<Nscl>,
     config: Arc<Config>,
     registered: watch::Sender<Option<Timestamp>>,
-    doubts: Arc<Notify>,
+    edge: Option<Arc<dyn EmbeddedEdge>>,
 }
 
 impl Gateway {
@@ -98,52 +105,60 @@ impl Gateway {
     pub fn new(config: Config, uplink: Arc<dyn Uplink>, router: RequestRouter) -> Gateway {
         let config = Arc::new(config);
         let nscl = Arc::new(Nscl::new(Arc::clone(&config), uplink, router));
-        Gateway { nscl, config, registered: watch::Sender::new(None), doubts: Arc::new(Notify::new()) }
+        Gateway { nscl, config, registered: watch::Sender::new(None), edge: None }
+    }
+
+    /// Passes polled requests through the embedded edge.
+    pub(crate) fn with_edge(self, edge: Arc<dyn EmbeddedEdge>) -> Gateway {
+        Gateway { edge: Some(edge), ..self }
     }
 
     /// Returns the status of the registration.
     pub fn status(&self) -> Status {
-        Status(self.registered.subscribe())
+        Status { until: self.registered.subscribe(), clock: Arc::clone(&self.nscl.clock) }
     }
 
-    /// Registers and stays registered until `stop` resolves, then deregisters if `deregister_on_stop` is set.
+    /// Registers and stays registered until `stop` resolves, then goes offline, or deregisters if
+    /// `deregister_on_stop` is set.
     pub async fn run(self, stop: impl Future<Output = ()>) {
-        let polling = poller::run(Arc::clone(&self.nscl), Arc::clone(&self.doubts));
+        let polling = poller::run(Arc::clone(&self.nscl), Arc::clone(&self.nscl.doubts), self.edge.clone());
         tokio::select! {
             () = stop => {}
             () = self.stay_registered() => {}
             () = polling => {}
         }
-        self.registered.send_replace(None);
-        if self.config.deregister_on_stop {
+        // Without a lease, the m2mPoc may be that of another SCL with the same sclId.
+        let has_lease = self.registered.send_replace(None).is_some();
+        if has_lease || self.config.deregister_on_stop {
             self.nscl.leave().await;
         }
     }
 
     async fn stay_registered(&self) {
-        while !self.nscl.is_ready() {
+        while !self.nscl.prepare().await {
             sleep(READY_POLL_INTERVAL).await;
         }
+        let now = || self.nscl.clock.uptime();
         let mut registration =
             Registration::new(self.config.lifetime, Backoff::new(BACKOFF_MIN, BACKOFF_MAX));
         loop {
-            match registration.next(clock::now()) {
+            match registration.next(now()) {
                 NextAction::Wait(until) => {
-                    let pause = u64::try_from(until.0 - clock::now().0).unwrap_or_default();
+                    let pause = u64::try_from(until.0 - now().0).unwrap_or_default();
                     tokio::select! {
                         () = sleep(Duration::from_millis(pause)) => {}
-                        () = self.doubts.notified() => registration.doubted(),
+                        () = self.nscl.doubts.notified() => registration.doubted(),
                     }
                 }
                 NextAction::Do(step) => {
-                    let outcome = self.nscl.perform(step, registration.expires(clock::now())).await;
+                    let outcome = self.nscl.perform(step, registration.expires(now())).await;
                     match &outcome {
                         Outcome::Failed => tracing::warn!(?step, "registration step failed"),
                         outcome => tracing::debug!(?step, ?outcome, "registration step completed"),
                     }
-                    let was_whole = registration.is_whole(clock::now());
-                    registration.did(&outcome, clock::now(), rand::random());
-                    let is_whole = registration.is_whole(clock::now());
+                    let was_whole = registration.is_whole(now());
+                    registration.did(&outcome, now(), rand::random());
+                    let is_whole = registration.is_whole(now());
                     if is_whole != was_whole {
                         let nscl = &self.config.nscl_base;
                         tracing::info!(nscl, registered = is_whole, "NSCL registration status changed");

@@ -5,14 +5,18 @@
 //! responseNotify. One poll is open at a time. Received requests run while the next poll waits, at most
 //! [`IN_FLIGHT_MAX`] concurrently.
 //!
+//! Requests pass through the embedded edge, which also serves readings. An NSCL of another vendor or of release 0.4.0 or
+//! earlier omits parameters that the edge needs, so its requests go directly to the tree, as primitives of the standard.
+//!
 //! The NSCL retries a stored request with the same correlationID until it has the response. Such a request is therefore
 //! handled as an asynchronous request, whose response the local tree stores, so that it is executed only once.
 
 use super::{backoff::Backoff, nscl::Nscl};
 use banyan_codec::{Limits, Style, response_notify_body};
-use banyan_http::{self as binding, ReceivedChannelRequest, asked};
+use banyan_http::{self as binding, ReceivedChannelRequest, asked, polled::PolledRequest};
 use banyan_member::{request::RequestRouter, task};
 use banyan_model::{Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode, value::Struct};
+use futures_util::future::BoxFuture;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -34,9 +38,20 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 const QUERY_DELAY_MIN: Duration = Duration::from_millis(5);
 const QUERY_DELAY_MAX: Duration = Duration::from_millis(500);
 
+/// The gateway's edge, as far as the poller needs it.
+pub(crate) trait EmbeddedEdge: Send + Sync {
+    /// Executes a request of the SCL `sender` within `limit`, and returns the responseNotify.
+    fn execute<'a>(
+        &'a self,
+        request: &'a PolledRequest<'a>,
+        sender: &'a str,
+        limit: Duration,
+    ) -> BoxFuture<'a, Struct>;
+}
+
 /// Polls the current communicationChannel, forever. If the channel has disappeared, notifies `doubts`, which makes the
 /// gateway refresh its registration immediately.
-pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
+pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>, edge: Option<Arc<dyn EmbeddedEdge>>) {
     let mut poll_at = nscl.poll_at();
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
@@ -55,8 +70,9 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
                 let Body::Message(message) = body else { continue };
                 let Ok(place) = Arc::clone(&room).acquire_owned().await else { return };
                 let nscl = Arc::clone(&nscl);
+                let edge = edge.clone();
                 task::spawn_in(&mut under_way, async move {
-                    execute(&nscl, &message).await;
+                    execute(&nscl, edge.as_deref(), &message).await;
                     drop(place);
                 });
             }
@@ -81,7 +97,15 @@ pub(super) async fn run(nscl: Arc<Nscl>, doubts: Arc<Notify>) {
 }
 
 /// Executes a received request and sends the response.
-async fn execute(nscl: &Nscl, message: &Struct) {
+async fn execute(nscl: &Nscl, edge: Option<&dyn EmbeddedEdge>, message: &Struct) {
+    let Some((edge, request)) = edge.zip(PolledRequest::new(message)) else {
+        return execute_primitive(nscl, message).await;
+    };
+    let response = edge.execute(&request, &nscl.config().nscl_id, TIMEOUT).await;
+    respond(nscl, request.contact, request.correlation_id.to_owned(), response).await;
+}
+
+async fn execute_primitive(nscl: &Nscl, message: &Struct) {
     let Some(scl) = nscl.router().scl() else { return };
     let channel_request =
         (message.name == "RequestNotify").then(|| asked(&scl, message, &Limits::default())).flatten();
@@ -104,9 +128,13 @@ async fn execute(nscl: &Nscl, message: &Struct) {
         Err(refusal) => refusal.into(),
     };
     let notify = binding::response_notify(Style::from(format), &nscl.config().public_uri, &response);
-    let body = Body::Message(response_notify_body(notify));
+    respond(nscl, &contact, correlation_id, response_notify_body(notify)).await;
+}
+
+async fn respond(nscl: &Nscl, contact: &str, correlation_id: String, response: Struct) {
+    let body = Body::Message(response);
     // Responses go only to the NSCL, whatever address the message contains.
-    let contact = nscl.at_nscl(&contact);
+    let contact = nscl.at_nscl(contact);
     match nscl.send(Method::Notify, &contact, body, Some(correlation_id), TIMEOUT).await {
         Ok(taken) if taken.status == StatusCode::Ok => {}
         Ok(refused) => {

@@ -2,7 +2,8 @@
 //! requestNotify, and the matching responseNotify becomes an HTTP response.
 //!
 //! The schema of filterCriteria in a requestNotify lacks the criteria for contentInstances, so they stay in the query
-//! of targetID. The response comes from a peer, so parts that are invalid in an HTTP message are omitted.
+//! of targetID, with all other parameters. The response comes from a peer, so parts that are invalid in an HTTP message
+//! are omitted.
 
 use crate::{
     names::{GROUP_REQUEST, RCAT, TRPDT},
@@ -40,9 +41,12 @@ pub struct OutgoingChannelRequest<'a> {
 /// # Errors
 /// The query is malformed.
 pub fn request_notify(request: OutgoingChannelRequest<'_>) -> Result<Struct, Refusal> {
-    // The ifMatch criterion of V1.1.1 is not written to the query; it is sent as a header.
     let (mut criteria, _) = criteria::read(request.query)?;
-    let rest = criteria::write(&take_instance_criteria(&mut criteria));
+    // The ifMatch criterion of V1.1.1 has no element either.
+    let others = criteria::without(request.query, |name| {
+        name == "targetID" || name != "ifMatch" && criteria::is_criterion(name)
+    });
+    let rest = criteria::join([&criteria::write(&take_instance_criteria(&mut criteria)), &others]);
     let target =
         if rest.is_empty() { request.target.to_owned() } else { format!("{}?{rest}", request.target) };
     let text = |text: &str| Value::Text(text.to_owned());

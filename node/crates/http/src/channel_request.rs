@@ -10,7 +10,7 @@ use crate::{
 };
 use banyan_codec::{Format, Limits, tolerated_delay};
 use banyan_model::{
-    Method, Refusal, RequestPrimitive, Scl, StatusCode, Value,
+    Entity, Method, Path, Refusal, RequestPrimitive, Scl, StatusCode, Value,
     filter::FilterCriteria,
     primitive::{Correlation, NotifyMedia, ReferencePoint},
     saf::{Rcat, Trpdt},
@@ -44,32 +44,9 @@ pub fn asked(scl: &Scl, message: &Struct, limits: &Limits) -> Option<ReceivedCha
 }
 
 fn request(scl: &Scl, message: &Struct, limits: &Limits) -> Result<RequestPrimitive, Refusal> {
-    let missing = |name: &str| Refusal::new(StatusCode::BadRequest, format!("{name}: missing"));
-    let uri = message.text("targetID").ok_or_else(|| missing("targetID"))?;
-    let (uri, query) = uri.split_once('?').unwrap_or((uri, ""));
-    let target = scl
-        .local_path(uri)
-        .ok_or_else(|| Refusal::new(StatusCode::NotFound, "targetID: not a resource of this SCL"))?;
-    let entity = message.text("requestingEntity").ok_or_else(|| missing("requestingEntity"))?;
-    let entity = scl.normalise(entity);
-    if entity.0 == scl.base {
-        // Only this SCL itself may use its identity.
-        let why = "requestingEntity: a request over mId cannot use the identity of this SCL";
-        return Err(Refusal::new(StatusCode::PermissionDenied, why));
-    }
-    let method = message.text("method").ok_or_else(|| missing("method"))?;
-    let method = METHODS.into_iter().find(|(name, _)| *name == method).map(|(_, method)| method);
-    let method = method.ok_or_else(|| {
-        Refusal::new(
-            StatusCode::BadRequest,
-            "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY",
-        )
-    })?;
+    let MessageHead { method, query, target, entity, .. } = MessageHead::read(scl, message)?;
     let headers = headers(message);
-    let bytes = match message.get("representation") {
-        Some(Value::Binary { bytes, .. }) => bytes.clone(),
-        _ => Bytes::new(),
-    };
+    let bytes = representation(message);
     let mut request = RequestPrimitive {
         conditions: conditions::read(&Claims::from(&headers)),
         group_request: group_request(message),
@@ -98,6 +75,50 @@ fn request(scl: &Scl, message: &Struct, limits: &Limits) -> Result<RequestPrimit
     Ok(request)
 }
 
+/// The required elements of a requestNotify, validated.
+pub(super) struct MessageHead<'a> {
+    pub(super) method: Method,
+    /// targetID without its query.
+    pub(super) uri: &'a str,
+    pub(super) query: &'a str,
+    pub(super) target: Path,
+    pub(super) entity: Entity,
+}
+
+impl<'a> MessageHead<'a> {
+    pub(super) fn read(scl: &Scl, message: &'a Struct) -> Result<MessageHead<'a>, Refusal> {
+        let missing = |name: &str| Refusal::new(StatusCode::BadRequest, format!("{name}: missing"));
+        let uri = message.text("targetID").ok_or_else(|| missing("targetID"))?;
+        let (uri, query) = uri.split_once('?').unwrap_or((uri, ""));
+        let target = scl
+            .local_path(uri)
+            .ok_or_else(|| Refusal::new(StatusCode::NotFound, "targetID: not a resource of this SCL"))?;
+        let entity = message.text("requestingEntity").ok_or_else(|| missing("requestingEntity"))?;
+        let entity = scl.normalise(entity);
+        if entity.0 == scl.base {
+            // Only this SCL itself may use its identity.
+            let why = "requestingEntity: a request over mId cannot use the identity of this SCL";
+            return Err(Refusal::new(StatusCode::PermissionDenied, why));
+        }
+        let method = message.text("method").ok_or_else(|| missing("method"))?;
+        let method = METHODS.into_iter().find(|(name, _)| *name == method).map(|(_, method)| method);
+        let method = method.ok_or_else(|| {
+            Refusal::new(
+                StatusCode::BadRequest,
+                "method: expected CREATE, RETRIEVE, UPDATE, DELETE, EXECUTE or NOTIFY",
+            )
+        })?;
+        Ok(MessageHead { method, uri, query, target, entity })
+    }
+}
+
+pub(super) fn representation(message: &Struct) -> Bytes {
+    match message.get("representation") {
+        Some(Value::Binary { bytes, .. }) => bytes.clone(),
+        _ => Bytes::new(),
+    }
+}
+
 const METHODS: [(&str, Method); 6] = [
     ("CREATE", Method::Create),
     ("RETRIEVE", Method::Retrieve),
@@ -107,7 +128,7 @@ const METHODS: [(&str, Method); 6] = [
     ("NOTIFY", Method::Notify),
 ];
 
-fn headers(message: &Struct) -> HeaderMap {
+pub(super) fn headers(message: &Struct) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let mut set = |name: HeaderName, text: Option<&str>| {
         if let Some(value) = text.and_then(|text| HeaderValue::from_str(text).ok()) {
@@ -121,6 +142,7 @@ fn headers(message: &Struct) -> HeaderMap {
     set(header::CONTENT_TYPE, content_type);
     for (field, name) in [
         ("contentTypeHeader", header::CONTENT_TYPE),
+        ("acceptHeader", header::ACCEPT),
         ("ifModifiedSinceHeader", header::IF_MODIFIED_SINCE),
         ("ifUnmodifiedSinceHeader", header::IF_UNMODIFIED_SINCE),
         ("ifMatchHeader", header::IF_MATCH),
@@ -131,7 +153,7 @@ fn headers(message: &Struct) -> HeaderMap {
     headers
 }
 
-fn trpdt(message: &Struct) -> Option<Trpdt> {
+pub(super) fn trpdt(message: &Struct) -> Option<Trpdt> {
     let Some(Value::Struct(delay)) = message.get("TRPDT") else { return None };
     match (delay.get("tolerableDelay"), delay.text("tolerableTime")) {
         (Some(Value::Duration(delay)), _) if !delay.negative => Some(Trpdt::After(*delay)),
@@ -140,13 +162,13 @@ fn trpdt(message: &Struct) -> Option<Trpdt> {
 }
 
 /// Returns the groupRequestIdentifier in the form of its header.
-fn group_request(message: &Struct) -> Option<String> {
+pub(super) fn group_request(message: &Struct) -> Option<String> {
     let Some(Value::Binary { bytes, .. }) = message.get("groupRequestIdentifier") else { return None };
     Some(HEXLOWER.encode(bytes)).filter(|digits| !digits.is_empty())
 }
 
 /// Merges the criteria of the query with those in the message's elements, which take precedence.
-fn with_criteria(message: &Struct, of_query: FilterCriteria) -> FilterCriteria {
+pub(super) fn with_criteria(message: &Struct, of_query: FilterCriteria) -> FilterCriteria {
     let mut criteria = of_query;
     if let Some(Value::Long(max_size)) = message.get("maxSize") {
         criteria.max_size = Some(*max_size);

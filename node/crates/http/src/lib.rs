@@ -42,8 +42,10 @@ mod spelling;
 mod tap;
 mod upgrade;
 
+pub mod channel_http;
 pub mod handler;
 pub mod identity;
+pub mod polled;
 pub mod ready;
 pub mod request;
 

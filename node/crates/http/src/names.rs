@@ -1,5 +1,5 @@
 //! Header names of the binding that HTTP does not define (docs/standard/bindings.md 3), in the standard's spelling, and
-//! one Banyan-specific header.
+//! Banyan's own headers.
 
 use http::HeaderName;
 
@@ -14,6 +14,9 @@ pub(super) const GROUP_REQUEST: HeaderName = HeaderName::from_static("x-etsi-gro
 /// Number of group members that failed to execute a request, and the total: `2/2`. The status is 200 regardless of the
 /// members' responses.
 pub(super) const MEMBERS_FAILED: HeaderName = HeaderName::from_static("x-banyan-members-failed");
+
+/// Time at which the first SCL accepted a stored request, in milliseconds since 1970.
+pub(super) const ACCEPTED: HeaderName = HeaderName::from_static("x-banyan-accepted");
 
 const SPELLINGS: [(HeaderName, &str); 5] = [
     (CORRELATION_ID, "X-etsi-correlationID"),

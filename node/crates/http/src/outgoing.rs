@@ -5,10 +5,10 @@
 //! malformed parts of a response are omitted, and a body in an unknown format is kept as raw bytes.
 
 use crate::{
-    names::{CONTACT_URI, CORRELATION_ID, GROUP_REQUEST, RCAT, TRPDT, spelled},
+    names::{ACCEPTED, CONTACT_URI, CORRELATION_ID, GROUP_REQUEST, RCAT, TRPDT, spelled},
     request::{
         conditions::{self, http_date},
-        criteria, via,
+        criteria, stored, via,
     },
 };
 use banyan_codec::{Expect, Format, Limits, decode_content, encode_body, write_tolerated_delay};
@@ -40,7 +40,9 @@ impl Caller {
         format: Format,
     ) -> Result<Request<Bytes>, Refusal> {
         let criteria = primitive.filter.as_ref().map_err(Clone::clone)?;
-        let uri = with_query(uri, &criteria::write(criteria))?;
+        let (parameters, accepted) = stored::kept(primitive).unzip();
+        let uri =
+            with_query(uri, &criteria::join([&criteria::write(criteria), parameters.unwrap_or_default()]))?;
         let mut request = Request::new(Bytes::new());
         *request.method_mut() = verb(primitive.method);
         *request.uri_mut() = uri;
@@ -53,6 +55,9 @@ impl Caller {
             if let Some(contact) = &correlation.contact {
                 set(headers, CONTACT_URI, &self.absolute(contact))?;
             }
+        }
+        if let Some(accepted) = accepted {
+            set(headers, ACCEPTED, accepted)?;
         }
         if let Some(rcat) = primitive.rcat {
             set(headers, RCAT, &rcat.number().to_string())?;
@@ -152,7 +157,7 @@ pub fn status_code(status: http::StatusCode) -> StatusCode {
     }
 }
 
-fn verb(method: Method) -> http::Method {
+pub(super) fn verb(method: Method) -> http::Method {
     match method {
         Method::Retrieve => http::Method::GET,
         Method::Create | Method::Execute | Method::Notify => http::Method::POST,
@@ -172,7 +177,7 @@ fn methods(allow: &str) -> Vec<Method> {
     allow.split(',').filter_map(read).collect()
 }
 
-fn with_query(uri: &str, query: &str) -> Result<Uri, Refusal> {
+pub(super) fn with_query(uri: &str, query: &str) -> Result<Uri, Refusal> {
     let joint = if uri.contains('?') { "&" } else { "?" };
     let text = if query.is_empty() { uri.to_owned() } else { format!("{uri}{joint}{query}") };
     text.parse().map_err(|failure| refuse(&format!("{uri}: {failure}")))
@@ -210,7 +215,7 @@ fn write_conditions(conditions: &Conditions, headers: &mut HeaderMap) -> Result<
     Ok(())
 }
 
-fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) -> Result<(), Refusal> {
+pub(super) fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) -> Result<(), Refusal> {
     let value = HeaderValue::from_str(value)
         .map_err(|_| refuse(&format!("{}: not a valid header value", spelled(&name))))?;
     headers.insert(name, value);

@@ -2,12 +2,12 @@
 //! 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL adds itself to `Via`.
 
 use crate::{
-    Client, Response, SendError,
+    Client, Response, SendError, channel_http,
     channel_message::{OutgoingChannelRequest, request_notify},
     events, names,
     outgoing::Caller,
-    request::target,
-    response::{challenge, sandbox},
+    request::{criteria, target},
+    response::{ResponseContext, absolute, challenge, sandbox, set},
 };
 use banyan_model::{Method, Path, Refusal, StatusCode, value::Struct};
 use bytes::Bytes;
@@ -48,7 +48,7 @@ pub(super) struct RelayRequest<'a> {
 }
 
 /// Request headers that matter to the final recipient.
-const FORWARDED_REQUEST_HEADERS: [HeaderName; 12] = [
+const FORWARDED_REQUEST_HEADERS: [HeaderName; 14] = [
     header::CONTENT_TYPE,
     header::ACCEPT,
     header::IF_MATCH,
@@ -60,7 +60,9 @@ const FORWARDED_REQUEST_HEADERS: [HeaderName; 12] = [
     names::RCAT,
     names::TRPDT,
     names::GROUP_REQUEST,
+    names::ACCEPTED,
     header::ACCEPT_CHARSET,
+    header::ACCEPT_LANGUAGE,
 ];
 
 /// Response headers that matter to the requester.
@@ -86,7 +88,7 @@ impl Relay {
         hop: &Hop,
         alternatives: &[String],
         original: RelayRequest<'_>,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<http::Response<Bytes>, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
             return Err(Refusal::new(
                 StatusCode::ServiceUnavailable,
@@ -94,15 +96,13 @@ impl Relay {
             ));
         };
         let request = self.request(hop, original)?;
-        let response =
-            self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
-                let status = match &failure {
-                    SendError::Timeout { .. } => StatusCode::GatewayTimeout,
-                    _ => StatusCode::BadGateway,
-                };
-                Refusal::new(status, failure.to_string())
-            })?;
-        Ok(response_for_requester(response))
+        self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
+            let status = match &failure {
+                SendError::Timeout { .. } => StatusCode::GatewayTimeout,
+                _ => StatusCode::BadGateway,
+            };
+            Refusal::new(status, failure.to_string())
+        })
     }
 
     /// Returns the requestNotify for a request that is sent through a channel. `answer_at` is the path to which the
@@ -122,7 +122,7 @@ impl Relay {
             requesting_entity: &self.caller.absolute(original.entity),
             headers: &original.head.headers,
             bytes: original.bytes,
-            contact: &self.caller.absolute(answer_at),
+            contact: &channel_http::contact(&self.caller.absolute(answer_at), &original.head.headers),
             correlation_id,
         })
     }
@@ -152,17 +152,34 @@ impl Relay {
     }
 }
 
-/// Converts the next hop's response to the response for the requester.
-pub(super) fn response_for_requester(reply: http::Response<Bytes>) -> Response {
+/// Converts the next hop's response to the response for the requester, who has requested the URI `requested`.
+pub(super) fn response_for_requester(
+    reply: http::Response<Bytes>,
+    hop: &Hop,
+    requested: &Uri,
+    context: &ResponseContext,
+) -> Response {
     let (head, bytes) = reply.into_parts();
     let mut response = Response::new(bytes.into());
     *response.status_mut() = head.status;
     copy(&FORWARDED_RESPONSE_HEADERS, &head.headers, response.headers_mut());
+    if let Some(next) = next_page(&head.headers, hop, requested) {
+        set(response.headers_mut(), header::LINK, format!("<{}>; rel=\"next\"", absolute(&next, context)));
+    }
     sandbox(response.headers_mut());
     if head.status == http::StatusCode::UNAUTHORIZED && !head.headers.contains_key(header::WWW_AUTHENTICATE) {
         challenge(None, response.headers_mut());
     }
     response
+}
+
+/// Returns the address of the target's next page at this SCL, because the requester may not reach the next hop.
+fn next_page(reply: &HeaderMap, hop: &Hop, requested: &Uri) -> Option<String> {
+    let link = reply.get(header::LINK)?.to_str().ok()?;
+    let next: Uri = link.strip_prefix('<')?.strip_suffix(">; rel=\"next\"")?.parse().ok()?;
+    let target_id = criteria::without(requested.query().unwrap_or_default(), |name| name != "targetID");
+    let query = criteria::join([&target_id, &target::without_target_id(next.query()?)]);
+    hop.uri.ends_with(next.path()).then(|| format!("{}?{query}", requested.path()))
 }
 
 fn copy(names: &[HeaderName], from: &HeaderMap, to: &mut HeaderMap) {

@@ -9,6 +9,7 @@ pub(crate) mod fleet;
 pub(crate) mod live;
 pub mod readings;
 pub(crate) mod selection;
+pub(crate) mod stored;
 pub(crate) mod target;
 pub(crate) mod upload;
 pub(crate) mod via;

@@ -13,7 +13,7 @@ use crate::{
     intake::{self, BufferedBody, DecodeRules},
     request::{
         claims::Claims,
-        conditions, criteria, readings, target,
+        conditions, criteria, readings, stored, target,
         upload::{Parameters, Upload},
     },
 };
@@ -28,6 +28,7 @@ use banyan_model::{
     saf::{self, Trpdt},
     validate,
 };
+use banyan_net::Share;
 use bytes::Bytes;
 use http::{HeaderMap, header, request::Parts};
 
@@ -106,8 +107,22 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 let readings = Some(ReadingsPart::Live(selection));
                 Ok(ParsedRequest::Ours { request: primitive, body, readings })
             }
-            RequestWithoutBody::Remote(request) => remote(head, claims, request, body, format, self.rules()),
+            RequestWithoutBody::Remote(request) => {
+                let body = body.map(|body| self.decompress(head, body)).transpose().map_err(refused)?;
+                remote(head, claims, request, body, format, self.rules())
+            }
         }
+    }
+
+    /// Decompresses an upload for another SCL, because neither a stored request nor a channel has a Content-Encoding.
+    fn decompress(&self, head: &Parts, body: BufferedBody) -> Result<BufferedBody, Refusal> {
+        if !gzip::is_encoded(&head.headers) {
+            return Ok(body);
+        }
+        let bytes = gzip::decode(&head.headers, &body.bytes, self.config.limits.bytes_max)?;
+        let mut share = Share::default();
+        self.budget.grow(&mut share, bytes.len())?;
+        Ok(BufferedBody { bytes, _share: share })
     }
 
     /// Completes the primitive for a resource of this SCL. A malformed body is stored in the primitive, because the
@@ -131,7 +146,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 primitive.method = intake::post(&primitive.body);
             }
             if primitive.method == Method::Create {
-                readings::add_span(&mut primitive);
+                readings::add_span_at(&mut primitive, stored::accepted_at(&head.headers).map_err(refused)?);
             }
         }
         // Responses to the other methods have no body.
@@ -191,6 +206,9 @@ fn upload(
     let bytes = gzip::decode(&head.headers, bytes, bytes_max)?;
     let query = target::without_target_id(head.uri.query().unwrap_or_default());
     let mut parameters = Parameters::read(&query, readings::now())?;
+    if let Some(accepted) = stored::accepted_at(&head.headers)? {
+        parameters.set_accepted(accepted);
+    }
     parameters.options.allows_opaque = is_container;
     if head.extensions.get::<InfluxWrite>().is_some() {
         return Ok((Upload::read_line_protocol(&bytes, &parameters)?, false));
@@ -254,6 +272,7 @@ fn stored(
     let (criteria, if_match) = criteria::read(&query).map_err(refused)?;
     primitive.filter = Ok(criteria);
     primitive.conditions.if_match.extend(if_match);
+    stored::keep(&mut primitive, &uri, &query, &head.headers).map_err(refused)?;
     let Some(body) = body else { return Ok(primitive) };
     if method == Method::Create {
         // A POST's primitive depends on its body and the end of its target.

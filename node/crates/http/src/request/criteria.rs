@@ -78,6 +78,22 @@ pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String)
     })
 }
 
+/// Returns true if [`read`] interprets the parameter.
+pub(crate) fn is_criterion(name: &str) -> bool {
+    NAMES.contains(&name)
+}
+
+/// Returns a query without the parameters whose decoded names match. The others stay as they were written.
+pub(crate) fn without(query: &str, matches: impl Fn(&str) -> bool) -> String {
+    let is_kept = |pair: &&str| !pair.is_empty() && !pairs(pair).flatten().any(|(name, _)| matches(&name));
+    query.split('&').filter(is_kept).collect::<Vec<_>>().join("&")
+}
+
+/// Joins two queries, each of which may be empty.
+pub(crate) fn join(queries: [&str; 2]) -> String {
+    queries.join(if queries.contains(&"") { "" } else { "&" })
+}
+
 /// Returns the criterion that a name differs from by case, by punctuation (`searchString[]`) or by one letter.
 fn misspelt(name: &str) -> Option<&'static str> {
     let folded = |text: &str| -> String {

@@ -55,6 +55,11 @@ pub fn instance(media_type: &str, octets: &Bytes) -> Representation {
 /// Adds the time span of the readings to a request that creates a contentInstance in any other way. Content that is not
 /// a valid batch has no span.
 pub fn add_span(request: &mut RequestPrimitive) {
+    add_span_at(request, None);
+}
+
+/// Like [`add_span`]. Readings without a time get the time `accepted`, at which another SCL accepted the request.
+pub(crate) fn add_span_at(request: &mut RequestPrimitive, accepted: Option<Timestamp>) {
     let (media_type, octets) = match &request.body {
         Body::Raw { content_type, bytes } => (content_type, bytes),
         Body::Representation(instance) if instance.resource_type == ResourceType::ContentInstance => {
@@ -68,13 +73,25 @@ pub fn add_span(request: &mut RequestPrimitive) {
         _ => return,
     };
     // Content of other media types is almost always a single value.
-    if !["json", "csv"].iter().any(|form| media_type.contains(form)) {
+    if accepted.is_none() && !["json", "csv"].iter().any(|form| media_type.contains(form)) {
         return;
     }
-    let batch = NewBatch::read(Some(media_type), octets, Arrival { at: now(), time: None, zone: None });
+    let arrival = Arrival { at: now(), time: None, zone: None };
+    let batch = read_accepted(arrival, accepted, |arrival| NewBatch::read(Some(media_type), octets, arrival));
     if let Ok(NewBatch { span: Some(span), .. }) = batch {
         request.readings = Some(ReadingsRequest::Store { span: Some(span), once: false, is_retained: false });
     }
+}
+
+/// Parses a batch with `read`, and gives its readings without a time the time `accepted`, if there is one.
+pub(super) fn read_accepted(
+    arrival: Arrival,
+    accepted: Option<Timestamp>,
+    read: impl Fn(Arrival) -> Result<NewBatch, Refusal>,
+) -> Result<NewBatch, Refusal> {
+    let Some(at) = accepted else { return read(arrival) };
+    // A batch in which only some readings have a time allows no default time, and uses the arrival time instead.
+    read(Arrival { time: accepted, ..arrival }).or_else(|_| read(Arrival { at, time: None, ..arrival }))
 }
 
 /// Retains an instance that an application stores in its own container for later MQTT subscribers. Instances that other

@@ -2,6 +2,7 @@
 
 use super::{
     criteria::{once, pairs, refuse},
+    readings::read_accepted,
     selection::time_in,
 };
 use banyan_codec::readings::{
@@ -25,6 +26,8 @@ pub(crate) struct Parameters {
     /// True to report what the body contains without storing it.
     pub(crate) is_dry_run: bool,
     now: Timestamp,
+    /// The time at which another SCL accepted the request, if it stands in for the parameter `time`.
+    accepted: Option<Timestamp>,
 }
 
 /// A validated body.
@@ -66,7 +69,15 @@ impl Parameters {
         }
         let zone = options.zone.unwrap_or(TimeZone::UTC);
         options.time = time.map(|time| time_in("time", &time, now, zone)).transpose()?;
-        Ok(Parameters { options, is_dry_run: is_dry_run.unwrap_or(false), now })
+        Ok(Parameters { options, is_dry_run: is_dry_run.unwrap_or(false), now, accepted: None })
+    }
+
+    /// Gives readings without a time the time at which another SCL accepted the request, unless the query has one.
+    pub(crate) fn set_accepted(&mut self, accepted: Timestamp) {
+        if self.options.time.is_none() {
+            self.options.time = Some(accepted);
+            self.accepted = Some(accepted);
+        }
     }
 }
 
@@ -77,7 +88,7 @@ impl Upload {
         bytes: &Bytes,
         parameters: &Parameters,
     ) -> Result<Upload, Refusal> {
-        let Parameters { options, now, .. } = parameters;
+        let Parameters { options, now, accepted, .. } = parameters;
         let essence = media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim();
         let is_one_of = |types: &[&str]| types.iter().any(|known| essence.eq_ignore_ascii_case(known));
         if is_one_of(&UNSUPPORTED) {
@@ -94,12 +105,13 @@ impl Upload {
             let original = import.unchanged(media_type, bytes, *now).map(|(batch, _)| (batch, bytes.clone()));
             return Ok(Upload::File(Box::new(import), original));
         }
-        let arrival =
-            Arrival { at: *now, time: options.time, zone: options.zone.map(|zone| zone.offset_at(*now)) };
-        Ok(Upload::Batch(
-            NewBatch::read_ahead(media_type, bytes, arrival, options.ahead_ms())?,
-            bytes.clone(),
-        ))
+        let arrival = Arrival {
+            at: *now,
+            time: options.time,
+            zone: options.zone.map(|zone| zone.offset_at(accepted.unwrap_or(*now))),
+        };
+        let read = |arrival| NewBatch::read_ahead(media_type, bytes, arrival, options.ahead_ms());
+        Ok(Upload::Batch(read_accepted(arrival, *accepted, read)?, bytes.clone()))
     }
 
     /// Validates the body of an InfluxDB write request.
