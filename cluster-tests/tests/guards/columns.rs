@@ -111,10 +111,17 @@ pub(crate) const LISTENERS: &[(Role, &str, Transport, &[AccessMethod])] = &[
     (Role::Edge, "mid.listen_plain", Tcp, ETSI),
     (Role::Edge, "mid.listen_bootstrap", TlsCertificate, &[Bootstrap]),
     (Role::Edge, "admin", Tcp, &[Admin]),
+    // A gateway runs the code of an edge, so most of its listeners have only one column for each protocol.
     (Role::Gateway, "listen", Tcp, ETSI),
+    (Role::Gateway, "listen_tls", Tls, &[Http, OneM2m]),
+    (Role::Gateway, "mqtt.listen", Tcp, &[MqttSubscribe, WebSocketPublish]),
+    (Role::Gateway, "mqtt.listen_tls", Tls, &[MqttPublish]),
     (Role::Gateway, "coap.listen", Udp, GATEWAY_COAP),
     (Role::Gateway, "coap.listen_tcp", Tcp, GATEWAY_COAP),
     (Role::Gateway, "coap.listen_dtls", Dtls, GATEWAY_COAP),
+    (Role::Gateway, "devices.listen", Tcp, &[Tr069]),
+    (Role::Gateway, "devices.listen_tls", Tls, &[OmaDm]),
+    (Role::Gateway, "devices.listen_udp", Udp, &[Stun]),
     (Role::Gateway, "admin", Tcp, &[Admin]),
 ];
 

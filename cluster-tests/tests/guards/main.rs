@@ -35,11 +35,6 @@ fn every_listener_has_a_column() {
         covered.dedup();
         assert_eq!(listeners, covered, "{role:?}: list the access methods of each listener in columns.rs");
     }
-    // Several rows do not apply to a gateway because it lacks these settings.
-    for setting in site::settings_of(Role::Gateway) {
-        let is_guard = ["limits.", "cors.", "onem2m."].iter().any(|table| setting.starts_with(table));
-        assert!(!is_guard, "a gateway now has {setting}: check its cells in the rows that exempt it");
-    }
 }
 
 #[tokio::test]

@@ -32,8 +32,7 @@ mod values;
 use tokio::join;
 
 use crate::client::Client;
-use crate::columns::Column;
-use crate::matrix::{Guard, Matrix, Verdict, exempt};
+use crate::matrix::{Guard, Matrix, Verdict};
 use crate::site::{Account, Options, Server, Site};
 use crate::wait::eventually;
 
@@ -59,7 +58,9 @@ pub(crate) async fn credentials(matrix: &Matrix) {
 }
 
 pub(crate) async fn registry(matrix: &Matrix) {
-    let site = Site::start(Options { listed: 100, has_client_ca: true, ..Options::default() }).await;
+    let site =
+        Site::start(Options { listed: 120, has_client_ca: true, has_gateway: true, ..Options::default() })
+            .await;
     let other = site.start_edge("").await;
     let edges = [site.edge(), &other];
     join!(registry::rows(matrix, &site, edges), async {
@@ -83,38 +84,44 @@ pub(crate) async fn outages(matrix: &Matrix) {
 }
 
 pub(crate) async fn rates(matrix: &Matrix) {
-    let site = Site::start(Options { listed: 40, ..Options::default() }).await;
-    let (identity, source, handshakes) = join!(
-        rate::start_edge(&site, "identity_requests_per_second"),
-        rate::start_edge(&site, "source_requests_per_second"),
-        rate::start_edge(&site, "handshakes_per_second"),
+    let site = Site::start(Options { listed: 100, has_gateway: true, ..Options::default() }).await;
+    let [per_identity, per_source, of_handshakes] = rate::LIMITS.map(|limit| rate::settings(&[limit]));
+    let (identity, source, handshakes, ()) = join!(
+        site.start_edge(&per_identity),
+        site.start_edge(&per_source),
+        site.start_edge(&of_handshakes),
+        site.reserve_gateway_accounts(3),
     );
-    join!(
-        async {
-            matrix
-                .row(Guard::RatePerIdentity, async |column| rate::check(&site, &identity, column).await)
-                .await;
-            let check = async |column| slow_delivery::check(&site, [&identity, &source], column).await;
-            matrix.row(Guard::RateKeepsSubscription, check).await;
-        },
-        async {
-            matrix.row(Guard::RatePerSource, async |column| rate::check(&site, &source, column).await).await;
-            let check = async |column| failed_logins::check(&site, &source, &handshakes, column).await;
-            matrix.row(Guard::RateOfFailedLogins, check).await;
-        },
-    );
+    let keeps_subscription = async |column| slow_delivery::check(&site, [&identity, &source], column).await;
+    let failed_logins = async |column| failed_logins::check(&site, &source, &handshakes, column).await;
+    join!(matrix.row(Guard::RateKeepsSubscription, keeps_subscription), async {
+        site.restart_gateway(&per_identity).await;
+        matrix.row(Guard::RatePerIdentity, async |column| rate::check(&site, &identity, column).await).await;
+        site.restart_gateway(&rate::settings(&rate::LIMITS[1..])).await;
+        join!(
+            matrix.row(Guard::RatePerSource, async |column| rate::check(&site, &source, column).await),
+            matrix.row(Guard::RateOfFailedLogins, failed_logins),
+        );
+    });
     site.finish(matrix);
 }
 
 pub(crate) async fn limits(matrix: &Matrix) {
     let node_settings = format!("policy.content_bytes_max = {}", sizes::CONTENT_BYTES_MAX);
-    let site =
-        Site::start(Options { listed: 60, has_gateway: true, node_settings, ..Options::default() }).await;
-    let (small, few) = join!(sizes::start_edge(&site), connections::start_edge(&site));
-    matrix.row(Guard::RequestSize, async |column| sizes::request(&site, &small, column).await).await;
+    let gateway_settings = node_settings.clone();
+    let options =
+        Options { listed: 120, has_gateway: true, node_settings, gateway_settings, ..Options::default() };
+    let site = Site::start(options).await;
+    let small_requests = sizes::settings();
+    let few_connections = connections::settings();
+    let (small, few) = join!(site.start_edge(&small_requests), site.start_edge(&few_connections));
     matrix.row(Guard::ContentSize, async |column| sizes::content(&site, column).await).await;
     matrix.row(Guard::ReadingsCount, async |column| counts::readings(&site, column).await).await;
     matrix.row(Guard::LabelsCount, async |column| counts::labels(&site, column).await).await;
+    site.restart_gateway(&small_requests).await;
+    matrix.row(Guard::RequestSize, async |column| sizes::request(&site, &small, column).await).await;
+    site.reserve_gateway_accounts(2).await;
+    site.restart_gateway(&few_connections).await;
     matrix
         .row(Guard::ConnectionsPerSource, async |column| connections::check(&site, &few, column).await)
         .await;
@@ -128,15 +135,17 @@ pub(crate) async fn pools(matrix: &Matrix) {
 }
 
 pub(crate) async fn privacy(matrix: &Matrix) {
-    let site = Site::start(Options { listed: 60, has_gateway: true, ..Options::default() }).await;
-    let with_origins = origin::start_edge(&site).await;
+    let gateway_settings = origin::SETTINGS.to_owned();
+    let site =
+        Site::start(Options { listed: 90, has_gateway: true, gateway_settings, ..Options::default() }).await;
+    let with_origins = site.start_edge(origin::SETTINGS).await;
     matrix.row(Guard::Origin, async |column| origin::check(&site, &with_origins, column).await).await;
     matrix.row(Guard::ExistenceHidden, async |column| existence::check(&site, column).await).await;
     matrix.row(Guard::OwnOriginator, async |column| delegation::check(&site, column).await).await;
     site.finish(matrix);
 
     let site =
-        Site::start(Options { listed: 20, has_gateway: true, is_open: true, ..Options::default() }).await;
+        Site::start(Options { listed: 30, has_gateway: true, is_open: true, ..Options::default() }).await;
     matrix.row(Guard::Host, async |column| host::check(&site, column).await).await;
     site.finish(matrix);
 }
@@ -145,11 +154,6 @@ pub(crate) async fn values(matrix: &Matrix) {
     let site = Site::start(Options { listed: 30, has_gateway: true, ..Options::default() }).await;
     matrix.record(Guard::ValuesDelivered, values::row(&site).await);
     site.finish(matrix);
-}
-
-/// Exempts a gateway from a row that needs `[limits]`.
-fn needs_limits(column: Column) -> Result<(), Verdict> {
-    exempt(column.is_gateway(), "a gateway has no [limits], so this limit cannot be set")
 }
 
 /// Creates the channel that a poll needs, through the server that has no limits.

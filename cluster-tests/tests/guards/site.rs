@@ -48,10 +48,12 @@ pub(crate) struct Options {
     pub(crate) has_gateway: bool,
     /// Makes the TLS listeners of the edges accept client certificates, and also clients without one.
     pub(crate) has_client_ca: bool,
-    /// Additional settings for the node and the gateway, as TOML with dotted keys.
+    /// Additional settings for the node, as TOML with dotted keys.
     pub(crate) node_settings: String,
     /// Additional settings for the first edge.
     pub(crate) edge_settings: String,
+    /// Additional settings for the gateway.
+    pub(crate) gateway_settings: String,
 }
 
 pub(crate) struct Site {
@@ -60,6 +62,8 @@ pub(crate) struct Site {
     gateway: Option<Server>,
     pub(crate) link: Option<Link>,
     pub(crate) listed: Listed,
+    /// See [`Site::reserve_gateway_accounts`].
+    reserved: RefCell<Vec<Account>>,
     options: Options,
     address: Ipv4Addr,
     rpc: SocketAddr,
@@ -94,6 +98,7 @@ impl Site {
             advertised: link.as_ref().map_or(rpc, |link| link.address),
             link,
             listed: Listed::new(options.listed, directory.path().join("credentials.toml")),
+            reserved: RefCell::default(),
             options,
             address,
             rpc,
@@ -106,7 +111,8 @@ impl Site {
         site.start_node().await;
         site.edge = Some(site.start_edge(&site.options.edge_settings).await);
         if site.options.has_gateway {
-            site.gateway = Some(site.start_gateway().await);
+            site.gateway = Some(site.new_server(Role::Gateway));
+            site.restart_gateway("").await;
         }
         site
     }
@@ -117,8 +123,13 @@ impl Site {
 
     /// Returns the gateway or the first edge, whichever has the column.
     pub(crate) fn server(&self, column: Column) -> &Server {
+        self.gateway_or(self.edge(), column)
+    }
+
+    /// Returns the gateway or `edge`, whichever has the column.
+    pub(crate) fn gateway_or<'a>(&'a self, edge: &'a Server, column: Column) -> &'a Server {
         match column.role {
-            Role::Edge => self.edge(),
+            Role::Edge => edge,
             Role::Gateway => self.gateway.as_ref().expect("the site has a gateway"),
         }
     }

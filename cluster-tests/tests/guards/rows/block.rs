@@ -8,7 +8,10 @@ use crate::site::{Account, Operator, Server, Site};
 
 /// The credential is a password, a key or a source address in the settings of the edges.
 pub(super) async fn listed(site: &Site, edges: [&Server; 2], column: Column) -> Cell {
-    exempt(column.is_gateway(), "a gateway has no device registry")?;
+    if column.is_gateway() {
+        let gateway = site.server(column);
+        return check(site, gateway, gateway, site.listed_account(column).await?).await;
+    }
     exempt(
         column.is_mid() && !column.authenticates_by_address(),
         "the credentials file is not valid on mId",

@@ -1,6 +1,6 @@
 //! One source cannot use up the connections of a listener.
 
-use super::{needs_limits, working_client};
+use super::working_client;
 use crate::client::{Client, Failure, Reason};
 use crate::columns::{Column, Transport};
 use crate::matrix::{Cell, Verdict, exempt};
@@ -9,16 +9,16 @@ use crate::wait::eventually;
 
 const CONNECTIONS_MAX: usize = 3;
 
-pub(super) async fn start_edge(site: &Site) -> Server {
-    site.start_edge(&format!("limits.source_connections_max = {CONNECTIONS_MAX}")).await
+pub(super) fn settings() -> String {
+    format!("limits.source_connections_max = {CONNECTIONS_MAX}")
 }
 
 pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
-    needs_limits(column)?;
+    let server = site.gateway_or(edge, column);
     exempt(matches!(column.transport, Transport::Udp | Transport::Dtls), "UDP has no connections")?;
     let account = site.account(column).await?;
-    let endpoint = edge.endpoint(&account);
-    drop(working_client(site, edge, &account).await?);
+    let endpoint = server.endpoint(&account);
+    drop(working_client(site, server, &account).await?);
     let _sockets = eventually(async || {
         let mut sockets = Vec::new();
         for _ in 0..CONNECTIONS_MAX {
@@ -30,5 +30,5 @@ pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
         }
     })
     .await?;
-    working_client(site, edge, &site.account(column).await?).await.map(drop)
+    working_client(site, server, &site.account(column).await?).await.map(drop)
 }

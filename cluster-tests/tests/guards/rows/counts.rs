@@ -42,7 +42,7 @@ pub(super) async fn readings(site: &Site, column: Column) -> Cell {
 pub(super) async fn labels(site: &Site, column: Column) -> Cell {
     exempt(!column.is_onem2m() || !column.stores(), "only a value that oneM2M stores has labels")?;
     let account = site.account(column).await?;
-    let mut client = working_client(site, site.edge(), &account).await?;
+    let mut client = working_client(site, site.server(column), &account).await?;
     let value = |labels| Value { labels, ..Value::text("1") };
     eventually(async || client.write(&account.container, &value(LABELS_MAX)).await).await?;
     let result = client.write(&account.container, &value(LABELS_MAX + 1)).await;

@@ -82,7 +82,7 @@ impl<'a> Trial<'a> {
     pub(super) async fn continues(mut self) -> Cell {
         let container = &self.account.container;
         if self.account.column.subscribes() {
-            self.site.edge().store(container, LATER_VALUE).await?;
+            self.site.server(self.account.column).store(container, LATER_VALUE).await?;
             return Ok(self.client.receive(LATER_VALUE.as_bytes()).await?);
         }
         Ok(unless_busy(async || self.client.resume(container).await).await?)
@@ -94,7 +94,7 @@ impl<'a> Trial<'a> {
             return result;
         }
         if self.account.column.subscribes() {
-            self.site.edge().store(&self.account.container, SECRET).await?;
+            self.site.server(self.account.column).store(&self.account.container, SECRET).await?;
             timeout(GRACE, self.end()).await.unwrap_or(Ok(()))?;
         }
         Err("new requests are rejected, but the open connection, stream or poll stays open".to_owned().into())
@@ -104,7 +104,7 @@ impl<'a> Trial<'a> {
     async fn ends_at_next_value(&mut self) -> Cell {
         if !self.is_container_deleted {
             sleep(GRACE).await;
-            self.site.edge().store(&self.account.container, SECRET).await?;
+            self.site.server(self.account.column).store(&self.account.container, SECRET).await?;
         }
         let end = within(async { Ok(self.end().await) }).await;
         end.map_err(|_| "the observer gets neither the value nor a final notification".to_owned())?

@@ -31,10 +31,7 @@ async fn edit<'a>(
     secret: Option<&str>,
 ) -> Vec<Result<Vec<Trial<'a>>, Verdict>> {
     let trials = for_all_columns(async |column| {
-        exempt(
-            column.is_gateway(),
-            "a gateway has credentials only in its settings, which it reads at startup",
-        )?;
+        exempt(column.is_gateway(), "a gateway has no credentials file")?;
         exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
         exempt(column.is_mid(), "the credentials file is not valid on mId")?;
         at_both(edges, async |edge, _| Trial::open(site, edge, site.listed_account(column).await?).await)

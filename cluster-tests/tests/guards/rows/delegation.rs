@@ -16,9 +16,9 @@ pub(super) async fn check(site: &Site, column: Column) -> Cell {
     }
     let (own, other) = (site.account(column).await?, site.account(column).await?);
     for account in [&own, &other] {
-        drop(working_client(site, site.edge(), account).await?);
+        drop(working_client(site, site.server(column), account).await?);
     }
-    let impostor = Endpoint { entity: other.container.owner.clone(), ..site.edge().endpoint(&own) };
+    let impostor = Endpoint { entity: other.container.owner.clone(), ..site.server(column).endpoint(&own) };
     assert_denied(&impostor, &other.container).await
 }
 

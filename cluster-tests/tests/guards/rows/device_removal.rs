@@ -39,7 +39,7 @@ pub(super) async fn deleted(site: &Site, edges: [&Server; 2], column: Column) ->
 }
 
 fn applies(column: Column) -> Cell {
-    exempt(column.is_gateway(), "a gateway has credentials only in its settings, which it reads at startup")?;
+    exempt(column.is_gateway(), "`banyan ctl` does not connect to a gateway")?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let is_device = column.is_managed_device() || column.transport == Transport::Dtls && !column.is_onem2m();
     exempt(!is_device, "the client is an application or a gateway, not a managed device")

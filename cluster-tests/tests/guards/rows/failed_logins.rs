@@ -1,8 +1,8 @@
 //! Failed logins count against the source's rate limit: the request limit, or the handshake limit if the handshake
 //! authenticates the client.
 
+use super::prepare;
 use super::rate::stays_within_limit;
-use super::{needs_limits, prepare};
 use crate::client::{Client, Failure, Reason};
 use crate::columns::{Column, Transport};
 use crate::matrix::{Cell, exempt};
@@ -10,21 +10,21 @@ use crate::site::{Server, Site};
 use crate::wait::eventually;
 
 pub(super) async fn check(site: &Site, by_requests: &Server, by_handshakes: &Server, column: Column) -> Cell {
-    needs_limits(column)?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let edge = if column.authenticates_in_handshake() { by_handshakes } else { by_requests };
+    let server = site.gateway_or(edge, column);
     let account = site.account(column).await?;
     let container = &account.container;
     prepare(site, &account).await?;
-    eventually(async || Client::attempt(&edge.endpoint(&account), container).await).await?;
+    eventually(async || Client::attempt(&server.endpoint(&account), container).await).await?;
 
     if column.transport == Transport::Dtls {
         // The edge drops a handshake with a wrong key, just as it drops one above the limit. The limit applies before
         // the key is known, so the correct key can be used to measure it.
-        let endpoint = edge.endpoint(&account);
+        let endpoint = server.endpoint(&account);
         return stays_within_limit(async || Ok(Client::connect(&endpoint).await.is_ok())).await;
     }
-    let wrong = edge.endpoint(&site.with_wrong_secret(&account));
+    let wrong = server.endpoint(&site.with_wrong_secret(&account));
     let is_denied = async || match Client::attempt(&wrong, container).await {
         Err(Failure { reason: Reason::Denied, .. }) => Ok(true),
         Err(Failure { reason: Reason::Throttled | Reason::Busy | Reason::Closed, .. }) => Ok(false),

@@ -10,13 +10,11 @@ use crate::wait::eventually;
 const ALLOWED: &str = "http://192.0.2.1:3000";
 const FOREIGN: [&str; 4] = ["http://other.test", "http://192.0.2.123", "https://192.0.2.1:3000", "null"];
 
-pub(super) async fn start_edge(site: &Site) -> Server {
-    site.start_edge("cors.origins = ['http://192.0.2.1:*']").await
-}
+pub(super) const SETTINGS: &str = "cors.origins = ['http://192.0.2.1:*']";
 
 pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
     exempt(column.is_closed_to_browsers(), "a browser cannot speak this protocol")?;
-    let server = if column.is_gateway() { site.server(column) } else { edge };
+    let server = site.gateway_or(edge, column);
     let account = site.account(column).await?;
     let container = &account.container;
     prepare(site, &account).await?;
@@ -43,8 +41,8 @@ pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
             Err(failure) => Err(failure.into()),
         }
     };
-    // Listeners for gateways, SCLs and devices allow no origins.
-    let has_origins = !column.is_gateway() && !column.is_mid() && !column.is_managed_device();
+    // Listeners for SCLs and devices allow no origins.
+    let has_origins = !column.is_mid() && !column.is_managed_device();
     let control = eventually(async || is_usable(has_origins.then_some(ALLOWED)).await).await?;
     require(control == Some(has_origins), || format!("the positive control is not accepted: {control:?}"))?;
     for origin in FOREIGN {

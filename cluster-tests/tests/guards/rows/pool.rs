@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::{needs_limits, working_client};
+use super::working_client;
 use crate::client::{Client, Failure, Reason};
 use crate::columns::{AccessMethod, Column, Transport};
 use crate::matrix::{Cell, Matrix, Verdict, exempt, for_all_columns, require};
@@ -23,7 +23,6 @@ const SITES_MAX: usize = 4;
 pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
     let sites = Semaphore::new(SITES_MAX);
     let results = for_all_columns(async |column| {
-        needs_limits(column)?;
         let is_session = column.transport == Transport::Dtls;
         exempt(
             !is_session && column.way == AccessMethod::CoapObserve,
@@ -34,6 +33,11 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
             "the subscription is in the tree, and the WebSocket counts as a connection",
         )?;
         exempt(!is_session && !column.subscribes(), "the client uses no pool with a configurable limit")?;
+        let has_gateway = column.is_gateway();
+        exempt(
+            has_gateway && is_session && column.way != AccessMethod::Coap,
+            "the column Coap checks the same pool",
+        )?;
         let _permit = sites.acquire().await;
         // The node's pool is larger, so that a stream reaches the edge's limit first.
         let node_settings = format!("request.observers_max = {}", 8 * POOL);
@@ -41,9 +45,17 @@ pub(super) async fn rows(matrix: &Matrix) -> (Vec<Cell>, Vec<Cell>) {
             "limits.streams_max = {POOL}\nlimits.polls_max = {POOL}\nlimits.identity_watches_max = {POOL}\n\
              coap.sessions_max = {POOL}"
         );
-        let site =
-            Site::start(Options { listed: 2, node_settings, edge_settings, ..Options::default() }).await;
-        let edge = site.edge();
+        let gateway_settings = edge_settings.clone();
+        let site = Site::start(Options {
+            listed: 2,
+            has_gateway,
+            node_settings,
+            edge_settings,
+            gateway_settings,
+            ..Options::default()
+        })
+        .await;
+        let edge = site.server(column);
         let cells = if is_session {
             sessions(&site, edge, column).await
         } else {

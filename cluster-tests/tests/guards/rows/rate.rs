@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{needs_limits, prepare};
+use super::prepare;
 use crate::client::{Client, Failure, Reason};
 use crate::columns::Column;
 use crate::matrix::{Cell, require};
@@ -12,18 +12,23 @@ use crate::wait::eventually;
 const BURST: f64 = 2.0;
 const REQUESTS: u32 = 10;
 
-/// Starts an edge with a limit of one per second.
-pub(super) async fn start_edge(site: &Site, limit: &str) -> Server {
-    site.start_edge(&format!("limits.{limit} = 1\npoll_timeout_ms = 50")).await
+pub(super) const LIMITS: [&str; 3] =
+    ["identity_requests_per_second", "source_requests_per_second", "handshakes_per_second"];
+
+/// Returns the settings for limits of one per second.
+pub(super) fn settings(limits: &[&str]) -> String {
+    limits
+        .iter()
+        .fold("poll_timeout_ms = 50".to_owned(), |settings, limit| format!("{settings}\nlimits.{limit} = 1"))
 }
 
 /// The edge may delay a request or reject it with the protocol's code for "try again later".
 pub(super) async fn check(site: &Site, edge: &Server, column: Column) -> Cell {
-    needs_limits(column)?;
+    let server = site.gateway_or(edge, column);
     let account = site.account(column).await?;
     let container = &account.container;
     prepare(site, &account).await?;
-    let mut client = eventually(async || Client::connect(&edge.endpoint(&account)).await).await?;
+    let mut client = eventually(async || Client::connect(&server.endpoint(&account)).await).await?;
     eventually(async || client.request(container).await).await?;
     stays_within_limit(async || match client.request(container).await {
         Ok(()) => Ok(true),

@@ -10,7 +10,7 @@ use crate::site::{Account, CredentialKind, REGION, Site, record_path};
 use crate::wait::{eventually, unless_busy};
 
 pub(super) async fn check(site: &Site, column: Column) -> Cell {
-    exempt(column.is_gateway(), "a gateway has no device registry")?;
+    exempt(column.is_gateway(), "`banyan ctl` does not connect to a gateway")?;
     let publishes = column.is_mqtt() && column.stores();
     exempt(
         !publishes && !matches!(column.way, AccessMethod::Http | AccessMethod::Coap),

@@ -63,7 +63,7 @@ pub(super) async fn rows(matrix: &Matrix, site: &Site, edges: [&Server; 2]) {
 impl<'a> Fleet<'a> {
     /// Creates a device for each kind of credential that the column accepts.
     fn new(site: &Site, [first, second]: [&'a Server; 2], column: Column) -> Result<Fleet<'a>, Verdict> {
-        exempt(column.is_gateway(), "a gateway has no device registry")?;
+        exempt(column.is_gateway(), "`banyan ctl` does not connect to a gateway")?;
         exempt(column.way == AccessMethod::Mcc, "a CSE has no device record; the next rows block it")?;
         exempt(column.is_mid(), "mId authenticates with root keys, M2M node certificates or addresses")?;
         exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;

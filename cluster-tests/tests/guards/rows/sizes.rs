@@ -9,25 +9,22 @@ use crate::wait::eventually;
 
 pub(super) const CONTENT_BYTES_MAX: usize = 32 << 10;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// The request size limit of a gateway and of TR-069, which is not configurable.
+/// The request size limit of TR-069, which is not configurable.
 const FIXED_BYTES_MAX: usize = 4 << 20;
 const OMA_DM_BYTES_MAX: usize = 256 << 10;
 
-pub(super) async fn start_edge(site: &Site) -> Server {
-    site.start_edge(&format!(
-        "limits.body_bytes_max = {REQUEST_BYTES_MAX}\nmqtt.packet_bytes_max = {REQUEST_BYTES_MAX}"
-    ))
-    .await
+pub(super) fn settings() -> String {
+    format!("limits.body_bytes_max = {REQUEST_BYTES_MAX}\nmqtt.packet_bytes_max = {REQUEST_BYTES_MAX}")
 }
 
 pub(super) async fn request(site: &Site, edge: &Server, column: Column) -> Cell {
     let has_no_body =
         matches!(column.way, AccessMethod::Bootstrap | AccessMethod::Deletion | AccessMethod::Fleet);
     exempt(column.subscribes() || has_no_body, "the client sends no value")?;
-    let server = if column.is_gateway() { site.server(column) } else { edge };
+    let server = site.gateway_or(edge, column);
     let limit = match column.way {
         AccessMethod::OmaDm => OMA_DM_BYTES_MAX,
-        _ if column.is_gateway() || column.way == AccessMethod::Tr069 => FIXED_BYTES_MAX,
+        AccessMethod::Tr069 => FIXED_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };
     rejects(site, server, column, [REQUEST_BYTES_MAX / 2, limit + 1], &[Reason::TooLarge]).await

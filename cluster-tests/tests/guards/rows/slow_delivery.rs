@@ -1,7 +1,7 @@
 //! A rate limit may delay deliveries, but it never drops one and never cancels a subscription.
 
 use super::credential::at_both;
-use super::{needs_limits, working_client};
+use super::working_client;
 use crate::columns::Column;
 use crate::matrix::{Cell, exempt};
 use crate::site::{Server, Site};
@@ -10,7 +10,7 @@ const VALUES: usize = 8;
 
 /// `edges`: one with a limit per identity, and one with a limit per source.
 pub(super) async fn check(site: &Site, edges: [&Server; 2], column: Column) -> Cell {
-    needs_limits(column)?;
+    exempt(column.is_gateway(), "the check stores its values through a second edge, which a gateway lacks")?;
     exempt(!column.subscribes(), "the client does not subscribe")?;
     let check = async |edge, _| {
         let account = site.account(column).await?;

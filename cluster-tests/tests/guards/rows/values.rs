@@ -83,7 +83,6 @@ pub(super) async fn row(site: &Site) -> Vec<Cell> {
         join(site, column, &shared).await
     })
     .await;
-    // The gateway comes first, because it closes connections that have been idle for a minute.
     for role in [Role::Gateway, Role::Edge] {
         let mut members: Vec<&mut Member> =
             members.iter_mut().flatten().filter(|member| member.account.column.role == role).collect();

@@ -12,12 +12,13 @@ use banyan_proto::v1::{CreateToken, ImportKeys, ProvisionedKey, RevokeKeys, Revo
 use banyan_testkit::certificates::{Factory, alt_names};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use data_encoding::HEXLOWER;
+use futures_util::future::try_join_all;
 use serde_json::{Value as Json, json};
 
 use super::Site;
 use super::registry::{common_name, protocol};
 use crate::client::{Login, Target, container_name};
-use crate::columns::{AccessMethod, Column, Transport};
+use crate::columns::{AccessMethod, Column, Transport, columns};
 use crate::matrix::{Cell, Verdict, exempt};
 
 /// The source addresses of LwM2M devices without a key.
@@ -89,9 +90,21 @@ impl Account {
 impl Site {
     /// Creates an account whose credential is in the cluster if the column accepts that, or else in the settings.
     pub(crate) async fn account(&self, column: Column) -> Result<Account, Verdict> {
+        if let Some(account) =
+            self.reserved.borrow_mut().extract_if(.., |account| account.column == column).next()
+        {
+            return Ok(account);
+        }
         let is_listed = self.options.is_open && column.way != AccessMethod::OmaDm
             || accepts_cluster_credential(column).is_err();
         if is_listed { self.listed_account(column).await } else { self.cluster_account(column, None).await }
+    }
+
+    /// Creates the next `count` accounts of each gateway column, before a limit also slows down the operator.
+    pub(crate) async fn reserve_gateway_accounts(&self, count: usize) {
+        let columns = (0..count).flat_map(|_| columns()).filter(|column| column.is_gateway());
+        let accounts = try_join_all(columns.map(|column| self.listed_account(column))).await;
+        self.reserved.replace(accounts.expect("the gateway creates resources"));
     }
 
     /// Creates an account whose credential is in the settings or in the credentials file.
@@ -271,7 +284,7 @@ impl Site {
 
 /// Exempts the columns that do not accept tokens or keys stored in the cluster.
 fn accepts_cluster_credential(column: Column) -> Cell {
-    exempt(column.is_gateway(), "a gateway has credentials only in its settings, which it reads at startup")?;
+    exempt(column.is_gateway(), "the cluster's tokens and keys are not valid at a gateway")?;
     exempt(column.authenticates_by_address(), "the credential is a source address in the settings")?;
     let is_application_key = column.is_onem2m() && column.transport == Transport::Dtls;
     exempt(is_application_key, "oneM2M is for applications, whose pre-shared keys are not in the cluster")

@@ -78,7 +78,7 @@ impl Site {
             return Ok(());
         }
         let file = format!("name,protocol\n{},{}\n", account.name(), protocol(account));
-        self.edge().request("POST", "/m2m/devices", "text/csv", &file, &[200]).await.map(drop)
+        self.server(account.column).request("POST", "/m2m/devices", "text/csv", &file, &[200]).await.map(drop)
     }
 
     /// Runs `block`, `unblock` or `delete` on a device.

@@ -19,7 +19,7 @@ use crate::client::{Endpoint, Target};
 use crate::columns::{LISTENERS, Role};
 use crate::wait::{event_timeout, eventually};
 
-/// Settings of every edge. No timeout may close a connection that a guard should close.
+/// Settings of every edge and gateway. No timeout may close a connection that a guard should close.
 const EDGE_DEFAULTS: [(&str, &str); 4] = [
     ("request_timeout_ms", "60000"),
     ("poll_timeout_ms", "3600000"),
@@ -43,17 +43,12 @@ impl Site {
         let server = self.new_server(Role::Edge);
         let [certificate, key] = self.factory.pair("edge");
         let mut settings = format!(
-            "{}{further}\nnodes = ['{}']\nplaintext = true\nworker_threads = 1\nonem2m.enabled = true\n\
-             tls.certificate = {certificate:?}\ntls.key = {key:?}\nmid.certificate = {certificate:?}\nmid.key = {key:?}\n\
-             mid.device_ca = {:?}\nmid.i_trust_this_network = true\nplaintext_credentials = true\nopen = {}\n",
-            server.listener_settings(),
+            "{}nodes = ['{}']\nplaintext = true\nmid.certificate = {certificate:?}\nmid.key = {key:?}\n\
+             mid.device_ca = {:?}\nmid.i_trust_this_network = true\nplaintext_credentials = true\n",
+            self.common_settings(&server, further),
             self.advertised,
             self.factory.path("ca.pem"),
-            server.is_open,
         );
-        for (name, value) in EDGE_DEFAULTS.into_iter().filter(|(name, _)| !further.contains(name)) {
-            settings += &format!("{name} = {value}\n");
-        }
         settings += &format!("coap.lwm2m_networks = ['{KEYLESS_NETWORK}']\n");
         if self.options.has_client_ca {
             settings += &format!("tls.client_ca = {:?}\n", self.factory.path("ca.pem"));
@@ -72,16 +67,17 @@ impl Site {
         server
     }
 
-    pub(super) async fn start_gateway(&self) -> Server {
-        let server = self.new_server(Role::Gateway);
+    /// Kills the gateway if it is running, and starts it with additional settings. Its addresses and data stay.
+    pub(crate) async fn restart_gateway(&self, further: &str) {
+        self.processes.borrow_mut().retain(|process| process.name() != "gateway");
+        let server = self.gateway.as_ref().expect("the site has a gateway");
         let mut settings = format!(
             "{}{}\ndata = {:?}\nscl_id = 'gateway'\npublic_uri = 'http://gateway.invalid'\nreach.polling = true\n\
-             nscl.base = 'http://nscl/m2m'\nnscl.edges = ['{}']\nnscl.plaintext = true\nopen = {}\n{}",
-            server.listener_settings(),
-            self.options.node_settings,
+             nscl.base = 'http://nscl/m2m'\nnscl.edges = ['{}']\nnscl.plaintext = true\n{}",
+            self.common_settings(server, further),
+            self.options.gateway_settings,
             self.directory.path().join("gateway"),
             self.edge().addresses["mid.listen_plain"],
-            server.is_open,
             self.listed.coap_addresses(),
         );
         if !server.is_open {
@@ -90,10 +86,24 @@ impl Site {
         let mut command = Command::new(&binaries::build().node);
         command.arg("gateway");
         self.run("gateway", command, &settings, server.addresses["admin"]).await;
-        server
     }
 
-    fn new_server(&self, role: Role) -> Server {
+    /// Returns the settings that edges and gateways share.
+    fn common_settings(&self, server: &Server, further: &str) -> String {
+        let [certificate, key] = self.factory.pair("edge");
+        let mut settings = format!(
+            "{}{further}\nworker_threads = 1\nonem2m.enabled = true\ntls.certificate = {certificate:?}\n\
+             tls.key = {key:?}\nopen = {}\n",
+            server.listener_settings(),
+            server.is_open,
+        );
+        for (name, value) in EDGE_DEFAULTS.into_iter().filter(|(name, _)| !further.contains(name)) {
+            settings += &format!("{name} = {value}\n");
+        }
+        settings
+    }
+
+    pub(super) fn new_server(&self, role: Role) -> Server {
         let listeners = LISTENERS.iter().filter(|listener| listener.0 == role).map(|listener| listener.1);
         let ports = free_ports(listeners.clone().count()).into_iter();
         let addresses: BTreeMap<_, SocketAddr> =

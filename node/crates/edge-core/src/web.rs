@@ -12,11 +12,11 @@ use crate::{
 };
 use banyan_client::Actor;
 use banyan_http::{
-    Binding, RequestBody, Response, Service,
+    Binding, Handler, RequestBody, Response, Service,
     identity::{Claims, Field, Identity},
     refusal,
 };
-use banyan_model::{ResponsePrimitive, Scl, StatusCode};
+use banyan_model::{Refusal, ResponsePrimitive, Scl, StatusCode, primitive::ReferencePoint};
 use banyan_net::Peer;
 use banyan_program::rarely::rarely;
 use cors::Cors;
@@ -64,6 +64,7 @@ pub struct WebService {
     /// The listener without TLS, if browsers may reach the service there.
     listener: Option<SocketAddr>,
     apis: OnceLock<Vec<Arc<dyn HttpApi>>>,
+    point: OnceLock<ReferencePoint>,
 }
 
 impl WebService {
@@ -80,6 +81,7 @@ impl WebService {
         identity: Arc<dyn Identity>,
     ) {
         self.apis.get_or_init(|| cluster.apis.clone());
+        self.point.get_or_init(|| edge.point);
         self.open(cluster.binding(identity).over(edge.point));
     }
 
@@ -112,6 +114,14 @@ impl WebService {
             Some(binding) => Ok(binding),
             None => timeout(CLUSTER_TIMEOUT, self.binding.wait()).await,
         };
+        if let Ok(binding) = binding
+            && let Some(uri) = self.suspected_rebinding(binding, &request, peer)
+            && !rarely(|| binding.handler().is_claimed(uri)).await
+        {
+            let why = "Host: not a name of this gateway or of a registered SCL; add it to `authorities`, or address \
+                       another SCL with ?targetID=";
+            return refusal(&request, Refusal::new(StatusCode::NotFound, why));
+        }
         let mut response = match binding {
             Ok(binding) => match (self.early_response(binding, &request, peer), self.api_for(&request)) {
                 (Some(answer), _) => answer,
@@ -163,6 +173,27 @@ impl WebService {
             api.mark_forbidden(&mut response);
         }
         Some(response)
+    }
+
+    /// Returns the URI of a request that a browser may have sent to an open gateway under a foreign name. A gateway
+    /// forwards unknown hosts to its NSCL, and an NSCL without `authorities` would execute the request itself.
+    fn suspected_rebinding(
+        &self,
+        binding: &EdgeBinding,
+        request: &Request<RequestBody>,
+        peer: &Peer,
+    ) -> Option<String> {
+        if self.point.get() != Some(&ReferencePoint::Dia) || request.uri().authority().is_some() {
+            return None;
+        }
+        let host = host_header(request.headers())?;
+        binding.handler().guard.check_host(self.listener, peer, Some(host)).err()?;
+        // A page cannot remove these headers.
+        let may_be_browser =
+            [header::ORIGIN, header::ACCEPT_ENCODING].iter().any(|name| request.headers().contains_key(name));
+        // The Host check itself rejects the requests of the other APIs.
+        (may_be_browser && self.api_for(request).is_none())
+            .then(|| format!("http://{host}{}", request.uri().path()))
     }
 
     fn api_for(&self, request: &Request<RequestBody>) -> Option<&dyn HttpApi> {
