@@ -135,6 +135,9 @@ pub enum LaterFeature {
     Restore,
     /// Generic oneM2M resources and named attributes ([`banyan_model::onem2m::generic`]), and events for MQTT targets.
     OneM2mTypes,
+    /// In a cluster without `authorities`, requesters and creators that are URIs of other SCLs. An older release would
+    /// take them for the local entities with the same paths.
+    RemoteEntities,
 }
 
 impl LaterFeature {
@@ -148,6 +151,7 @@ impl LaterFeature {
         LaterFeature::DeviceRegistry,
         LaterFeature::Restore,
         LaterFeature::OneM2mTypes,
+        LaterFeature::RemoteEntities,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -161,6 +165,7 @@ impl LaterFeature {
             LaterFeature::DeviceRegistry => "device-registry",
             LaterFeature::Restore => "restore",
             LaterFeature::OneM2mTypes => "onem2m-types",
+            LaterFeature::RemoteEntities => "remote-entities",
         }
     }
 
@@ -175,6 +180,7 @@ impl LaterFeature {
             | LaterFeature::DeviceRegistry
             | LaterFeature::Restore
             | LaterFeature::OneM2mTypes => "0.4.0",
+            LaterFeature::RemoteEntities => "0.5.0",
         }
     }
 

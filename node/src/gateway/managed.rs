@@ -1,4 +1,4 @@
-//! A gateway as a managed device, which maintains its own management objects below `scls/mgmtObjs` (docs/gateway.md).
+//! A gateway as a managed device, which maintains its own management objects below `scls/mgmtObjs` (docs/gateway-operations.md).
 //!
 //! The objects describe the gateway. If `management_program` is set, they also include commands, which that executable
 //! runs with the cmdType and the command's arguments on its command line. A command is marked STARTED in the tree

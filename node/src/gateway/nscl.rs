@@ -1,29 +1,41 @@
 //! Executes the registration steps, by sending requests to the NSCL over the uplink and to the local tree.
+//!
+//! This module maintains the gateway's scl at the NSCL, which holds the site's data and does not expire. `presence`
+//! maintains the lease, and `local_scl` the scl that represents the NSCL (docs/decisions/0110).
+
+pub(super) mod clock;
+mod local_scl;
+mod presence;
 
 use super::{
-    Config, Reach,
+    Config,
+    connection::date,
     registration::{Outcome, Step},
 };
 use banyan_codec::{Format, Limits};
 use banyan_http::{Caller, Client, ClientConfig, SendError, UPLINK_TIMEOUT, Uplink, response};
-use banyan_member::request::RequestRouter;
+use banyan_member::request::{RequestRouter, uplink};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
-    StatusCode, Timestamp, Uri, Value, entity::normal, primitive::Correlation, value::Struct,
+    StatusCode, Timestamp, Uri, Value,
+    entity::normal,
+    primitive::{Conditions, Correlation},
+    tables::Mode,
 };
+use clock::NsclClock;
 use std::{
-    sync::Arc,
-    time::{Duration, Instant},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for deregistration, which delays the exit of the process.
-const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Names of the resources that this SCL creates below its scl at the NSCL.
-const POC: &str = "mid";
-const CHANNEL: &str = "mid";
+/// Timeout for the last request, which delays the exit of the process.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The NSCL and the local tree.
 pub(super) struct Nscl {
@@ -33,6 +45,11 @@ pub(super) struct Nscl {
     router: RequestRouter,
     /// URI at which the channel is polled, once there is one.
     poll_at: watch::Sender<Option<String>>,
+    pub(super) clock: Arc<NsclClock>,
+    /// Notified when the NSCL may have lost the registration or its lease.
+    pub(super) doubts: Arc<Notify>,
+    /// True if the last request received no response.
+    is_interrupted: AtomicBool,
 }
 
 /// The NSCL did not respond. The failure has already been logged.
@@ -44,12 +61,16 @@ impl Nscl {
         let client =
             Client::new(ClientConfig { uplink: Some(uplink), connect_timeout, ..ClientConfig::default() });
         let caller = Caller { scl_id: config.scl_id.clone(), public_uri: config.public_uri.clone() };
-        Nscl { config, client, caller, router, poll_at: watch::Sender::new(None) }
-    }
-
-    /// Returns true once the local tree is ready.
-    pub(super) fn is_ready(&self) -> bool {
-        self.router.scl().is_some()
+        Nscl {
+            config,
+            client,
+            caller,
+            router,
+            poll_at: watch::Sender::new(None),
+            clock: Arc::new(NsclClock::new()),
+            doubts: Arc::default(),
+            is_interrupted: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn router(&self) -> &RequestRouter {
@@ -69,55 +90,70 @@ impl Nscl {
         self.poll_at.send_replace(None);
     }
 
-    /// Executes a step. `expires` is the expirationTime to request.
+    /// Executes a step. `expires` is the end of the lease to request. All times are [uptimes](NsclClock::uptime).
     pub(super) async fn perform(&self, step: Step, expires: Timestamp) -> Outcome {
         let outcome = match step {
             Step::Register => self.register(expires).await,
-            Step::Adopt => self.adopt(expires).await,
-            Step::Refresh => self.refresh(expires).await,
-            Step::Mirror(granted) => self.mirror(granted).await,
+            Step::Adopt | Step::Refresh => self.refresh(expires).await,
+            Step::Mirror(_) => Ok(self.mirror().await),
             Step::Copy => self.copy().await,
             Step::Reach => self.reach(expires).await,
-            Step::Forget => self.forget().await,
+            Step::Forget => {
+                tracing::warn!("the NSCL has lost or removed this gateway's scl; registering again");
+                self.channel_is_gone();
+                Ok(Outcome::Done(None))
+            }
         };
         outcome.unwrap_or(Outcome::Failed)
     }
 
-    /// Deregisters from the NSCL (docs/standard/procedures.md 2.4).
+    /// Tells the NSCL that the gateway is offline, or deregisters (docs/standard/procedures.md 2.4).
     pub(super) async fn leave(&self) {
         let leave = async {
-            let result = self.ask(Method::Delete, &self.own_scl(), Body::None).await;
-            if let Ok(answer) = result
-                && !is_done(&answer)
-            {
-                tracing::warn!(status = ?answer.status, info = answer.info, "the NSCL rejected the deregistration");
+            if !self.config.deregister_on_stop {
+                return self.go_offline().await;
             }
-            self.forget().await
+            let response = self.ask(Method::Delete, &self.own_scl(), Body::None).await;
+            self.delete_local_scl().await;
+            Ok(outcome(&response?))
         };
-        if tokio::time::timeout(DEREGISTER_TIMEOUT, leave).await.is_err() {
-            tracing::warn!("deregistration timed out; the registration will expire at its expirationTime");
+        let outcome = tokio::time::timeout(STOP_TIMEOUT, leave).await;
+        if !matches!(outcome, Ok(Ok(Outcome::Done(_)))) {
+            tracing::warn!(
+                "the NSCL has not confirmed the stop; the gateway counts as online until its lease ends"
+            );
         }
     }
 
     async fn register(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
-        let config = &self.config;
-        let mut scl = self.refreshed(expires);
-        scl.set("sclId", text(&config.scl_id));
-        scl.set("link", text(&format!("{}{}", config.public_uri, config.scl_base)));
-        scl.set("sclType", text("GSCL"));
-        let scls = format!("{}/scls", config.nscl_base);
+        match self.refresh(expires).await? {
+            Outcome::Gone => {}
+            outcome => return Ok(outcome),
+        }
+        // The announcements wait for the registration. Scheduling them first means that a crash loses none.
+        if let Err(error) = uplink::announce_again(&self.router, &self.config.nscl_id).await {
+            tracing::warn!(%error, "failed to schedule the announcements for a new registration");
+            return Ok(Outcome::Failed);
+        }
+        let mut scl = new_scl(&self.config.scl_id, &self.own_link(), "GSCL");
+        self.set_own_attributes(&mut scl);
+        let scls = format!("{}/scls", self.config.nscl_base);
         let response = self.ask(Method::Create, &scls, Body::Representation(scl)).await?;
-        Ok(self.granted(response).await)
+        Ok(self.granted(response, expires).await)
     }
 
-    async fn adopt(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
-        let response = self.ask(Method::Retrieve, &self.own_scl(), Body::None).await?;
-        let ours = format!("{}{}", self.config.public_uri, self.config.scl_base);
-        let link = match &response.body {
-            Body::Representation(scl) => scl.text("link"),
-            _ => None,
-        };
-        if is_done(&response) && link.is_none_or(|link| normal(link) != normal(&ours)) {
+    /// Checks that the scl exists and belongs to this gateway, and corrects the gateway's own attributes.
+    async fn refresh(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
+        let uri = self.own_scl();
+        let current = self.ask(Method::Retrieve, &uri, Body::None).await?;
+        if is_denied(&current) {
+            // The operator's accessRight may hide the scl from its gateway, but not its m2mPocs.
+            let pocs = self.ask(Method::Retrieve, &self.pocs(), Body::None).await?;
+            return Ok(if is_denied(&pocs) { Outcome::Gone } else { outcome(&pocs) });
+        }
+        let Body::Representation(scl) = &current.body else { return Ok(outcome(&current)) };
+        let link = scl.text("link");
+        if link.map(normal) != Some(normal(&self.own_link())) {
             tracing::warn!(
                 scl_id = self.config.scl_id,
                 ?link,
@@ -125,169 +161,48 @@ impl Nscl {
             );
             return Ok(Outcome::Failed);
         }
-        if is_done(&response) { self.refresh(expires).await } else { Ok(outcome(&response)) }
+        let Some((body, conditions)) = revise(&current, |scl| self.set_own_attributes(scl)) else {
+            return Ok(self.granted(current, expires).await);
+        };
+        let update = RequestPrimitive { conditions, ..self.request(Method::Update, body) };
+        let response = self.ask_with(&uri, &update).await?;
+        if is_denied(&response) {
+            tracing::warn!(
+                "the accessRight of this gateway's scl does not let the gateway update it; grant it WRITE"
+            );
+            return Ok(self.granted(current, expires).await);
+        }
+        Ok(self.granted(response, expires).await)
     }
 
-    async fn refresh(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
-        let scl = self.refreshed(expires);
-        let response = self.ask(Method::Update, &self.own_scl(), Body::Representation(scl)).await?;
-        Ok(self.granted(response).await)
-    }
-
-    /// Returns the body of an UPDATE of this SCL's scl at the NSCL.
-    fn refreshed(&self, expires: Timestamp) -> Representation {
-        let mut scl = Representation::new(ResourceType::Scl);
-        scl.set("mgmtProtocolType", text(MGMT_PROTOCOL));
-        scl.set("expirationTime", Value::Datetime(expires));
+    /// Sets the attributes that the gateway owns. All others belong to the operator.
+    fn set_own_attributes(&self, scl: &mut Representation) {
+        never_expire(scl);
         if !self.config.search_strings.is_empty() {
             scl.set("searchStrings", Value::List(self.config.search_strings.clone()));
         }
-        scl
     }
 
-    /// Adopts the aPocHandling that the NSCL reports, or SHALLOW if it reports none (docs/standard/procedures.md 2.2,
-    /// 4).
-    async fn granted(&self, answer: ResponsePrimitive) -> Outcome {
-        if !is_done(&answer) {
-            return outcome(&answer);
-        }
-        let Body::Representation(scl) = &answer.body else { return Outcome::Done(None) };
-        let handling = text(scl.text("aPocHandling").unwrap_or("SHALLOW"));
-        let body = Body::Attribute { name: "aPocHandling".to_owned(), value: handling };
-        let at = Path::scl_base().child("aPocHandling");
-        let answer = self.here(Method::Update, at, body).await;
-        if !is_done(&answer) {
-            tracing::warn!(status = ?answer.status, info = answer.info, "failed to apply the NSCL's aPocHandling");
-        }
-        Outcome::Done(scl.datetime("expirationTime"))
-    }
-
-    /// Creates or updates the reverse resource (docs/standard/procedures.md 2.2, 1).
-    async fn mirror(&self, granted: Option<Timestamp>) -> Result<Outcome, MissingResponse> {
-        let local_scl = self.here(Method::Retrieve, self.local_scl(), Body::None).await;
-        let link = match &local_scl.body {
-            Body::Representation(scl) => scl.text("link").map(normal),
-            _ => None,
+    /// Returns the end of the lease, and adopts the aPocHandling that the NSCL reports.
+    async fn granted(&self, response: ResponsePrimitive, expires: Timestamp) -> Outcome {
+        let (true, Body::Representation(scl)) = (is_done(&response), &response.body) else {
+            return outcome(&response);
         };
-        if let Body::Representation(scl) = &local_scl.body
-            && link == Some(normal(&self.config.nscl_base))
-        {
-            let mut revised = kept_attributes(scl);
-            revised.remove("expirationTime");
-            if let Some(granted) = granted {
-                revised.set("expirationTime", Value::Datetime(granted));
-            }
-            let response = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
-            return Ok(outcome(&response));
+        self.adopt_apoc_handling(scl).await;
+        let limit = scl.datetime("expirationTime").filter(|limit| *limit < Timestamp::LAST);
+        if let Some(limit) = limit {
+            tracing::warn!(%limit, "the NSCL limits the lifetime of this gateway's scl; a longer outage deletes its data");
         }
-        if is_done(&local_scl) {
-            // The address of the NSCL has changed.
-            let response = self.here(Method::Delete, self.local_scl(), Body::None).await;
-            if !is_done(&response) {
-                return Ok(outcome(&response));
-            }
-        }
-        let mut scl = Representation::new(ResourceType::Scl);
-        scl.set("sclId", text(&self.config.nscl_id));
-        scl.set("link", text(&self.config.nscl_base));
-        scl.set("mgmtProtocolType", text(MGMT_PROTOCOL));
-        scl.set("sclType", text("NSCL"));
-        if let Some(granted) = granted {
-            scl.set("expirationTime", Value::Datetime(granted));
-        }
-        let scls = Path::scl_base().child("scls");
-        let response = self.here(Method::Create, scls, Body::Representation(scl)).await;
-        Ok(outcome(&response))
+        Outcome::Done(limit.map(|limit| self.clock.uptime_at(limit).min(expires)))
     }
 
-    /// Copies searchStrings and accessRightID of the NSCL (docs/standard/procedures.md 2.2, 2 and 3).
-    async fn copy(&self) -> Result<Outcome, MissingResponse> {
-        let response = self.ask(Method::Retrieve, &self.config.nscl_base, Body::None).await?;
-        let Body::Representation(theirs) = &response.body else { return Ok(outcome(&response)) };
-        let local_scl = self.here(Method::Retrieve, self.local_scl(), Body::None).await;
-        let Body::Representation(scl) = &local_scl.body else { return Ok(outcome(&local_scl)) };
-        let before = kept_attributes(scl);
-        let mut revised = before.clone();
-        if let Some(strings) = theirs.get("searchStrings") {
-            revised.set("searchStrings", strings.clone());
-        }
-        revised.remove("accessRightID");
-        if let Some(right) = theirs.text("accessRightID") {
-            revised.set("accessRightID", text(&self.at_nscl(right)));
-        }
-        if revised == before {
-            return Ok(Outcome::Done(None));
-        }
-        let response = self.here(Method::Update, self.local_scl(), Body::Representation(revised)).await;
-        Ok(outcome(&response))
-    }
-
-    /// Tells the NSCL how to reach this SCL (docs/standard/procedures.md 2.2, 5).
-    async fn reach(&self, expires: Timestamp) -> Result<Outcome, MissingResponse> {
-        let contact = match &self.config.reach {
-            Reach::Poc(address) => address.clone(),
-            Reach::Polling => match self.channel().await? {
-                Ok(contact) => contact,
-                Err(outcome) => return Ok(outcome),
-            },
-        };
-        let mut poc = Representation::new(ResourceType::M2mPoc);
-        let contact = Struct { name: "ContactInfo", fields: vec![("contactURI", text(&contact))] };
-        poc.set("contactInfo", Value::Struct(contact));
-        poc.set("onlineStatus", text("ONLINE"));
-        poc.set("expirationTime", Value::Datetime(expires));
-        let pocs = format!("{}/m2mPocs", self.own_scl());
-        let poc_path = format!("{pocs}/{POC}");
-        let response = self.ask(Method::Update, &poc_path, Body::Representation(poc.clone())).await?;
-        if response.status != StatusCode::NotFound {
-            return Ok(outcome(&response));
-        }
-        poc.set("id", text(POC));
-        let response = self.ask(Method::Create, &pocs, Body::Representation(poc)).await?;
-        Ok(outcome(&response))
-    }
-
-    /// Returns the contactURI of the channel; creates the channel if it does not exist.
-    async fn channel(&self) -> Result<Result<String, Outcome>, MissingResponse> {
-        let channels = format!("{}/communicationChannels", self.own_scl());
-        let mut response = self.ask(Method::Retrieve, &format!("{channels}/{CHANNEL}"), Body::None).await?;
-        if response.status == StatusCode::NotFound {
-            let mut channel = Representation::new(ResourceType::CommunicationChannel);
-            channel.set("id", text(CHANNEL));
-            channel.set("channelType", text("LONG_POLLING"));
-            response = self.ask(Method::Create, &channels, Body::Representation(channel)).await?;
-        }
-        let Body::Representation(channel) = &response.body else { return Ok(Err(outcome(&response))) };
-        let poll = match channel.get("channelData") {
-            Some(Value::Struct(data)) => data.text("longPollingURI"),
-            _ => None,
-        };
-        let (Some(contact), Some(poll)) = (channel.text("contactURI"), poll) else {
-            tracing::warn!("the NSCL created a channel that cannot be polled");
-            return Ok(Err(Outcome::Failed));
-        };
-        let poll = self.at_nscl(poll);
-        self.poll_at.send_if_modified(|known| {
-            let is_new = known.as_deref() != Some(&poll);
-            *known = Some(poll);
-            is_new
-        });
-        Ok(Ok(contact.to_owned()))
-    }
-
-    async fn forget(&self) -> Result<Outcome, MissingResponse> {
-        self.channel_is_gone();
-        Ok(outcome(&self.here(Method::Delete, self.local_scl(), Body::None).await))
+    fn own_link(&self) -> String {
+        format!("{}{}", self.config.public_uri, self.config.scl_base)
     }
 
     /// Returns the URI of this SCL's scl at the NSCL, which is the requestingEntity of its requests there.
     fn own_scl(&self) -> String {
         format!("{}/scls/{}", self.config.nscl_base, self.config.scl_id)
-    }
-
-    /// Returns the path of the local scl that represents the NSCL.
-    fn local_scl(&self) -> Path {
-        Path::scl_base().child("scls").child(self.config.nscl_id.as_str())
     }
 
     /// Rewrites an address that the NSCL reported to use the authority that is routed over the uplink, because an edge
@@ -300,7 +215,15 @@ impl Nscl {
 
     /// Sends a request from this SCL to the NSCL, and logs a warning if there is no response.
     async fn ask(&self, method: Method, uri: &str, body: Body) -> Result<ResponsePrimitive, MissingResponse> {
-        self.send(method, uri, body, None, TIMEOUT).await.map_err(|failure| {
+        self.ask_with(uri, &self.request(method, body)).await
+    }
+
+    async fn ask_with(
+        &self,
+        uri: &str,
+        request: &RequestPrimitive,
+    ) -> Result<ResponsePrimitive, MissingResponse> {
+        self.exchange(uri, request, TIMEOUT).await.map_err(|failure| {
             tracing::warn!(uri, %failure, "the NSCL did not respond");
             MissingResponse
         })
@@ -315,39 +238,72 @@ impl Nscl {
         responses: Option<String>,
         limit: Duration,
     ) -> Result<ResponsePrimitive, SendError> {
-        let entity = Entity(self.own_scl());
         let correlation = responses.map(|id| Correlation { id, contact: None });
-        let request =
-            RequestPrimitive { body, correlation, ..RequestPrimitive::new(method, Path::scl_base(), entity) };
-        let request = match self.caller.request(&request, uri, Format::Xml) {
+        self.exchange(uri, &RequestPrimitive { correlation, ..self.request(method, body) }, limit).await
+    }
+
+    fn request(&self, method: Method, body: Body) -> RequestPrimitive {
+        RequestPrimitive { body, ..RequestPrimitive::new(method, Path::scl_base(), Entity(self.own_scl())) }
+    }
+
+    async fn exchange(
+        &self,
+        uri: &str,
+        request: &RequestPrimitive,
+        limit: Duration,
+    ) -> Result<ResponsePrimitive, SendError> {
+        let request = match self.caller.request(request, uri, Format::Xml) {
             Ok(request) => request,
             Err(refusal) => return Ok(refusal.into()),
         };
-        Ok(response(self.client.send(request, limit).await?, &Limits::default()))
-    }
-
-    /// Sends a request from this SCL to its own tree.
-    async fn here(&self, method: Method, target: Path, body: Body) -> ResponsePrimitive {
-        let base = &self.config.scl_base;
-        let uri = format!("{base}{target}");
-        let request =
-            RequestPrimitive { body, ..RequestPrimitive::new(method, target, Entity(base.clone())) };
-        self.router.call(&uri, request, Instant::now() + TIMEOUT).await
+        let result = self.client.send(request, limit).await;
+        let was_interrupted = self.is_interrupted.swap(result.is_err(), Ordering::Relaxed);
+        let received = result?;
+        let has_jumped = date(received.headers()).is_some_and(|date| self.clock.observe(date));
+        if was_interrupted || has_jumped {
+            self.doubts.notify_one();
+        }
+        Ok(response(received, &Limits::default()))
     }
 }
 
-/// mgmtProtocolType is mandatory even for a gateway that is not managed.
-const MGMT_PROTOCOL: &str = "OMA_DM";
-
-/// Returns the attributes that an UPDATE of a local scl must repeat to leave them unchanged.
-fn kept_attributes(scl: &Representation) -> Representation {
-    let mut copy = Representation::new(ResourceType::Scl);
-    for name in ["mgmtProtocolType", "expirationTime", "searchStrings", "accessRightID"] {
-        if let Some(value) = scl.get(name) {
-            copy.set(name, value.clone());
-        }
+fn new_scl(id: &str, link: &str, scl_type: &str) -> Representation {
+    let mut scl = Representation::new(ResourceType::Scl);
+    // mgmtProtocolType is mandatory even for an SCL that is not managed.
+    for (name, value) in
+        [("sclId", id), ("link", link), ("sclType", scl_type), ("mgmtProtocolType", "OMA_DM")]
+    {
+        scl.set(name, text(value));
     }
-    copy
+    scl
+}
+
+/// Requests the latest expirationTime, because a resource without one gets the default lifetime of the policy.
+fn never_expire(resource: &mut Representation) {
+    resource.set("expirationTime", Value::Datetime(Timestamp::LAST));
+}
+
+/// Returns the UPDATE that applies `change` to a retrieved resource; `None` if nothing changes. An UPDATE replaces all
+/// attributes, so it repeats the others, and fails if another writer has changed them since.
+fn revise(
+    current: &ResponsePrimitive,
+    change: impl FnOnce(&mut Representation),
+) -> Option<(Body, Conditions)> {
+    let Body::Representation(resource) = &current.body else { return None };
+    let mut writable = resource.clone();
+    writable.attributes.retain(|(name, _)| {
+        let attribute = resource.resource_type.attribute(name);
+        attribute
+            .is_some_and(|attribute| !matches!(attribute.update, Mode::NotPermitted | Mode::NotApplicable))
+    });
+    let mut revised = writable.clone();
+    change(&mut revised);
+    let conditions = Conditions { if_match: current.etag.iter().cloned().collect(), ..Conditions::default() };
+    (revised != writable).then_some((Body::Representation(revised), conditions))
+}
+
+fn is_denied(response: &ResponsePrimitive) -> bool {
+    matches!(response.status, StatusCode::NotFound | StatusCode::PermissionDenied | StatusCode::Forbidden)
 }
 
 fn is_done(response: &ResponsePrimitive) -> bool {

@@ -20,19 +20,19 @@ use std::time::Duration;
 /// A step of the registration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// CREATE this SCL's scl at the NSCL.
+    /// CREATE this SCL's scl at the NSCL, unless it exists.
     Register,
-    /// The scl exists already (409): RETRIEVE it and, if it belongs to this SCL, UPDATE it.
+    /// The scl exists already (409): like `Refresh`.
     Adopt,
-    /// CREATE or UPDATE the local scl that represents the NSCL, with the granted expirationTime.
+    /// CREATE or UPDATE the local scl that represents the NSCL. It outlives the granted expirationTime.
     Mirror(Option<Timestamp>),
     /// RETRIEVE the NSCL's sclBase, and copy its searchStrings and accessRightID.
     Copy,
     /// Set m2mPocs at the NSCL, and create the channel if one is needed.
     Reach,
-    /// UPDATE this SCL's scl at the NSCL.
+    /// RETRIEVE this SCL's scl at the NSCL, and UPDATE it if the gateway's own attributes differ.
     Refresh,
-    /// DELETE the local scl: the NSCL has lost this SCL's registration.
+    /// Stop polling: the NSCL has lost this SCL's registration.
     Forget,
 }
 

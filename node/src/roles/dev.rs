@@ -275,8 +275,6 @@ async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>
     };
     let (people, password) = provision::people(dir)?;
     let edge = bind_edge(arguments, edge_config(arguments, &addresses, people)).await;
-    // Persistent data keeps the authorities from its first start.
-    let edge = edge.map(|edge| edge.with_authorities(arguments.authorities.clone()));
     let edge = edge.map_err(|error| match error {
         banyan_edge::StartError::Listen { address, .. } if is_in_use(&error) => {
             let option = match address {
@@ -403,7 +401,7 @@ async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>
             Err(panic) => DevError::Part(panic.to_string()),
         }),
     };
-    // Stop the gateway first, because it deregisters from the NSCL; then the edge, while the nodes can still accept its
+    // Stop the gateway first, because it reports its stop to the NSCL; then the edge, while the nodes can still accept its
     // results.
     end_gateway.send_replace(true);
     while let Some(ended) = gateways.join_next().await {

@@ -128,9 +128,6 @@ pub(crate) async fn run(Command::Add(add): Command, output: Output) -> Result<()
         None => {
             let enrollment = Enrollment::plan(&site.name, &settings.link(), options, &cluster).await?;
             let mut files = settings.files(enrollment.node()?)?;
-            // From now on, grants below this link name the gateway's applications, even without `authorities`.
-            let entered = tree.client.enter_link(&settings.link(), &site.name, tree.deadline()).await;
-            entered.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
             files.push(enrollment.file(out));
             new_files::write(&files, PRIVATE_DIRECTORY_MODE).map_err(|error| match error {
                 NewFilesError::Write { file, source } => CtlError::File { file, source },
@@ -139,7 +136,7 @@ pub(crate) async fn run(Command::Add(add): Command, output: Output) -> Result<()
             enrollment
         }
     };
-    let completed = enrollment.complete(out, settings.root_key()?, &cluster).await;
+    let completed = enrollment.complete(out, &settings.link(), settings.root_key()?, &cluster).await;
     completed.inspect_err(|_| {
         tracing::warn!(directory = %out.display(), "the gateway's files are written; run the same command again to enroll it");
     })?;

@@ -7,6 +7,7 @@
 
 pub(crate) mod channel_requests;
 pub(crate) mod route;
+pub mod subscriber;
 pub(crate) mod text_content;
 
 mod closures;

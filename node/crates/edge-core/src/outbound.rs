@@ -9,6 +9,7 @@
 //! once.
 
 mod notify;
+mod polled_contact;
 mod post;
 mod report;
 mod scl_request;

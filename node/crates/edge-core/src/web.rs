@@ -188,9 +188,9 @@ impl WebService {
         }
         let host = host_header(request.headers())?;
         binding.handler().guard.check_host(self.listener, peer, Some(host)).err()?;
-        // A page cannot remove these headers.
+        // A page cannot remove these headers, and few other clients send them.
         let may_be_browser =
-            [header::ORIGIN, header::ACCEPT_ENCODING].iter().any(|name| request.headers().contains_key(name));
+            [header::ORIGIN, header::ACCEPT_LANGUAGE].iter().any(|name| request.headers().contains_key(name));
         // The Host check itself rejects the requests of the other APIs.
         (may_be_browser && self.api_for(request).is_none())
             .then(|| format!("http://{host}{}", request.uri().path()))

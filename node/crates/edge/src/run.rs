@@ -143,6 +143,11 @@ impl Edge {
         Edge { authorities, ..self }
     }
 
+    /// Adds a source of requests that has no port.
+    pub(crate) fn add_inbound(&mut self, inbound: Box<dyn Inbound>) {
+        self.inbound.push(inbound);
+    }
+
     /// Returns the listener addresses.
     pub fn addresses(&self) -> Addresses {
         let address = |setting| self.addresses.get(setting).copied();
@@ -236,12 +241,9 @@ impl Edge {
         let stop = edge.stop.clone().drop_guard();
         let mut tasks = JoinSet::new();
         let mut revocable: Vec<Arc<dyn Revocable>> = edge.guard.revocable().into_iter().collect();
-        // A gateway has no registry.
-        if uplink.is_none() {
-            let watches_accounts = !config.open || edge.config.has_dtls_client_ca;
-            revocable.extend(watches_accounts.then(|| edge.guard.revocable_accounts()));
-            tasks.spawn(Arc::clone(edge.guard.presence()).run(edge.stop.clone()));
-        }
+        let watches_accounts = !config.open || edge.config.has_dtls_client_ca;
+        revocable.extend(watches_accounts.then(|| edge.guard.revocable_accounts()));
+        tasks.spawn(Arc::clone(edge.guard.presence()).run(edge.stop.clone()));
         for listeners in &mut inbound {
             listeners.serve(&edge, &mut tasks)?;
             revocable.extend(listeners.revocable());
@@ -355,7 +357,7 @@ async fn start_accepting_requests(startup: Startup) {
     };
     info!(scl = %scl.id, base = %scl.base, %public_uri, "connected to the cluster");
     if config.mid.listens() && !config.open && scl.authorities.is_empty() {
-        warn!("the cluster has no `authorities`, so addresses of other SCLs are treated as local");
+        warn!("the cluster has no `authorities`, so a Host header or a contact cannot name another SCL");
     }
     let mut cluster =
         ClusterContext::new(binding_config(&config, scl), identity, public_uri, &sender, forwarder);

@@ -6,14 +6,13 @@ mod head;
 mod import;
 mod influx;
 mod portless;
+mod registered_links;
 mod totals;
 mod with_body;
 mod without_body;
 
 use crate::{
-    Handler, Response, Service,
-    channel_message::channel_response,
-    discovery, events, gzip,
+    Handler, Response, Service, channel_http, discovery, events, gzip,
     handler::{Exchange, LineStream, Pages},
     hold::HeldConnections,
     identity::Identity,
@@ -31,6 +30,7 @@ use banyan_model::{
 };
 use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates};
 use banyan_program::rarely::rarely;
+use bytes::Bytes;
 use head::method_of;
 use http::{Request, request::Parts};
 use hyper::body::Incoming;
@@ -90,7 +90,7 @@ impl Config {
 pub struct Binding<H, I> {
     handler: H,
     identity: Arc<I>,
-    config: Config,
+    pub(super) config: Config,
     budget: Budget,
     rates: RequestRates,
     refused: Arc<RefusalCounters>,
@@ -189,7 +189,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             ParsedRequest::Elsewhere { uri, entity, via, body } => {
                 let forwarding = rarely(|| async {
                     match self.handler.route_with_alternatives(uri).await {
-                        Ok(hop) => self.forward(&hop, head, body.as_ref(), &entity, &via).await,
+                        Ok(hop) => self.forward(&hop, head, body.as_ref(), &entity, &via, context).await,
                         Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
                     }
                 });
@@ -219,7 +219,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             HandlerOutcome::Ours(Exchange {
                 response: ResponsePrimitive { retarget: Some(uri), .. },
                 ..
-            }) => rarely(|| self.retarget(uri, head, body.as_ref(), peer)).await,
+            }) => rarely(|| self.retarget(uri, head, body.as_ref(), peer, context)).await,
             HandlerOutcome::Ours(Exchange { response, handed, rest: Some(pages) }) => {
                 HandlerOutcome::Ours(match rarely(|| self.watch_request(head, peer)).await {
                     Ok(watch) => {
@@ -334,6 +334,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         head: &Parts,
         body: Option<&BufferedBody>,
         peer: &Peer,
+        context: &ResponseContext,
     ) -> HandlerOutcome {
         let next = async {
             let hop = if uri.starts_with('/') {
@@ -348,7 +349,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             Ok::<_, Refusal>((hop, entity, via::without_loop(&self.config.scl, &claims)?))
         };
         match next.await {
-            Ok((hop, entity, via)) => self.forward(&hop, head, body, &entity, &via).await,
+            Ok((hop, entity, via)) => self.forward(&hop, head, body, &entity, &via, context).await,
             Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
@@ -360,20 +361,19 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         body: Option<&BufferedBody>,
         entity: &Entity,
         via: &[String],
+        context: &ResponseContext,
     ) -> HandlerOutcome {
         let Some(relay) = &self.relay else {
             return HandlerOutcome::Ours(ResponsePrimitive::from(Refusal::not_found()).into());
         };
         let bytes = body.map(|body| body.bytes.clone()).unwrap_or_default();
-        if let Some(channel) = &hop.channel {
-            let request = RelayRequest { head, bytes, entity: &entity.0, via };
-            return match self.send_through_channel(relay, hop, channel, request).await {
-                Ok(response) => HandlerOutcome::Whole(response),
-                Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
-            };
-        }
-        match relay.forward(hop, alternatives, RelayRequest { head, bytes, entity: &entity.0, via }).await {
-            Ok(response) => HandlerOutcome::Whole(response),
+        let request = RelayRequest { head, bytes, entity: &entity.0, via };
+        let reply = match &hop.channel {
+            Some(channel) => self.send_through_channel(relay, hop, channel, request).await,
+            None => relay.forward(hop, alternatives, request).await,
+        };
+        match reply {
+            Ok(reply) => HandlerOutcome::Whole(response_for_requester(reply, hop, &head.uri, context)),
             Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
         }
     }
@@ -385,7 +385,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         hop: &Hop,
         channel: &Path,
         request: RelayRequest<'_>,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<http::Response<Bytes>, Refusal> {
         let method = match method_of(&request.head.method) {
             Ok(Method::Create) => {
                 // A POST's primitive depends on its body and the end of its target.
@@ -401,8 +401,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let answer_at = self.config.scl.address(&channel.child(channel::ANSWER));
         let id = self.handler.correlation_id();
         let message = relay.channel_request(hop, method, request, &answer_at, &id)?;
-        let response = self.handler.through(channel.clone(), message, id).await?;
-        Ok(response_for_requester(channel_response(&response)))
+        let response = self.handler.through(channel.clone(), message, id.clone()).await?;
+        Ok(channel_http::response(&response, &id))
     }
 
     /// Converts the HTTP request to a primitive in three steps, or rejects it. The body is read only after the second

@@ -17,7 +17,7 @@ pub use device::{certificate_alias, device_key, device_password};
 pub use open::OpenMode;
 pub use presented::Presented;
 pub use reference::{CredentialRef, CredentialWatch, expiry};
-pub use scl::{SclIdentity, SclRegistry};
+pub use scl::{SclIdentity, SclRegistry, needs_link};
 pub use token::{Digest, LookUpFuture, TokenLookup};
 
 pub use crate::request::claims::{Claims, Field, Texts};

@@ -80,7 +80,8 @@ pub struct Config {
     pub scl_id: String,
     /// Path of sclBase in a new cluster. Default `/m2m`.
     pub scl_base: String,
-    /// `host[:port]` values that address the SCL of a new cluster. Default: every authority.
+    /// `host[:port]` values that address this SCL; the same on every node. Those of the first start stay valid.
+    /// Default: every authority.
     pub authorities: Vec<String>,
     /// `http(s)://host[:port]` at which other SCLs reach this one; announcements link to it. Default: `http://` and the
     /// first authority.

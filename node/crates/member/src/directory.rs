@@ -13,6 +13,7 @@
 
 pub use crate::renamed::directory::*;
 
+mod authorities;
 mod change;
 mod clocks;
 mod features;
@@ -427,7 +428,11 @@ impl Directory {
         groups: Arc<Groups>,
     ) -> Result<Directory, DirectoryError> {
         config.validate()?;
-        let replica = Arc::new(MetaGroup::open(store.state(GroupId(GROUP)), groups.release().clone())?);
+        let replica = Arc::new(MetaGroup::open(
+            store.state(GroupId(GROUP)),
+            groups.release().clone(),
+            config.founding.authorities.clone(),
+        )?);
         let (cluster, book) = founding::stored(&store)?;
         let restore = Restore::plan(&config, until, &store).await?;
         let given_up = watch::Sender::new(recovery::given_up(&store)?);

@@ -267,7 +267,9 @@ impl Node {
             None => None,
         };
         let mut certificates = Certificates::default();
-        if let Some(Tls { ca: roots, certificate, key }) = tls.clone() {
+        // A gateway's edge reports the certificates, on the same page of metrics.
+        let reported_tls = tls.clone().filter(|_| config.request.others_by.is_none());
+        if let Some(Tls { ca: roots, certificate, key }) = reported_tls {
             certificates.add(
                 "tls",
                 KeyFiles { certificate, key },
@@ -615,7 +617,10 @@ struct ReplicaStarter {
 
 impl directory::Shards for ReplicaStarter {
     async fn start(&self, shard: &Shard, view: &View) -> Result<Group, Box<dyn Error + Send + Sync>> {
-        Ok(self.shards.start(shard, Arc::new(view.map.scl.clone())).await?)
+        Ok(self
+            .shards
+            .start_with(shard, Arc::new(view.map.scl.clone()), Arc::new(view.initial_scl()))
+            .await?)
     }
 
     async fn load(&self, shard: &Shard, file: PathBuf) -> Result<(), Box<dyn Error + Send + Sync>> {

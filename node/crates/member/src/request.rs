@@ -39,6 +39,7 @@ mod response_lists;
 mod revocation;
 mod rights;
 mod saf;
+pub mod uplink;
 mod waiting_changes;
 
 #[cfg(test)]

@@ -14,11 +14,11 @@
 //! lists are released and do not grow (docs/style.md).
 
 mod vocabulary;
-use vocabulary::deferred_path;
 pub use vocabulary::{
     command_values, contact, entity, onem2m_request, path, primitive, readings, security, status, tables,
     time, trace, uri, value,
 };
+use vocabulary::{deferred_path, remote_entity};
 
 mod stored;
 pub use stored::{
@@ -26,6 +26,7 @@ pub use stored::{
 };
 
 mod rules;
+use rules::uplink;
 pub use rules::{
     aggregation, announce, apoc, channel, conditions, deferred, dependent, execute, filter, forwarded, group,
     holds, index, links, onem2m, outbox, partial, repetition, represent, route, saf,
@@ -39,6 +40,9 @@ pub mod apply;
 pub mod query;
 
 pub mod placement;
+
+#[doc(hidden)]
+pub mod internal;
 
 #[cfg(test)]
 mod fixture;

@@ -22,3 +22,4 @@ pub mod repetition;
 pub mod represent;
 pub mod route;
 pub mod saf;
+pub(crate) mod uplink;

@@ -8,6 +8,7 @@ pub mod onem2m_request;
 pub mod path;
 pub mod primitive;
 pub mod readings;
+pub(crate) mod remote_entity;
 pub mod security;
 pub mod status;
 pub mod tables;

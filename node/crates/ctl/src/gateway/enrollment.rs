@@ -137,9 +137,13 @@ impl Enrollment {
     pub(super) async fn complete(
         &self,
         directory: &Path,
+        link: &str,
         root_key: Option<Secret>,
         cluster: &Cluster<'_>,
     ) -> Result<(), CtlError> {
+        // From now on, grants below this link name the gateway's applications, even without `authorities`.
+        let entered = cluster.tree.client.enter_link(link, &self.name, cluster.tree.deadline()).await;
+        entered.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
         if let Some(predecessor) = &self.predecessor {
             cluster.release_name(parse_node(predecessor)?).await?;
         }

@@ -1,7 +1,8 @@
 //! Writes the position of a device into the locationContainers of applications.
 //!
 //! A locationContainer of type LOCATION_SERVER_BASED receives the position of the device whose scl is in its
-//! searchStrings, provided that its application may read the device's `deviceInfo`.
+//! searchStrings, provided that its application may read the device's `deviceInfo`. A gateway hosts that object itself, so
+//! the permission to read its scl decides instead.
 
 use super::{
     hooks::Hooks,
@@ -122,7 +123,7 @@ impl TreeClient<'_> {
         Ok(())
     }
 
-    /// Returns true if the container is filled by the SCL and its application may read the device's `deviceInfo`.
+    /// Returns true if the container is filled by the SCL and its application may read the device.
     async fn wants_position(&self, container: &Path, device: &Path) -> Result<bool, String> {
         let application = match container.segments() {
             [applications, application, ..] if applications == "applications" => application.as_str(),
@@ -136,8 +137,10 @@ impl TreeClient<'_> {
         }
         let application = Path::scl_base().child("applications").child(application);
         let device_info = device.child("mgmtObjs").child(DEVICE_INFO);
-        let request =
-            RequestPrimitive::new(Method::Retrieve, device_info, Entity(self.scl.address(&application)));
+        let is_missing = self.send_request(Method::Retrieve, &device_info, Body::None).await?.status
+            == StatusCode::NotFound;
+        let target = if is_missing { device.clone() } else { device_info };
+        let request = RequestPrimitive::new(Method::Retrieve, target, Entity(self.scl.address(&application)));
         let may_read = self.send(request).await?.status == StatusCode::Ok;
         if !may_read {
             info!(%container, %device, "position withheld: the application may not read the device");

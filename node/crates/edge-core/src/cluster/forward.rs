@@ -3,7 +3,7 @@
 use super::{
     Contacts, Listings, LiveStreams, Polls, Registrations, UnreachedSubscribers, channel_requests, live,
     readings,
-    registration::{check_link, check_registration, is_registration},
+    registration::{check_link, check_link_is_remote, check_registration, is_registration},
     route, text_content,
 };
 use crate::{guard::Guard, metrics::Metrics};
@@ -230,7 +230,11 @@ impl Forwarder {
 
     /// Rejects the registration of an SCL whose `link` may belong to another SCL.
     fn check_own_link(&self, request: &RequestPrimitive, peer: &Peer) -> Result<(), Refusal> {
-        if self.own_links && is_registration(request) { check_link(request, peer) } else { Ok(()) }
+        if !is_registration(request) {
+            return Ok(());
+        }
+        check_link_is_remote(&self.contacts.scl, request)?;
+        if self.own_links { check_link(request, peer) } else { Ok(()) }
     }
 
     async fn answer(&self, request: &mut RequestPrimitive) -> Exchange {

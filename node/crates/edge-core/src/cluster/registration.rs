@@ -9,7 +9,10 @@ use crate::metrics::Metrics;
 use audit::Audit;
 use banyan_client::Client;
 use banyan_model::{
-    Body, Method, Refusal, RequestPrimitive, ResourceType, Scl, StatusCode, Timestamp, Value, validate,
+    Body, Method, Refusal, RequestPrimitive, ResourceType, Scl, StatusCode, Timestamp, Uri, Value,
+    entity::normal,
+    internal::{entity_path, is_ambiguous},
+    validate,
     value::{Representation, Struct},
 };
 use banyan_net::{Peer, tls::certificate};
@@ -66,7 +69,7 @@ pub(crate) fn check_registration(
     }
     // The requestingEntity is the session's SCL or something below it; only the SCL itself may register, and only
     // itself.
-    let path = own.local_path(&request.requesting_entity.0);
+    let path = entity_path(own, &request.requesting_entity.0);
     let is_own = match (path.as_ref().map(|path| path.segments()), scl.text("sclId")) {
         (Some([collection, id]), Some(registered_id)) => collection == "scls" && id == registered_id,
         _ => false,
@@ -93,6 +96,22 @@ pub(crate) fn check_link(request: &RequestPrimitive, peer: &Peer) -> Result<(), 
     } else {
         let why = "link: the host must be the sclId, the SCL's source address, or a name in its certificate";
         Err(Refusal::new(StatusCode::Forbidden, why))
+    }
+}
+
+/// Checks that an SCL does not register the address under which this SCL is known. The nodes can check that only if
+/// they have `authorities`.
+///
+/// # Errors
+/// `Conflict`, as from a node.
+pub(crate) fn check_link_is_remote(own: &Scl, request: &RequestPrimitive) -> Result<(), Refusal> {
+    let Body::Representation(scl) = &request.body else { return Ok(()) };
+    let link = scl.text("link").filter(|link| is_ambiguous(own, link)).and_then(Uri::parse);
+    match link.zip(request.reached_at.as_deref()) {
+        Some((link, origin)) if normal(link.origin) == normal(origin) => {
+            Err(Refusal::new(StatusCode::Conflict, "link: refers to this SCL"))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -1,10 +1,10 @@
 //! Notifications: converts a job into the POST to its contact (docs/standard/bindings.md 9.7).
 
 use super::{Sender, format};
-use crate::cluster::text_content;
+use crate::cluster::{subscriber, text_content};
 use banyan_codec::{
-    Format, NotifyContent, Style, encode_attribute, encode_message, encode_representation, error_info,
-    notify, response_notify,
+    NotifyContent, Style, encode_attribute, encode_message, encode_representation, error_info, notify,
+    response_notify,
 };
 use banyan_http as binding;
 use banyan_model::{Representation, ResourceType, StatusCode, Uri, Value, tables::Category, value::Struct};
@@ -28,29 +28,49 @@ impl Sender {
     pub(super) fn request(&self, job: DeliveryJob) -> Result<Request<Bytes>, Undeliverable> {
         let format = format(job.media)?;
         let style = Style { format, edition: self.edition };
-        let from = if is_resource(&job.contact) && !job.creator.is_empty() {
-            self.absolute(&job.creator)
-        } else {
-            self.from.clone()
-        };
+        let post = self.post(job.contact, &job.creator).header(header::CONTENT_TYPE, format.media_type());
         if let Some(What::Answer(answer)) = job.what {
             let mut answer = convert::response_from_bytes(answer)?;
             if self.text_content {
                 text_content::show(&mut answer.body);
             }
             let answer = binding::response_notify(style, &self.public_uri, &answer);
-            let request = post(job.contact, format, &from).header(binding::CORRELATION_ID, job.correlation);
+            let request = post.header(binding::CORRELATION_ID, job.correlation);
             return Ok(request.body(response_notify(style, answer))?);
         }
         if let Some(What::Collection(collection)) = job.what {
             let body = self.collection(style, collection.try_into()?)?;
-            return Ok(post(job.contact, format, &from).body(body)?);
+            return Ok(post.body(body)?);
         }
         let status = convert::status(job.status)?;
         let content = notify_content(style, status, job.what, self.text_content)?;
         let reference = self.absolute(&job.subscription);
         let body = notify(style, status, content, &reference);
-        Ok(post(job.contact, format, &from).body(body)?)
+        Ok(post.body(body)?)
+    }
+
+    /// Starts the POST to a contact, with the identity that applies there.
+    fn post(&self, mut contact: String, creator: &str) -> http::request::Builder {
+        let is_at_nscl = |uri: &Uri<'_>| {
+            self.uplink.as_ref().is_some_and(|uplink| uplink.covers(uri.scheme, uri.authority))
+        };
+        let at_nscl = Uri::parse(creator).filter(is_at_nscl);
+        if at_nscl.is_some()
+            && let Some(channel) = own_channel(&contact, creator)
+        {
+            contact = channel;
+        }
+        let is_local = creator.is_empty() || creator.starts_with('/');
+        if !is_local && Uri::parse(&contact).as_ref().is_some_and(is_at_nscl) {
+            let name = at_nscl.map_or(creator, |uri| uri.path);
+            return Request::post(contact).header(header::FROM, &self.from).header(subscriber::HEADER, name);
+        }
+        let from = if is_resource(&contact) && !creator.is_empty() {
+            self.absolute(creator)
+        } else {
+            self.from.clone()
+        };
+        Request::post(contact).header(header::FROM, from)
     }
 
     /// Encodes a notifyCollection with absolute addresses.
@@ -80,8 +100,14 @@ impl Sender {
     }
 }
 
-fn post(contact: String, format: Format, from: &str) -> http::request::Builder {
-    Request::post(contact).header(header::FROM, from).header(header::CONTENT_TYPE, format.media_type())
+/// If a contact is a channel of its subscriber at another SCL, returns it with the authority of that SCL's `link`. A
+/// contactURI has the authority through which the channel was created, and only the link leads over mId.
+pub(super) fn own_channel(contact: &str, subscriber: &str) -> Option<String> {
+    let owner = Uri::parse(subscriber)?;
+    let path = Uri::parse(contact)?.path;
+    path.strip_prefix(owner.path)?
+        .starts_with("/notificationChannels/")
+        .then(|| [owner.origin, path].concat())
 }
 
 /// Returns true if a contact looks like a resource of an SCL. A notification to such a contact is subject to access

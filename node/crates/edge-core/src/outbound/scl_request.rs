@@ -4,7 +4,7 @@
 use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
 use banyan_codec::{Format, Limits};
-use banyan_http::{self as binding, Hop, SendError};
+use banyan_http::{self as binding, Hop, SendError, channel_http};
 use banyan_model::{Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, channel};
 use banyan_proto::convert::{self, ConversionError};
 use bytes::Bytes;
@@ -82,6 +82,7 @@ impl Sender {
         // The correlationID distinguishes a retry of a stored request from a new request.
         let id = request.correlation.as_ref().map(|correlation| correlation.id.clone());
         let id = id.unwrap_or_else(channel_requests::correlation_id);
+        let answer_at = format!("{}{}", self.from, channel.child(channel::ANSWER));
         let message = binding::request_notify(binding::OutgoingChannelRequest {
             method: request.method,
             target: &hop.uri,
@@ -89,10 +90,10 @@ impl Sender {
             requesting_entity: &self.caller.absolute(&request.requesting_entity.0),
             headers: http_request.headers(),
             bytes: http_request.body().clone(),
-            contact: &format!("{}{}", self.from, channel.child(channel::ANSWER)),
+            contact: &channel_http::contact(&answer_at, http_request.headers()),
             correlation_id: &id,
         })?;
         let response = channel_requests::through(cluster, channel, &message, &id, limit).await?;
-        Ok(binding::channel_response(&response))
+        Ok(channel_http::response(&response, &id))
     }
 }

@@ -1,11 +1,16 @@
 //! Runs the jobs that every edge can run: sends notifications and requests over HTTP.
 
-use super::{Delivery, post};
+use super::{
+    Delivery,
+    polled_contact::{DirectAuthorities, may_be_polled},
+    post,
+};
 use crate::config::{SharedConfig, millis};
 use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
 use banyan_net::tls;
+use banyan_program::rarely::rarely;
 use banyan_proto::{
     convert,
     v1::{DeliveryJob, DeliveryResult, delivery_job::What},
@@ -32,6 +37,9 @@ pub struct Sender {
     pub(super) caller: Caller,
     /// The cluster client, which looks up the routes to registered SCLs.
     pub(super) cluster: Option<banyan_client::Client>,
+    /// A gateway's connection to its NSCL.
+    pub(super) uplink: Option<Arc<dyn Uplink>>,
+    pub(super) direct: DirectAuthorities,
     timeout_max: Duration,
     pub(super) text_content: bool,
     /// Scheme and authority that precede local addresses.
@@ -77,6 +85,8 @@ impl Sender {
             requests: client(RESPONSE_BYTES_MAX),
             caller: Caller { scl_id: scl.id.clone(), public_uri: public_uri.to_owned() },
             cluster: None,
+            uplink,
+            direct: DirectAuthorities::default(),
             timeout_max: millis(config.egress.timeout_max_ms),
             text_content: config.text_content,
             edition: config.edition.into(),
@@ -124,13 +134,24 @@ impl Sender {
             };
         }
         let trace = job.traceparent.parse().ok();
-        match self.request(job) {
-            Ok(request) => post(&self.client, number, request, &[], trace, limit).await,
+        // The response to an asynchronous request has its own correlationID, which a channel cannot carry.
+        let may_be_polled =
+            self.uplink.is_none() && job.correlation.is_empty() && may_be_polled(&job.contact);
+        let request = match self.request(job) {
+            Ok(request) => request,
             Err(failure) => {
                 debug!(job = number, %failure, "failed to send a notification");
-                Delivery::failed(number, failure.to_string(), "undeliverable")
+                return Delivery::failed(number, failure.to_string(), "undeliverable");
+            }
+        };
+        if may_be_polled {
+            match rarely(|| self.notify_through_channel(&request, limit)).await {
+                Ok(Some(status)) => return Delivery::answered(number, status),
+                Ok(None) => {}
+                Err(refusal) => return Delivery::failed(number, refusal.info, "unanswered"),
             }
         }
+        post(&self.client, number, request, &[], trace, limit).await
     }
 }
 

@@ -4,13 +4,13 @@ use super::{NetworkRegistry, Sessions, creation};
 use banyan_client::Client;
 use banyan_codec::{Format, encode_message, error_info};
 use banyan_edge_core::{
-    cluster::Registrations,
+    cluster::{Registrations, subscriber},
     guard::Guard,
     metrics::{CountingService, Metrics},
     web::WebService,
 };
-use banyan_http::{Response, Service, http_status};
-use banyan_model::{Entity, Method, Path, Refusal, ResponsePrimitive, StatusCode, Uri, value::Struct};
+use banyan_http::{Response, Service, http_status, identity::needs_link};
+use banyan_model::{Entity, Method, Path, Refusal, ResponsePrimitive, Scl, StatusCode, value::Struct};
 use banyan_net::Peer;
 use http::{HeaderMap, HeaderValue, Request, header};
 use hyper::body::Incoming;
@@ -92,14 +92,32 @@ impl Service for MidHandler {
             }
             None => NetworkRegistry::scl_of(&self.sources, peer),
         };
-        // The registered `link` is needed only for an absolute address outside this SCL.
-        let from = request.headers().get(header::FROM).and_then(|from| from.to_str().ok());
         if let (Some(scl), Some(own)) = (scl, self.binding.service.scl())
-            && from.is_some_and(|from| Uri::parse(from).is_some() && own.local_path(from).is_none())
+            && let Err(refusal) = self.prepare(own, &scl, request.uri(), request.headers()).await
         {
-            self.registrations.links.load(&self.client, own, &scl, self.timeout).await;
+            return head.write(Err(Box::new(refusal.into())));
         }
         self.binding.call(request, peer).await
+    }
+}
+
+impl MidHandler {
+    /// Looks up what the binding needs to identify the requestingEntity, and checks the subscriber of a notification.
+    async fn prepare(
+        &self,
+        own: &Scl,
+        scl: &str,
+        uri: &http::Uri,
+        headers: &HeaderMap,
+    ) -> Result<(), Refusal> {
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        if text(header::FROM).is_some_and(|from| needs_link(own, scl, from)) {
+            self.registrations.links.load(&self.client, own, scl, self.timeout).await?;
+        }
+        match text(subscriber::HEADER) {
+            Some(name) => subscriber::check(&self.client, own, name, uri, self.timeout).await,
+            None => Ok(()),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::{
     request::{
         claims::Claims,
         readings::container_of,
+        stored::remote_path,
         target::{self, Address, Destination, Target},
         via,
     },
@@ -48,13 +49,17 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         }
         let target = target::read(scl, address(head, peer), claims).map_err(refused)?;
         let target = self.with_port(target, &head.headers).await;
+        let target = self.with_registered_target(target, head.uri.query().unwrap_or_default(), claims).await;
         let reached_at = self.reached_at(&target, peer);
         let Target { authority, destination, .. } = target;
         context.is_secure |= self.is_public_by_tls(authority.as_deref());
         context.authority = authority;
         let is_upload = || {
             head.method == http::Method::POST
-                && matches!(&destination, Destination::Local(path) if container_of(path).is_some())
+                && match &destination {
+                    Destination::Local(path) => container_of(path).is_some(),
+                    Destination::Remote(uri) => container_of(&remote_path(uri)).is_some(),
+                }
         };
         intake::framing(&head.headers, is_upload).map_err(refused)?;
         let requesting_entity = self.requesting_entity(peer, claims).await.map_err(refused)?;
@@ -107,7 +112,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     /// # Errors
     /// The errors of [`Identity::requester`].
     pub async fn requesting_entity(&self, peer: &Peer, claims: &Claims<'_>) -> Result<Entity, Refusal> {
-        identity::entity(&*self.identity, peer, claims).await
+        let entity = identity::entity(&*self.identity, peer, claims).await?;
+        Ok(self.with_registered_entity(entity, claims).await)
     }
 
     /// Returns the URI at which the client reached this SCL, for use in addresses given to others. The configured URI

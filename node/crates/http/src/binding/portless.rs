@@ -23,13 +23,15 @@ use std::{
 
 /// How long to cache that no other SCL has a host.
 const UNCLAIMED_FOR: Duration = Duration::from_secs(10);
+/// Maximum number of cached hosts, which clients can choose.
+const HOSTS_MAX: usize = 256;
 
 /// Headers that a proxy adds. If one is present, the client connected to the proxy's port, which may be the default
 /// port.
 const PROXY_HEADERS: [HeaderName; 3] =
     [header::FORWARDED, HeaderName::from_static("x-forwarded-for"), HeaderName::from_static("x-real-ip")];
 
-/// Hosts in `authorities` that no other SCL uses without a port, with the time of the lookup.
+/// Authorities that no other SCL uses, with the time of the lookup.
 #[derive(Debug, Default)]
 pub(super) struct UnclaimedHosts(Mutex<HashMap<String, Instant>>);
 
@@ -46,7 +48,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             };
         }
         let Some((authority, path)) = self.own_address(host, &target.destination) else { return target };
-        if rarely(|| self.is_unclaimed(host, &target.destination)).await {
+        if let Destination::Remote(uri) = &target.destination
+            && rarely(|| self.is_unclaimed(host, uri)).await
+        {
             Target { authority: Some(authority), ours: true, destination: Destination::Local(path) }
         } else {
             target
@@ -87,16 +91,19 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         Some((authority.clone(), Path::parse(scl.below_base(address.path)?)?))
     }
 
-    async fn is_unclaimed(&self, host: &str, destination: &Destination) -> bool {
-        let Destination::Remote(uri) = destination else { return false };
-        // The cache has at most one entry per host of this SCL.
+    /// Returns true if no registered SCL has this URI, or recently had one with its authority `host`.
+    pub(super) async fn is_unclaimed(&self, host: &str, uri: &str) -> bool {
         let host = host.to_ascii_lowercase();
         if self.unclaimed_hosts.0.lock().get(&host).is_some_and(|at| at.elapsed() < UNCLAIMED_FOR) {
             return true;
         }
-        let is_unclaimed = !self.handler.is_claimed(uri.clone()).await;
+        let is_unclaimed = !self.handler.is_claimed(uri.to_owned()).await;
         if is_unclaimed {
-            self.unclaimed_hosts.0.lock().insert(host, Instant::now());
+            let mut hosts = self.unclaimed_hosts.0.lock();
+            if hosts.len() >= HOSTS_MAX {
+                hosts.clear();
+            }
+            hosts.insert(host, Instant::now());
         }
         is_unclaimed
     }

@@ -13,7 +13,8 @@
 
 use super::{Claims, Identification, Identity, claimed_entity};
 use banyan_model::{
-    Entity, Path, Refusal, Scl, StatusCode, Uri, entity::normal, primitive::ReferencePoint, route,
+    Entity, Path, Refusal, Scl, StatusCode, Uri, entity::normal, internal::entity_path,
+    primitive::ReferencePoint, route,
 };
 use banyan_net::Peer;
 
@@ -49,23 +50,30 @@ impl<R: SclRegistry> SclIdentity<R> {
         if name == scl {
             return Some(Entity(self.own.address(&own)));
         }
-        if let Some(path) = self.own.local_path(name) {
-            let is_its = match path.segments() {
-                [collection, id] => collection == "scls" && id == scl,
-                [collection, id, below, _, ..] => {
-                    collection == "scls" && id == scl && below == "applications"
-                }
-                _ => false,
-            };
-            return is_its.then(|| Entity(self.own.address(&path)));
+        if let Some(path) = path_here(&self.own, scl, name) {
+            return Some(Entity(self.own.address(&path)));
         }
         if name.strip_prefix(scl).is_some_and(|rest| rest.starts_with('/')) {
             return is_plain(name).then(|| Entity(name.to_owned()));
         }
-        let link = self.registered.link(scl)?;
+        let link = needs_link(&self.own, scl, name).then(|| self.registered.link(scl))??;
         let uri = normal(name);
         (route::is_at_or_below(&uri, &normal(&link)) && is_plain(&uri)).then(|| Entity(uri.into_owned()))
     }
+}
+
+/// Returns true if only its registered `link` can entitle an SCL to this `From`.
+pub fn needs_link(own: &Scl, scl: &str, from: &str) -> bool {
+    Uri::parse(from).is_some() && entity_path(own, from).is_none() && path_here(own, scl, from).is_none()
+}
+
+/// Returns the path in `from` if it is that of the SCL's scl, or of an application that it has announced.
+fn path_here(own: &Scl, scl: &str, from: &str) -> Option<Path> {
+    own.local_path(from).filter(|path| match path.segments() {
+        [collection, id] => collection == "scls" && id == scl,
+        [collection, id, below, _, ..] => collection == "scls" && id == scl && below == "applications",
+        _ => false,
+    })
 }
 
 /// True if a URI is in plain form: it has no segment that could resolve to a parent path.

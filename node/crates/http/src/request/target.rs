@@ -89,7 +89,7 @@ pub(crate) fn without_target_id(query: &str) -> String {
 const TARGET_ID: &str = "targetID=";
 
 /// Reads `?targetID=<uri>`, as the SCL implementation ONG sends it.
-fn target_id(query: &str) -> Result<Option<String>, Refusal> {
+pub(crate) fn target_id(query: &str) -> Result<Option<String>, Refusal> {
     let mut uris = query.split('&').filter_map(|pair| pair.strip_prefix(TARGET_ID));
     match (uris.next(), uris.next()) {
         (None, _) => Ok(None),

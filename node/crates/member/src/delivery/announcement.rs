@@ -11,7 +11,8 @@
 //! A 4xx without errorInfo may come from a proxy while the SCL is down. The request is retried, and the status counts
 //! as final once no other response has arrived for [`Config::refused_give_up_after`](super::Config).
 //!
-//! An SCL that is no longer registered is removed from sclList and from the record without a request.
+//! An SCL that is no longer registered is removed from sclList and from the record without a request. A gateway
+//! never gives up on its NSCL.
 
 use super::{
     attempt::{ATTEMPTS_MIN, QueueAction},
@@ -23,6 +24,7 @@ use super::{
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
     announce::{self, Action, AnnouncementOutcome, Step, Verdict},
+    internal::entity_path,
     outbox::OutboxEntry,
     primitive::ReferencePoint,
 };
@@ -67,13 +69,16 @@ pub(super) async fn announce<S: Source>(
         source.operate(acknowledge).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     }
-    let entity = if context.config.announce_all { source.scl().base.clone() } else { look.entity };
+    // On mId, a gateway cannot act as a network application.
+    let is_unusable = source.nscl_id().is_some() && entity_path(source.scl(), &look.entity).is_none();
+    let entity =
+        if context.config.announce_all || is_unusable { source.scl().base.clone() } else { look.entity };
     let round = Round {
         source,
         context,
         original,
         entry,
-        entity: Entity(announce::absolute(source.scl(), &origin, &entity)),
+        entity: Entity(if entity.starts_with('/') { [origin.as_str(), &entity].concat() } else { entity }),
         gives_up: source.since(entry.at) >= context.config.give_up_after
             && tries.failed.saturating_add(1) >= ATTEMPTS_MIN,
         believes: tries.are_refused_for(context.config.refused_give_up_after),
@@ -109,7 +114,11 @@ enum StepOutcome {
 
 impl<S: Source> Round<'_, S> {
     async fn take(&self, step: Step) -> Result<StepOutcome, SourceError> {
+        let is_nscl = self.source.nscl_id() == Some(&step.scl);
         let Some(link) = self.source.link(&announce::scl_path(&step.scl)).await? else {
+            if is_nscl {
+                return Ok(StepOutcome::Again { after: None, is_doubtful: false });
+            }
             // The SCL's registration has ended.
             return self.done(&step, step.unregistered(), CountedOutcome::Refused).await;
         };
@@ -125,7 +134,7 @@ impl<S: Source> Round<'_, S> {
                 }
                 self.done(&step, done, fate).await
             }
-            _ if self.gives_up => {
+            _ if self.gives_up && !is_nscl => {
                 let shard = self.source.shard().0;
                 let original = self.original;
                 let scl = &step.scl;
@@ -190,7 +199,7 @@ impl<S: Source> Round<'_, S> {
             reference_point: ReferencePoint::Mid,
             ..RequestPrimitive::new(method, Path::scl_base(), self.entity.clone())
         };
-        self.source.call(uri, request, Instant::now() + self.context.config.timeout).await
+        self.source.call_scl(uri, request, Instant::now() + self.context.config.timeout).await
     }
 
     async fn done(

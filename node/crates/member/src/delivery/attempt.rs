@@ -12,9 +12,12 @@ use super::{
     tries::FailedAttempts,
 };
 use banyan_model::{
-    Body, Operation, Path, StatusCode,
+    Body, Operation, Path, StatusCode, announce,
+    entity::normal,
+    internal::is_container_contact,
     onem2m::event,
     outbox::{self, Message, Notification, OutboxEntry, next_notify},
+    route,
 };
 use banyan_proto::{
     convert,
@@ -173,8 +176,13 @@ async fn notify<S: Source>(
     let notify = members::listed(source, context, queue, head.at, notify).await;
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));
+    // No outage ends a gateway's subscription. Its forwarding also outlasts rejections, which the operator can correct.
+    let outlasts_outages = !is_last && is_for_nscl(source, &notify).await?;
+    let outlasts_rejections = outlasts_outages && is_container_contact(&notify.contact);
     let is_overdue = || {
-        source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN
+        !outlasts_outages
+            && source.since(due) >= context.config.give_up_after
+            && tries.failed.saturating_add(1) >= ATTEMPTS_MIN
     };
     let (fate, why_ended) = match send_to_contact(source, context, queue, entries, notify).await {
         Verdict::Taken => {
@@ -195,7 +203,9 @@ async fn notify<S: Source>(
         }
         // Only the final notification reports why the subscription ended, so it gets the full retry period.
         Verdict::Failed(Failure { why, is_refusal: true, .. })
-            if !is_last && tries.are_refused_for(context.config.refused_give_up_after) =>
+            if !is_last
+                && !outlasts_rejections
+                && tries.are_refused_for(context.config.refused_give_up_after) =>
         {
             tracing::warn!(shard, subscription = %queue, why, "contact keeps rejecting notifications, ending the subscription");
             (CountedOutcome::Refused, Some(StatusCode::Forbidden))
@@ -221,6 +231,15 @@ async fn notify<S: Source>(
         ending::end(source, queue, up_to, why_ended).await?;
     }
     Ok(QueueAction::Again(Duration::ZERO))
+}
+
+/// Returns true if this node is a gateway's, and the contact or the subscriber belongs to its NSCL.
+async fn is_for_nscl<S: Source>(source: &S, notify: &outbox::Notify) -> Result<bool, SourceError> {
+    let Some(id) = source.nscl_id() else { return Ok(false) };
+    // Until the gateway has created the scl of its NSCL, any contact may belong to it.
+    let Some(link) = source.link(&announce::scl_path(id)).await? else { return Ok(true) };
+    let mut addresses = notify.creator.iter().chain([&notify.contact]);
+    Ok(addresses.any(|address| route::is_at_or_below(&normal(address), &normal(&link))))
 }
 
 /// Returns the delay before the next check of an aggregation's queue. Returns `None` for other queues, and once the

@@ -42,6 +42,10 @@ impl Source for ShardSource {
         self.handle.scl()
     }
 
+    fn nscl_id(&self) -> Option<&str> {
+        self.router.nscl_id()
+    }
+
     fn leading(&self) -> LeaderState {
         let group = self.handle.group();
         match group.serves_reads() {
@@ -148,6 +152,15 @@ impl Source for ShardSource {
         let resource = self.client.access_right(scl, deadline).await.map_err(failed)?;
         let is_scl = |resource: &Representation| resource.resource_type == ResourceType::Scl;
         Ok(resource.filter(is_scl).and_then(|scl| scl.text("link").map(str::to_owned)))
+    }
+
+    async fn call_scl(
+        &self,
+        uri: &str,
+        request: RequestPrimitive,
+        deadline: std::time::Instant,
+    ) -> ResponsePrimitive {
+        self.router.call_once_registered(uri, request, deadline).await
     }
 
     async fn call_as(

@@ -29,6 +29,11 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns the names of this SCL.
     fn scl(&self) -> &Scl;
 
+    /// Returns the SCL-ID of the NSCL if this node is a gateway's.
+    fn nscl_id(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns whether this replica is the leader.
     fn leading(&self) -> LeaderState;
 
@@ -105,6 +110,16 @@ pub(super) trait Source: Send + Sync + 'static {
         deadline: Instant,
     ) -> impl Future<Output = ResponsePrimitive> + Send {
         self.call_as(uri, RequestId::default(), request, deadline)
+    }
+
+    /// Like `call`, for a request that may be repeated to a registered SCL (`RequestRouter::call_once_registered`).
+    fn call_scl(
+        &self,
+        uri: &str,
+        request: RequestPrimitive,
+        deadline: Instant,
+    ) -> impl Future<Output = ResponsePrimitive> + Send {
+        self.call(uri, request, deadline)
     }
 
     /// Like `call`, but with a request id, so that retries inside this SCL are deduplicated.

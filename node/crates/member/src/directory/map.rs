@@ -1,7 +1,10 @@
 //! The cluster metadata, and the map derived from it.
 
 use banyan_client::Map;
-use banyan_model::placement::{NodeId, Shard};
+use banyan_model::{
+    Scl,
+    placement::{NodeId, Shard},
+};
 use banyan_proto::{convert::ConversionError, v1};
 
 /// The cluster metadata at one epoch.
@@ -14,6 +17,12 @@ pub struct View {
 }
 
 impl View {
+    /// Returns the SCL's names with only its initial authorities, which are the same on every node.
+    pub(crate) fn initial_scl(&self) -> Scl {
+        let authorities = self.state.settings.iter().flat_map(|settings| settings.authorities.clone());
+        Scl { authorities: authorities.collect(), ..self.map.scl.clone() }
+    }
+
     /// Returns all groups whose replicas are placed on nodes: the shards and the key group.
     pub fn placed(&self) -> impl Iterator<Item = &Shard> {
         self.map.shards.shards.iter().chain(&self.map.keys)

@@ -1,6 +1,6 @@
 //! The replica of group 0: applies metadata commands and publishes the resulting state.
 
-use super::{DirectoryError, View, history::History, leave, merge, records, split};
+use super::{DirectoryError, View, authorities, history::History, leave, merge, records, split};
 use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::{
     convert::{ConversionError, whole},
@@ -31,6 +31,8 @@ const UNCHANGED: &[u8] = &[];
 pub(super) struct MetaGroup {
     state: GroupState,
     release: Release,
+    /// The setting `authorities` of this node.
+    authorities: Vec<String>,
     /// State after the newest applied command; it may not be visible yet.
     newest: Mutex<Option<Arc<View>>>,
     /// Reason why a received state cannot be read. This replica must not continue from the previous state.
@@ -40,13 +42,21 @@ pub(super) struct MetaGroup {
 }
 
 impl MetaGroup {
-    pub(super) fn open(state: GroupState, release: Release) -> Result<MetaGroup, DirectoryError> {
-        let stored = read(&state, &release)?;
+    pub(super) fn open(
+        state: GroupState,
+        release: Release,
+        authorities: Vec<String>,
+    ) -> Result<MetaGroup, DirectoryError> {
+        let stored = read(&state, &release)?.map(|view| {
+            authorities::report(&authorities, &view.map.scl.authorities);
+            with_authorities(view, &authorities)
+        });
         let newest = Mutex::new(stored.clone());
         let views = watch::Sender::new(stored);
         Ok(MetaGroup {
             state,
             release,
+            authorities,
             newest,
             unreadable: Mutex::default(),
             views,
@@ -88,7 +98,7 @@ impl Replica for MetaGroup {
             let view =
                 View::try_from(state).map_err(|error| Stop { reason: error.to_string(), command: None })?;
             self.history.lock().add(change);
-            *newest = Some(Arc::new(view));
+            *newest = Some(with_authorities(view, &self.authorities));
         }
         Ok(responses)
     }
@@ -109,7 +119,7 @@ impl Replica for MetaGroup {
     fn restored(&self) {
         match read(&self.state, &self.release) {
             Ok(stored) => {
-                *self.newest.lock() = stored;
+                *self.newest.lock() = stored.map(|view| with_authorities(view, &self.authorities));
                 *self.unreadable.lock() = None;
                 self.applied();
             }
@@ -125,15 +135,20 @@ impl Replica for MetaGroup {
     }
 }
 
+fn with_authorities(mut view: View, configured: &[String]) -> Arc<View> {
+    authorities::add(configured, &mut view.map.scl.authorities);
+    Arc::new(view)
+}
+
 fn epoch(view: &Option<Arc<View>>) -> Option<u64> {
     view.as_ref().map(|view| view.state.epoch)
 }
 
-fn read(state: &GroupState, release: &Release) -> Result<Option<Arc<View>>, DirectoryError> {
+fn read(state: &GroupState, release: &Release) -> Result<Option<View>, DirectoryError> {
     let stored =
         |error: ConversionError| DirectoryError::Stored { what: "cluster metadata", why: error.to_string() };
     let state = records::read(state, release)?;
-    Ok(state.map(View::try_from).transpose().map_err(stored)?.map(Arc::new))
+    state.map(View::try_from).transpose().map_err(stored)
 }
 
 /// Returns the state after a command. A command that this release does not know stops the replica.

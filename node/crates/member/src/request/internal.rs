@@ -35,7 +35,7 @@ pub(super) fn is_for_edges(question: &v1::Internal) -> bool {
         Some(Kind::Command(command)) => matches!(command.operation, Some(v1::command::Operation::Update(_))),
         Some(Kind::Poll(_) | Kind::Taken(_) | Kind::Through(_) | Kind::Route(_) | Kind::NameTimes(_)) => true,
         Some(Kind::Device(_) | Kind::ParametersChanged(_) | Kind::Broker(_) | Kind::Fleet(_)) => true,
-        Some(Kind::RegistryBatch(_) | Kind::RegistryQuery(_)) => true,
+        Some(Kind::RegistryBatch(_) | Kind::RegistryQuery(_) | Kind::Explain(_)) => true,
         Some(Kind::NodeQuestion(question)) => question.question.as_deref().is_some_and(is_for_edges),
         _ => false,
     }

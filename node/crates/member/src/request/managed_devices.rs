@@ -8,7 +8,8 @@ use crate::subtree::{ShardError, ShardHandle};
 use banyan_client::RequestError;
 use banyan_model::{
     Body, Method, Operation, Path, Refusal, RequestPrimitive, ResourceType, StatusCode, Value,
-    admit::Admission, holds::is_reserved, partial::Edit, primitive::Conditions, record::Resource, represent,
+    admit::Admission, holds::is_reserved, internal::entity_path, partial::Edit, primitive::Conditions,
+    record::Resource, represent,
 };
 use banyan_proto::{
     convert::ConversionError,
@@ -86,7 +87,8 @@ impl RequestRouter {
             // A gateway that deregisters registers again later, with the same credentials.
             (Preparation::Revocation, _) => {
                 self.inner.client.map().borrow().as_ref().is_some_and(|map| map.keys.is_some())
-                    && shard.scl().local_path(&request.requesting_entity.0).as_ref() != Some(&request.target)
+                    && entity_path(shard.scl(), &request.requesting_entity.0).as_ref()
+                        != Some(&request.target)
             }
             (Preparation::Reassignment(device), body) => {
                 let copies = shard.copies_of_device_right(device)?;

@@ -1,4 +1,4 @@
-//! Commands for this SCL itself, which a gateway executes (docs/gateway.md).
+//! Commands for this SCL itself, which a gateway executes (docs/gateway-operations.md).
 
 use super::RequestRouter;
 use banyan_model::{Operation, Path, ResponsePrimitive, query::DeviceState};

@@ -16,8 +16,8 @@ use crate::subtree::{Lease, LeaseFuture, Rights, RightsError, Shards, Source, We
 use banyan_client::{Client, RequestError};
 use banyan_metrics::counters;
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, StatusCode, Uri, announce,
-    value::NamedReference,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, StatusCode, Uri, announce, entity::normal,
+    internal::qualify_holders, value::NamedReference,
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
@@ -196,7 +196,7 @@ impl Inner {
         let deadline = Instant::now() + self.timeout;
         let resource = match source {
             Source::Here(path) => resource(shards, client, path, deadline).await,
-            Source::Linked(link) => client.linked(link, deadline.into()).await.map(some),
+            Source::Linked(link) => linked(client, link, deadline).await,
             Source::Overlapping(uri) => client.overlapping(uri, deadline.into()).await.map(some),
             Source::Registered => registered(shards, client, deadline).await.map(Some),
             Source::LinkEntry { link, scl } => {
@@ -233,7 +233,10 @@ impl Inner {
                     | StatusCode::Deleted
             );
         let representation = match (response.status, response.body) {
-            (StatusCode::Ok, Body::Representation(representation)) => Some(Arc::new(representation)),
+            (StatusCode::Ok, Body::Representation(mut representation)) => {
+                qualify_holders(&mut representation, uri);
+                Some(Arc::new(representation))
+            }
             (StatusCode::ServiceUnavailable, _) => return Err(failed("no edge can send the request")),
             (status, _) => {
                 tracing::debug!(uri, ?status, "failed to retrieve an accessRight from another SCL");
@@ -256,6 +259,21 @@ async fn resource(
         return Ok(resource.map(|resource| resource.representation));
     }
     client.access_right(path, deadline.into()).await
+}
+
+/// Returns the SCLs with this `link`; `None` if no SCL has ever registered it.
+async fn linked(
+    client: &Client,
+    link: &str,
+    deadline: Instant,
+) -> Result<Option<Representation>, RequestError> {
+    let entries = client.links(link, deadline.into()).await?;
+    let was_registered = entries.map(|entries| entries.iter().any(|entry| entry.uri == normal(link)));
+    if was_registered == Some(false) {
+        return Ok(None);
+    }
+    let scls = client.linked(link, deadline.into()).await?;
+    Ok(if was_registered.is_some() { Some(announce::registered(scls)) } else { some(scls) })
 }
 
 /// Returns registered SCLs in the form in which a lease stores them; `None` if the list is empty.

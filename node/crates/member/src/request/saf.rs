@@ -6,7 +6,7 @@
 //!
 //! Invariants: the target cache is bounded; no decision is made while the policies cannot be read.
 
-use super::RequestRouter;
+use super::{RequestRouter, uplink::not_registered};
 use crate::clock;
 use banyan_model::{
     Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
@@ -103,6 +103,7 @@ impl RequestRouter {
         };
         let policies = match self.policies(&uri, deadline).await {
             Ok(Some(policies)) => policies,
+            Ok(None) if self.nscl_id().is_some() => return ForwardOutcome::Failed(not_registered()),
             Ok(None) => {
                 let info = "no registered SCL has this address";
                 return ForwardOutcome::Answer(Refusal::new(StatusCode::NotFound, info).into());
@@ -138,7 +139,7 @@ impl RequestRouter {
     async fn ask_until(&self, uri: &str, request: RequestPrimitive, deadline: Instant) -> ResponsePrimitive {
         let mut pause = POLL_INTERVAL_MIN;
         loop {
-            let response = self.call_outside(uri, request.clone(), deadline).await;
+            let response = self.call_once_registered(uri, request.clone(), deadline).await;
             let next_try = Instant::now() + pause;
             if !response.is_pending() || next_try >= deadline {
                 return response;

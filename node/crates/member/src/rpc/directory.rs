@@ -72,7 +72,10 @@ impl directory_server::Directory for Service {
             parts: Box::new(std::iter::empty()),
         };
         let messages = stream::unfold(follower, |mut follower| async {
-            let message = follower.next().await?;
+            let mut message = follower.next().await?;
+            if let Some(settings) = &mut message.settings {
+                follower.directory.add_authorities(&mut settings.authorities);
+            }
             Some((Ok(message), follower))
         });
         Ok(Response::new(messages.take_until(stopped(self.stopping.clone())).boxed()))

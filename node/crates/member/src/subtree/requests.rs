@@ -17,6 +17,7 @@ mod explain;
 mod fleet;
 mod reading_names;
 mod readings;
+mod scl_removal;
 mod topics;
 
 pub use explain::Explanation;

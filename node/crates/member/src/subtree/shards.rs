@@ -96,6 +96,17 @@ impl Shards {
     /// # Errors
     /// [`StartError`].
     pub async fn start(&self, shard: &Shard, scl: Arc<Scl>) -> Result<Group, StartError> {
+        self.start_with(shard, scl.clone(), scl).await
+    }
+
+    /// Like [`Shards::start`]. Requests are handled with the names in `scl`, and the log is applied with `initial_scl`,
+    /// which must be the same on all replicas.
+    pub(crate) async fn start_with(
+        &self,
+        shard: &Shard,
+        scl: Arc<Scl>,
+        initial_scl: Arc<Scl>,
+    ) -> Result<Group, StartError> {
         let node = &*self.node;
         if node.stopping.load(Ordering::Acquire) {
             return Err(StartError::Stopping);
@@ -109,7 +120,7 @@ impl Shards {
         let replica = ShardReplica::new(
             shard.id,
             owned_slots.clone(),
-            scl.clone(),
+            initial_scl,
             state.clone(),
             read_cache.clone(),
             signals.clone(),

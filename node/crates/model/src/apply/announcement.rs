@@ -18,6 +18,7 @@ use crate::{
     key::Key,
     outbox::Message,
     record::{Record, Resource},
+    uplink::ANNOUNCE_AGAIN,
     value::Struct,
     waiting,
 };
@@ -101,6 +102,9 @@ pub(super) fn handle_outcome<V: TreeView>(
         }
     }
     put(writer, path, announced)?;
+    if sequence == ANNOUNCE_AGAIN {
+        enqueue_step(writer, path)?;
+    }
     Ok(Ok(ok))
 }
 

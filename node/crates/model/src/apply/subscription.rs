@@ -8,7 +8,8 @@
 //!   `STATES_MAX` entries, notifications of a resource's state are coalesced: the newest replaces the previous one.
 //! - New instances are never dropped by coalescing. Above `COPIES_MAX` entries they are queued by reference, up to a
 //!   full notification per entry.
-//! - A subscription that still reaches `ENTRIES_MAX` entries is terminated, and a final entry reports this.
+//! - A subscription that still reaches `ENTRIES_MAX` entries is terminated, and a final entry reports this. The exception
+//!   is a gateway's subscription that forwards instances to its NSCL: the container's retention limits that queue.
 
 pub(super) mod event;
 pub(super) mod monitor;
@@ -25,7 +26,7 @@ use crate::{
     outbox::{self, COPIES_MAX, ENTRIES_MAX, Message, Notification, STATES_MAX},
     record::{Record, Resource},
     tree::Tree,
-    waiting,
+    uplink, waiting,
 };
 
 pub(super) use super::resource_change::ResourceChange;
@@ -242,7 +243,8 @@ fn enqueue_or_coalesce<V: TreeView>(
     };
     let is_long = waiting::has(&writer.staged, path, STATES_MAX)?;
     let is_copied = !(is_long && waiting::has(&writer.staged, path, COPIES_MAX)?);
-    if !is_copied && waiting::has(&writer.staged, path, ENTRIES_MAX)? {
+    if !is_copied && waiting::has(&writer.staged, path, ENTRIES_MAX)? && !extend_queue(writer, subscription)?
+    {
         writer.effect(Effect::SubscriptionEnded(path.clone()));
         return end(writer, subscription, Some(StatusCode::ServiceUnavailable));
     }
@@ -258,6 +260,35 @@ fn enqueue_or_coalesce<V: TreeView>(
         return queue::replace(writer, last, message, by);
     }
     enqueue(writer, subscription, notification)
+}
+
+/// Returns true if a full queue may grow, because it holds a gateway's instances for its NSCL. Removes the oldest entry
+/// if the container has evicted its instances, so that the queue grows only with the container.
+fn extend_queue<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    subscription: &Resource,
+) -> Result<bool, V::Error> {
+    let path = &subscription.path;
+    let contact = subscription.representation.text("contact").unwrap_or_default();
+    if !uplink::is_at_nscl(writer.staged.below(), contact)? {
+        return Ok(false);
+    }
+    let watched = path.parent().and_then(|collection| collection.parent()).unwrap_or_default();
+    let Some(SubscriptionTarget::Instances { state, .. }) = writer.subscription_target(&watched)? else {
+        return Ok(false);
+    };
+    let head = waiting::sequences(&writer.staged, path)?.start;
+    let newest = match waiting::entry(&writer.staged, path, head)?.map(|entry| entry.message) {
+        Some(Message::Notify { notification, .. }) => match notification.by_reference() {
+            Notification::Stored { sequences, .. } => sequences.last().copied(),
+            _ => None,
+        },
+        _ => None,
+    };
+    if newest.is_none_or(|newest| newest < state.oldest) {
+        queue::remove_until(writer, path, head)?;
+    }
+    Ok(true)
 }
 
 /// Returns true if notifications may be delayed and coalesced.

@@ -5,19 +5,21 @@ pub use crate::renamed::access::*;
 
 use crate::{
     Entity, Path, Refusal, Representation, ResourceType, Scl, StatusCode, Uri, Value, announce,
-    entity::{canonical, is_absolute, normal},
+    entity::{canonical, normal},
     group,
     onem2m::{
         extra,
         policy::{self, Circumstances},
         types::number,
     },
+    remote_entity::{entity_path, is_ambiguous, possible_link},
     route,
     value::Struct,
 };
-use std::{borrow::Cow, collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 mod explain;
+pub(crate) mod remote;
 mod rules;
 
 pub use explain::explain;
@@ -370,7 +372,8 @@ impl<'a> Decision<'a> {
 pub enum HolderLookup<'a> {
     /// The resource at an address.
     At(&'a str),
-    /// The SCLs registered here with this `link`: see [`announce::registered`].
+    /// The SCLs registered here with this `link`: see [`announce::registered`]. The list is empty if all of them have
+    /// deregistered.
     Linked(&'a str),
 }
 
@@ -398,7 +401,7 @@ impl<E> RightsCheck<'_, E> {
     ) -> Result<Decision<'r>, E> {
         match governing {
             GoverningRight::Everybody => Ok(Decision::granted(DecisionReason::Everybody)),
-            GoverningRight::Default(right) => Ok(by_default(self.scl, right, self.entity)),
+            GoverningRight::Default(right) => self.by_default(right),
             GoverningRight::SelfPermissions(access_right) => {
                 self.by_right(access_right, Privileges::OverItself, flag)
             }
@@ -408,7 +411,7 @@ impl<E> RightsCheck<'_, E> {
             // Anything that is not an accessRight counts as not found.
             GoverningRight::AccessRight { otherwise, .. } => match resolved.filter(|right| is_right(right)) {
                 Some(access_right) => self.by_right(access_right, Privileges::OverOthers, flag),
-                None => Ok(by_default(self.scl, otherwise, self.entity)),
+                None => self.by_default(otherwise),
             },
             GoverningRight::Creator { creator, otherwise } => {
                 if canonical_entity(self.scl, &creator.0) == self.entity {
@@ -441,8 +444,8 @@ impl<E> RightsCheck<'_, E> {
                 Flag::Notify => policy::OPERATIONS.iter().all(|(name, _)| has(*name)),
                 flag => has(flag.name()),
             };
-            let mut holders = permission.structs("permissionHolders");
-            match holders.find_map(|holders| held_by(self.scl, holders, self.entity)) {
+            let holders = permission.structs("permissionHolders");
+            match holders.map(|holders| self.held_by(holders)).find_map(Result::transpose).transpose()? {
                 Some(holder) if gives => {
                     return Ok(Decision::granted(DecisionReason::Permission(permission, holder)));
                 }
@@ -473,6 +476,67 @@ impl<E> RightsCheck<'_, E> {
         })
     }
 
+    fn by_default(&mut self, right: &DefaultRight) -> Result<Decision<'static>, E> {
+        for owner in &right.owners {
+            if self.resolve(canonical_entity(self.scl, &owner.0))? == self.entity {
+                return Ok(Decision::granted(DecisionReason::Owner));
+            }
+        }
+        let announces = |base: &Entity| covers(&reference(self.scl, &base.0), self.entity);
+        Ok(if right.announcer.as_ref().is_some_and(announces) {
+            Decision::granted(DecisionReason::Owner)
+        } else {
+            Decision::hidden(DecisionReason::NoOwner)
+        })
+    }
+
+    /// Returns the holder field that matches the entity, without looking into groups and scls.
+    fn held_by<'h>(&mut self, holders: &'h Struct) -> Result<Option<Holder<'h>>, E> {
+        let listed = |field: &str, id: Option<String>| match (holders.get(field), id) {
+            (Some(Value::List(ids)), Some(id)) => ids.contains(&id),
+            _ => false,
+        };
+        if holders.get("all").is_some() {
+            return Ok(Some(Holder::All));
+        }
+        for holder in holders.structs("holderRefs").flat_map(|refs| refs.texts("holderRef")) {
+            if covers(&self.resolve(canonical_entity(self.scl, holder))?, self.entity) {
+                return Ok(Some(Holder::Ref(holder)));
+            }
+        }
+        if listed("applicationIDs", registered_as(self.scl, self.entity, "applications")) {
+            return Ok(Some(Holder::ApplicationId));
+        }
+        if listed("sclIDs", registered_as(self.scl, self.entity, "scls")) {
+            return Ok(Some(Holder::SclId));
+        }
+        for domain in holders.structs("domains").flat_map(|domains| domains.texts("domain")) {
+            if is_in_domain(self.scl, &self.resolve(reference(self.scl, domain))?, self.entity) {
+                return Ok(Some(Holder::Domain(domain)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reduces an ambiguous [`reference`] that could match the entity to its local address, unless it belongs to another
+    /// SCL. The address of an sclBase is never reduced, because it would cover all local applications.
+    fn resolve(&mut self, reference: String) -> Result<String, E> {
+        if !is_ambiguous(self.scl, &reference) {
+            return Ok(reference);
+        }
+        let local = canonical(self.scl, &reference);
+        let may_match = local != self.scl.base && route::is_at_or_below(self.entity, &local);
+        Ok(if may_match && !self.is_remote(&reference)? { local } else { reference })
+    }
+
+    /// Returns true if an address belongs to another SCL.
+    fn is_remote(&mut self, uri: &str) -> Result<bool, E> {
+        match possible_link(self.scl, uri) {
+            Some(link) => Ok(self.lookups_left == 0 || self.find(HolderLookup::Linked(&link))?.is_some()),
+            None => Ok(self.scl.local_path(uri).is_none()),
+        }
+    }
+
     /// Returns true if a holderRef names a group that has the entity as a member, or the entity's SCL by another of its
     /// names. Groups within groups are not followed.
     fn holder_includes(&mut self, holder: &str) -> Result<bool, E> {
@@ -480,19 +544,24 @@ impl<E> RightsCheck<'_, E> {
             Some("groups") => {
                 let resource = self.look_up(holder)?;
                 let group = resource.filter(|resource| resource.resource_type == ResourceType::Group);
-                Ok(group.is_some_and(|group| {
-                    let mut members = group::members(&group).iter();
-                    members.any(|member| {
-                        canonical(self.scl, &resolve_reference(self.scl, holder, member)) == self.entity
-                    })
-                }))
+                let Some(group) = group else { return Ok(false) };
+                let is_remote = self.is_remote(holder)?;
+                // In a group of another SCL, a path is relative to that SCL.
+                let origin = Uri::parse(holder).filter(|_| is_remote).map_or("", |uri| uri.origin);
+                for member in group::members(&group) {
+                    let origin = if member.starts_with('/') { origin } else { "" };
+                    if self.resolve(reference(self.scl, &[origin, member].concat()))? == self.entity {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
             }
             Some("scls") => Ok(match self.link(holder)? {
                 Some(base) => covers(&base, self.entity),
                 None => false,
             }),
             // A registered SCL has two names: its scl resource here and its own sclBase.
-            _ if collection_of(self.entity) == Some("scls") => {
+            _ if collection_of(self.entity) == Some("scls") && !is_ambiguous(self.scl, self.entity) => {
                 let entity = self.entity;
                 let holder = canonical_entity(self.scl, holder);
                 Ok(self.link(entity)?.is_some_and(|base| base == holder) && self.is_first(entity, &holder)?)
@@ -503,7 +572,7 @@ impl<E> RightsCheck<'_, E> {
 
     /// Returns the sclBase of an SCL that is registered here, given its scl resource.
     fn link(&mut self, scl: &str) -> Result<Option<String>, E> {
-        if self.scl.local_path(scl).is_none() {
+        if self.is_remote(scl)? {
             return Ok(None);
         }
         let resource = self.look_up(scl)?.filter(|resource| resource.resource_type == ResourceType::Scl);
@@ -529,15 +598,6 @@ impl<E> RightsCheck<'_, E> {
         }
         self.lookups_left -= 1;
         (self.find)(lookup)
-    }
-}
-
-/// Resolves a reference found in a resource: in a resource of another SCL, a path is relative to that SCL.
-fn resolve_reference<'a>(scl: &Scl, resource: &str, reference: &'a str) -> Cow<'a, str> {
-    let is_of_other_scl = reference.starts_with('/') && scl.local_path(resource).is_none();
-    match Uri::parse(resource).filter(|_| is_of_other_scl) {
-        Some(Uri { origin, .. }) => Cow::Owned(format!("{origin}{reference}")),
-        None => Cow::Borrowed(reference),
     }
 }
 
@@ -567,44 +627,10 @@ fn holder_refs(permission: &Struct) -> impl Iterator<Item = &str> {
         .flat_map(|refs| refs.texts("holderRef"))
 }
 
-fn by_default(scl: &Scl, right: &DefaultRight, entity: &str) -> Decision<'static> {
-    let owner = right.owners.iter().any(|owner| canonical_entity(scl, &owner.0) == entity);
-    let announces = || right.announcer.as_ref().is_some_and(|base| covers(&reference(scl, &base.0), entity));
-    if owner || announces() {
-        Decision::granted(DecisionReason::Owner)
-    } else {
-        Decision::hidden(DecisionReason::NoOwner)
-    }
-}
-
-/// Returns the holder field that matches an entity, considering only matches that need no lookup.
-fn held_by<'a>(scl: &Scl, holders: &'a Struct, entity: &str) -> Option<Holder<'a>> {
-    let listed = |field: &str, id: Option<String>| match (holders.get(field), id) {
-        (Some(Value::List(ids)), Some(id)) => ids.contains(&id),
-        _ => false,
-    };
-    if holders.get("all").is_some() {
-        return Some(Holder::All);
-    }
-    let mut refs = holders.structs("holderRefs").flat_map(|refs| refs.texts("holderRef"));
-    if let Some(holder) = refs.find(|holder| covers(&canonical_entity(scl, holder), entity)) {
-        return Some(Holder::Ref(holder));
-    }
-    if listed("applicationIDs", registered_as(scl, entity, "applications")) {
-        return Some(Holder::ApplicationId);
-    }
-    if listed("sclIDs", registered_as(scl, entity, "scls")) {
-        return Some(Holder::SclId);
-    }
-    let mut domains = holders.structs("domains").flat_map(|domains| domains.texts("domain"));
-    domains.find(|domain| is_in_domain(scl, domain, entity)).map(Holder::Domain)
-}
-
-/// Returns true if the entity belongs to the domain. A domain with a path covers all entities at or below it; a bare
+/// Returns true if the entity is in a canonical domain. A domain with a path covers all entities at or below it; a bare
 /// host name covers the host and its subdomains. Matches end at a separator, so that `example.org` does not match
 /// `badexample.org`.
 fn is_in_domain(scl: &Scl, domain: &str, entity: &str) -> bool {
-    let domain = domain.trim().trim_end_matches('/');
     let (bare, path) = Uri::parse(domain).map_or_else(
         || domain.split_at(domain.find('/').unwrap_or(domain.len())),
         |uri| (uri.authority, uri.path),
@@ -613,10 +639,7 @@ fn is_in_domain(scl: &Scl, domain: &str, entity: &str) -> bool {
         return false;
     }
     if !path.is_empty() {
-        let domain = reference(scl, domain);
-        return entity
-            .strip_prefix(domain.as_str())
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        return route::is_at_or_below(entity, domain);
     }
     let suffix = host(bare).trim_start_matches('.').to_ascii_lowercase();
     let within = |authority: &str| {
@@ -642,7 +665,7 @@ fn host(authority: &str) -> &str {
 /// Returns the id under which an entity is registered in a collection of this SCL. Ids assigned by other SCLs are not
 /// trusted.
 fn registered_as(scl: &Scl, entity: &str, collection: &str) -> Option<String> {
-    match scl.local_path(entity)?.segments() {
+    match entity_path(scl, entity)?.segments() {
         [found, id] if found == collection => Some(id.clone()),
         _ => None,
     }
@@ -662,16 +685,9 @@ fn canonical_entity(scl: &Scl, entity: &str) -> String {
     if entity.contains(['/', ':']) { reference(scl, entity) } else { canonical(scl, &scl.entity(entity).0) }
 }
 
-/// Returns the canonical form of a reference to an entity. To an SCL without `authorities`, the address of any other
-/// sclBase looks like its own, which covers all applications. Such an address is therefore only normalized, and covers
-/// no local application.
+/// Returns the canonical form of a reference to an entity. An address that may belong to another SCL is only normalized.
 fn reference(scl: &Scl, uri: &str) -> String {
-    match canonical(scl, uri) {
-        base if base == scl.base && scl.authorities.is_empty() && is_absolute(uri.trim()) => {
-            normal(uri).into_owned()
-        }
-        canonical => canonical,
-    }
+    if is_ambiguous(scl, uri) { normal(uri).into_owned() } else { canonical(scl, uri) }
 }
 
 fn denied() -> Refusal {

@@ -10,6 +10,7 @@ use crate::{
     aggregation,
     apoc::{self, MatchDepth},
     channel,
+    entity::normal,
     execute::is_executable,
     group::MEMBERS_CONTENT,
     index,
@@ -18,6 +19,7 @@ use crate::{
     onem2m_request::Purpose,
     readings::READINGS,
     record::{self, InstancesState, Resource},
+    remote_entity::{is_ambiguous, normalized_entity},
     tables::{MethodSupport, TypeDef},
     tree::Tree,
 };
@@ -407,7 +409,7 @@ fn governing_of_with<V: TreeView>(
                 && match inheritance {
                     Inheritance::Always => true,
                     Inheritance::UnlessOwner(entity) => {
-                        !otherwise.owners.contains(&tree.scl.normalise(&entity.0))
+                        !otherwise.owners.contains(&normalized_entity(tree.scl, &entity.0))
                     }
                     Inheritance::Never => false,
                 };
@@ -458,7 +460,7 @@ fn default_right<V: TreeView>(
 }
 
 /// Returns the sclBase of the SCL whose scl resource is above the path. Never returns this SCL: it does not announce to
-/// itself, and in open mode, where every authority denotes this SCL, it would match all other SCLs.
+/// itself.
 fn announcer<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Entity>, V::Error> {
     let SubtreeRoot::Named { collection, .. } = path.subtree() else { return Ok(None) };
     if collection != "scls" {
@@ -489,7 +491,13 @@ fn owners<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Vec<Entity>, V
 }
 
 fn link<V: TreeView>(tree: &Tree<'_, V>, resource: Option<&Resource>) -> Option<Entity> {
-    resource?.representation.text("link").map(|link| tree.scl.normalise(link))
+    resource?.representation.text("link").map(|link| {
+        if is_ambiguous(tree.scl, link) {
+            Entity(normal(link).into_owned())
+        } else {
+            tree.scl.normalise(link)
+        }
+    })
 }
 
 fn creator_only(resource: &Resource) -> DefaultRight {

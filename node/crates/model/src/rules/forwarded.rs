@@ -6,7 +6,8 @@
 //! of an MQTT message travels in the same way, as the last of the contentTypes.
 
 use crate::{
-    Representation, ResourceType, Timestamp, Value, envelope, readings::MeasuredSpan, record::Instance,
+    Representation, Timestamp, Value, envelope, readings::MeasuredSpan, record::Instance,
+    uplink::is_container_contact,
 };
 
 /// Prefix of the searchString; the times of the first and last readings follow as an ISO 8601 interval.
@@ -26,8 +27,7 @@ pub const MARKS: [&str; 4] = [FORWARDED, FIRST, LAST, READINGS_TYPE];
 
 /// Returns an instance as it is sent to a contact: with the times and the type of its readings if the contact is a container.
 pub(crate) fn for_contact(mut instance: Instance, contact: &str) -> Instance {
-    let path = contact.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
-    if path.rsplit('/').next() != Some(ResourceType::ContentInstances.name()) {
+    if !is_container_contact(contact) {
         return instance;
     }
     if let Some(MeasuredSpan { first, last }) = instance.span {

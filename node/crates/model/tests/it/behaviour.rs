@@ -513,6 +513,25 @@ fn a_full_queue_ends_its_subscription_but_keeps_its_entries() {
 }
 
 #[test]
+fn only_retention_limits_the_queue_from_a_gateway_to_its_nscl() {
+    let mut shard = Shard::default();
+    let subscription = "containers/c/contentInstances/subscriptions/s";
+    let scl = banyan_model::internal::UPLINK_ENTRY.to_owned();
+    shard.apply(Operation::EnterLink { link: "http://cloud/m2m".to_owned(), scl });
+    shard.apply(support::create("containers/c", ResourceType::Container, &[("maxNrOfInstances", "10010")]));
+    let contact = [("contact", "http://cloud/m2m/containers/copy/contentInstances")];
+    shard.apply(support::create(subscription, ResourceType::Subscription, &contact));
+    // Each of these instances gets its own entry.
+    let large = support::instance("containers/c", None, &"x".repeat(600_000));
+    for _ in 0..10_050 {
+        shard.apply(large.clone());
+    }
+    assert_eq!(shard.instances(&path("containers/c")).unwrap().subscriptions, 1);
+    let entries = banyan_model::waiting::sequences(&shard.memory, &path(subscription)).unwrap();
+    assert_eq!(entries.count(), 10_010);
+}
+
+#[test]
 fn a_rate_limited_subscriber_receives_only_the_newest_state() {
     check(
         "create containers/c container

@@ -47,9 +47,14 @@ pub(crate) async fn run(shard: Arc<Inner>) {
 
 async fn expire(shard: &Arc<Inner>) -> bool {
     let handle = ShardHandle { inner: shard.clone(), is_confirmed: false };
-    let outcome = tokio::time::timeout(PROPOSAL_TIMEOUT, handle.operate(Operation::Expire)).await;
-    match outcome {
-        Ok(Ok(_)) => true,
+    let expire = async {
+        if handle.remove_expired_scls().await? {
+            return Ok(());
+        }
+        handle.operate(Operation::Expire).await.map(drop)
+    };
+    match tokio::time::timeout(PROPOSAL_TIMEOUT, expire).await {
+        Ok(Ok(())) => true,
         Ok(Err(error)) => {
             let error = &error as &dyn std::error::Error;
             tracing::debug!(shard = shard.shard.id.0, error, "cannot expire resources, will retry");

@@ -1,6 +1,7 @@
 //! Joins an administrative change with its audit record, and an scl with its device record, in one log entry
 //! (docs/decisions/0095).
 
+use super::scl_removal::SclRemoval;
 use crate::subtree::handle::Inner;
 use banyan_model::{Command, Method, Operation, Path, RequestId, RequestPrimitive, SubtreeRoot};
 use banyan_proto::{convert, release::LaterFeature, v1};
@@ -100,7 +101,24 @@ impl Companion {
         )))
     }
 
-    pub(super) fn entry(mut self, shard: &Inner, command: Command) -> Bytes {
+    /// Returns the companion of a change to an scl that the leader makes by itself.
+    pub(super) fn without_actor(shard: &Inner) -> Option<Companion> {
+        shard.group.uses_later(LaterFeature::DeviceRegistry).then_some(Companion(None))
+    }
+
+    /// Returns the log entry. A `removal` is recorded whoever requests it.
+    pub(super) fn entry(mut self, shard: &Inner, command: Command, removal: Option<&SclRemoval>) -> Bytes {
+        if let Some(removal) = removal {
+            let record = self.0.get_or_insert_with(|| v1::AuditRecord {
+                actor: Some(v1::Actor { name: command.entity.0.clone(), source: String::new() }),
+                action: if removal.entity.is_some() { "delete" } else { "expire" }.to_owned(),
+                target: shard.scl.address(&removal.path),
+                devices: removal.path.name().map(str::to_owned).into_iter().collect(),
+                id: rand::random(),
+                ..v1::AuditRecord::default()
+            });
+            record.detail = format!("{} {removal}", record.detail).trim_start().to_owned();
+        }
         if let Some((record, path)) = self.0.as_mut().zip(created(&command.operation)) {
             record.target = shard.scl.address(path);
         }

@@ -12,11 +12,13 @@ use crate::{
     },
 };
 use banyan_model::{
-    Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode,
+    Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode, Uri,
+    Value,
     access::{self, Decision, DecisionReason, Flag, GoverningRight, HolderLookup},
     admit::{self, Admission, Target, TargetAdmission},
-    announce::SubtreeLookup,
+    announce::{self, SubtreeLookup},
     apoc::MatchDepth,
+    internal::{entity_path, is_ambiguous, possible_link},
     onem2m::{hidden, options, policy::Circumstances},
     onem2m_request::LACKS_OPERATION,
     tree::Tree,
@@ -62,6 +64,8 @@ pub(crate) struct Grounds<'a> {
     /// The accessRight that `governing` names.
     pub(crate) resolved: Option<&'a Representation>,
     pub(crate) because: DecisionReason<'a>,
+    /// True if the accessRight or one of its holders is on another SCL that did not respond.
+    pub(crate) is_unsure: bool,
 }
 
 pub(crate) fn authorise(
@@ -100,13 +104,19 @@ pub(crate) fn judge(
         Err(Lookup::Missing(source)) => return Ok(Verdict::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
+    let mut is_unsure = resolved.is_none() && is_unsure(shard, &governing, leases);
     let decision = access::judge_attributes(
         &shard.scl,
         &governing,
         resolved.as_deref(),
         (&request.requesting_entity, &Circumstances::of(request, clock::now())),
         (admission.flag, options::attributes(request)),
-        &mut |asked| lookup(shard, view, Source::asked(&shard.scl, asked), leases),
+        &mut |asked| {
+            let holder = find(shard, view, asked, leases)?;
+            is_unsure |= holder.is_none()
+                && matches!(asked, HolderLookup::At(uri) if is_unreachable(shard, uri, leases));
+            Ok(holder)
+        },
     );
     let Decision { outcome, because } = match decision {
         Ok(decision) => decision,
@@ -118,6 +128,7 @@ pub(crate) fn judge(
         governing: &governing,
         resolved: resolved.as_deref(),
         because,
+        is_unsure,
     })?;
     Ok(match (outcome, method) {
         // The edge decides whether an originator without any permission learns that the resource exists.
@@ -201,6 +212,44 @@ pub(crate) fn link_entry(request: &RequestPrimitive, leases: &Leases) -> CheckOu
     }
 }
 
+/// Rejects a contact or a group member at another SCL if the cluster has no `authorities`, because the local resource
+/// with the same path would be used instead.
+pub(crate) fn addresses(
+    shard: &Inner,
+    request: &RequestPrimitive,
+    leases: &Leases,
+) -> Result<CheckOutcome, ViewError> {
+    let value = match &request.body {
+        Body::Representation(new) if new.resource_type == ResourceType::Subscription => new.get("contact"),
+        Body::Representation(new) if new.resource_type == ResourceType::Group => new.get("members"),
+        Body::Attribute { value, .. } if request.target.name() == Some("members") => Some(value),
+        _ => None,
+    };
+    let uris = match value {
+        Some(Value::Text(uri)) => std::slice::from_ref(uri),
+        Some(Value::List(uris)) => uris.as_slice(),
+        _ => &[],
+    };
+    // The channel of a remote application may have any of its SCL's authorities.
+    let is_requesters_channel = |uri: &str| {
+        let requester = Uri::parse(&request.requesting_entity.0).filter(|_| is_ambiguous(&shard.scl, uri));
+        let below = requester.zip(Uri::parse(uri)).and_then(|(own, uri)| uri.path.strip_prefix(own.path));
+        below.is_some_and(|below| below.starts_with("/notificationChannels/"))
+    };
+    let check = || {
+        for uri in uris {
+            if is_requesters_channel(uri) || is_below_link(shard, uri, leases)? {
+                let why = format!(
+                    "{uri} belongs to another SCL; to use such addresses, set `authorities` on the nodes"
+                );
+                return Ok(Err(Refusal::new(StatusCode::BadRequest, why)));
+            }
+        }
+        Ok(Ok(()))
+    };
+    settled(check())
+}
+
 /// Checks that a subscription's contact exists if it is a channel, for an authorized write that arrived at `since`. A
 /// "not found" result must be newer than `since`, so that a newly created channel counts.
 pub(crate) fn contact(
@@ -226,7 +275,12 @@ fn newer_unless_found(
     let source = of(sought);
     match stored(shard, view, &source)? {
         Some(found) => Ok(found),
-        None => leased(shard, source, leases, |lease| lease.representation.is_some() || lease.asked >= since),
+        None => leased(shard, source, leases, |lease| {
+            let is_found = |found: &Representation| {
+                !matches!(sought, SubtreeLookup::Linked(_)) || !announce::registered_in(found).is_empty()
+            };
+            lease.representation.as_deref().is_some_and(is_found) || lease.asked >= since
+        }),
     }
 }
 
@@ -283,7 +337,7 @@ pub(crate) fn sight_in(
         Err(Lookup::Missing(source)) => return Ok(Visibility::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
-    let mut find = |asked: HolderLookup<'_>| lookup(shard, view, Source::asked(&shard.scl, asked), leases);
+    let mut find = |asked: HolderLookup<'_>| find(shard, view, asked, leases);
     let flag = needed.unwrap_or(Flag::Discover);
     let decision = access::judge_in(&shard.scl, &governing, resolved.as_deref(), requester, flag, &mut find);
     match decision
@@ -308,9 +362,8 @@ fn resolve(
         let representation = lookup(shard, view, Source::Here(collection), leases)?;
         governing = governing.with_collection(representation.as_deref());
     }
-    let source = governing.access_right_uri().map(|uri| Source::of(&shard.scl, uri));
-    let resolved = match source {
-        Some(source) => lookup(shard, view, source, leases)?,
+    let resolved = match governing.access_right_uri() {
+        Some(uri) => find(shard, view, HolderLookup::At(uri), leases)?,
         None => None,
     };
     Ok((governing, resolved))
@@ -318,12 +371,39 @@ fn resolve(
 
 /// Returns true if the governing accessRight is on another SCL that did not respond.
 pub(crate) fn is_unsure(shard: &Inner, governing: &GoverningRight, leases: &Leases) -> bool {
-    let Some(source) = governing.access_right_uri().map(|uri| Source::of(&shard.scl, uri)) else {
+    governing.access_right_uri().is_some_and(|uri| is_unreachable(shard, uri, leases))
+}
+
+/// Returns true if the resource is on another SCL that did not respond.
+fn is_unreachable(shard: &Inner, uri: &str, leases: &Leases) -> bool {
+    if entity_path(&shard.scl, uri).is_some() {
         return false;
-    };
+    }
+    let source = Source::Elsewhere(uri.trim().to_owned());
     let waited_for = leases.iter().find(|(known, _)| *known == source).map(|(_, lease)| lease.is_unsure);
-    matches!(source, Source::Elsewhere(_))
-        && waited_for.or_else(|| Some(shard.rights.cached(&source)?.is_unsure)).unwrap_or_default()
+    waited_for.or_else(|| Some(shard.rights.cached(&source)?.is_unsure)).unwrap_or_default()
+}
+
+/// Looks up an accessRight or a holder.
+fn find(
+    shard: &Inner,
+    view: &View<'_>,
+    asked: HolderLookup<'_>,
+    leases: &Leases,
+) -> Result<Option<Arc<Representation>>, Lookup> {
+    let source = match asked {
+        HolderLookup::At(uri) if is_below_link(shard, uri, leases)? => {
+            Source::Elsewhere(uri.trim().to_owned())
+        }
+        _ => Source::asked(&shard.scl, asked),
+    };
+    lookup(shard, view, source, leases)
+}
+
+/// Returns true if an address looks local because the cluster has no `authorities`, but belongs to another SCL.
+fn is_below_link(shard: &Inner, uri: &str, leases: &Leases) -> Result<bool, Lookup> {
+    let Some(link) = possible_link(&shard.scl, uri) else { return Ok(false) };
+    Ok(leased(shard, Source::Linked(link), leases, |_| true)?.is_some())
 }
 
 fn lookup(

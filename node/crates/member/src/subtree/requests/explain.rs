@@ -9,7 +9,9 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
-use banyan_model::{Path, Refusal, RequestPrimitive, StatusCode, access, tree::Tree};
+use banyan_model::{
+    Path, Refusal, RequestPrimitive, StatusCode, access, internal::normalized_entity, tree::Tree,
+};
 use std::time::Instant;
 
 /// A verdict with its reasons.
@@ -64,14 +66,14 @@ fn reasons(
     request: &RequestPrimitive,
     grounds: &Grounds<'_>,
 ) -> Result<Vec<String>, ViewError> {
-    let Grounds { admission, governing, resolved, because } = grounds;
+    let Grounds { admission, governing, resolved, because, .. } = grounds;
     let named_by = match (admission.governing.root_collection(), governing.access_right_uri()) {
         (Some(collection), _) => Some(collection.clone()),
         (None, Some(uri)) => named_by(&Tree::new(view, &shard.scl), &request.target, uri)?,
         (None, None) => None,
     };
     let named_by = named_by.map(|path| shard.scl.address(&path));
-    let entity = shard.scl.normalise(&request.requesting_entity.0).0;
+    let entity = normalized_entity(&shard.scl, &request.requesting_entity.0).0;
     Ok(access::explain(governing, *resolved, named_by.as_deref(), admission.flag, &entity, *because))
 }
 

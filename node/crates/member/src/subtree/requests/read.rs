@@ -155,7 +155,7 @@ impl ShardHandle {
                 }
                 let mut is_unsure = false;
                 let verdict = authorise::judge(&self.inner, view, &request, &leases, |grounds| {
-                    is_unsure = authorise::is_unsure(&self.inner, grounds.governing, &leases);
+                    is_unsure = grounds.is_unsure;
                     Ok(())
                 })?;
                 Ok(match verdict {

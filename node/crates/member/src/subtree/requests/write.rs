@@ -4,6 +4,7 @@ use super::{
     audit::Companion,
     authorise::{self, CheckOutcome, Leases, Verdict},
     broker, reading_names, readings,
+    scl_removal::SclRemoval,
 };
 use crate::subtree::{
     ShardError, Source,
@@ -78,6 +79,13 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    /// Calls `inspect` with the response, if there is one.
+    fn inspect(&mut self, inspect: impl FnOnce(&Bytes) + Send + 'static) {
+        if let Some(answer) = self.answer.take() {
+            self.answer = Some(Box::new(move |result| answer(result.inspect(inspect))));
+        }
+    }
+
     pub(crate) fn answer(mut self, result: Result<Bytes, ShardError>) {
         if let Some(answer) = self.answer.take() {
             answer(result);
@@ -155,7 +163,7 @@ impl WriteJob {
             Ok(Decision::Known(recorded)) => reply.answer(Ok(recorded)),
             Ok(Decision::Answer(response)) => reply.answer(Ok(convert::response_into_bytes(response))),
             Ok(Decision::Elsewhere) => reply.answer(Err(ShardError::NotLeader { leader: None })),
-            Ok(Decision::Propose(mut command)) => {
+            Ok(Decision::Propose(mut command, removal)) => {
                 readings::mark_forwarded(shard, &mut command);
                 reading_names::mark_instances(shard, &mut command);
                 let step = commit_step(trace, arrived);
@@ -176,9 +184,12 @@ impl WriteJob {
                     _ => None,
                 };
                 let entry = match companion {
-                    Some(companion) => companion.entry(shard, command),
+                    Some(companion) => companion.entry(shard, command, removal.as_deref()),
                     None => convert::command_into_bytes(command),
                 };
+                if let Some(removal) = removal {
+                    reply.inspect(move |response| removal.log(response));
+                }
                 propose(shard, entry, (step, arrived), for_device, reply);
             }
             Ok(Decision::ProposeEncoded(entry)) => {
@@ -262,7 +273,7 @@ pub(super) enum Decision {
     Answer(ResponsePrimitive),
     /// The subtree has moved to another shard.
     Elsewhere,
-    Propose(Command),
+    Propose(Command, Option<Box<SclRemoval>>),
     ProposeEncoded(Bytes),
     Missing(Source, Box<Work>),
 }
@@ -309,7 +320,11 @@ fn decide(
     if let CheckOutcome::Missing(source) = authorise::link_entry(&request, leases) {
         return Ok(Decision::Missing(source, Box::new(Work::Request(request, verified))));
     }
-    match authorise::contact(shard, view, &request, leases, arrived)? {
+    let addresses = match authorise::addresses(shard, &request, leases)? {
+        CheckOutcome::Done => authorise::contact(shard, view, &request, leases, arrived)?,
+        outcome => outcome,
+    };
+    match addresses {
         CheckOutcome::Done => {}
         CheckOutcome::Refused(refusal) => return Ok(Decision::Answer(refusal.into())),
         CheckOutcome::Missing(source) => {
@@ -349,7 +364,10 @@ fn decide(
             command.operation = shard.with_members_named(command.operation);
             match readings::repeated(shard, view, &mut command.operation)? {
                 Some(response) => Decision::Answer(response),
-                None => Decision::Propose(command),
+                None => {
+                    let removal = SclRemoval::of(view, &shard.scl, &command)?;
+                    Decision::Propose(command, removal)
+                }
             }
         }
         Err(refusal) => Decision::Answer(refusal.into()),

@@ -1,9 +1,7 @@
 //! Access decisions based on oneM2M-only features: conditional rules, and several policies for one resource
 //! (docs/standard/onem2m/procedures.md 3). They apply to requests of both standards.
 
-use super::{
-    Decision, DecisionReason, DefaultRight, Flag, HolderLookup, RightsCheck, by_default, denied, is_right,
-};
+use super::{Decision, DecisionReason, DefaultRight, Flag, HolderLookup, RightsCheck, denied, is_right};
 use crate::{
     Representation, StatusCode,
     onem2m::{
@@ -68,7 +66,7 @@ impl<E> RightsCheck<'_, E> {
         }
         Ok(match refusal {
             Some(refusal) => Decision { outcome: Err(refusal), because: DecisionReason::NoRule },
-            None => by_default(self.scl, otherwise, self.entity),
+            None => self.by_default(otherwise)?,
         })
     }
 

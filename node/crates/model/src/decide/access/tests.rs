@@ -262,6 +262,44 @@ fn a_remote_scl_as_holder_grants_nothing_to_local_applications() {
 }
 
 #[test]
+fn without_authorities_a_gateways_application_is_not_the_local_one_of_the_same_name() {
+    let scl = Scl { authorities: Vec::new(), ..fixture::scl() };
+    let remote = "http://gw.example.org/m2m/applications/a";
+    let hidden = Err(StatusCode::NotFound);
+    for (holder, of_local, of_remote) in [
+        ("ref:http://gw.example.org/m2m/applications/a", hidden, Ok(())),
+        ("ref:HTTP://GW.example.org:80/m2m/applications/a/", hidden, Ok(())),
+        ("ref:http://gw.example.org/m2m", hidden, Ok(())),
+        ("domain:http://gw.example.org/m2m/applications", hidden, Ok(())),
+        ("ref:http://any.example.org/m2m/applications/a", Ok(()), hidden),
+        ("ref:/m2m/applications/a", Ok(()), hidden),
+        ("ref:/m2m", Ok(()), hidden),
+        ("ref:a", Ok(()), hidden),
+        ("app:a", Ok(()), hidden),
+        ("domain:/m2m/applications", Ok(()), hidden),
+    ] {
+        check_at(&scl, &[("READ", holder)], A, of_local, &[]);
+        check_at(&scl, &[("READ", holder)], remote, of_remote, &[]);
+    }
+}
+
+#[test]
+fn the_holders_in_another_scls_access_right_are_entities_of_that_scl() {
+    let uri = "http://gw.example.org/gscl/applications/owner/accessRights/r";
+    let scl = Scl { base: "/gscl".into(), ..fixture::scl() };
+    let governing = GoverningRight::AccessRight { uri: uri.into(), otherwise: DefaultRight::nobody() };
+    for holder in ["ref:/gscl/applications/a", "ref:/gscl", "ref:a", "app:a", "domain:/gscl/applications"] {
+        let permissions = [("permissions", fixture::permissions(&[("READ", holder)]))];
+        let mut right = fixture::representation(ResourceType::AccessRight, &permissions);
+        remote::qualify_holders(&mut right, uri);
+        let admits =
+            |entity: &str| decide(&scl, &governing, Some(&right), &Entity(entity.into()), Flag::Read).is_ok();
+        assert!(admits("http://gw.example.org/gscl/applications/a"), "{holder}");
+        assert!(!admits("/gscl/applications/a"), "{holder}");
+    }
+}
+
+#[test]
 fn holder_lookups_are_limited() {
     let names: Vec<String> = (0..HOLDERS_MAX + 5).map(|n| format!("ref:/m2m/groups/n{n}")).collect();
     let permissions: Vec<(&str, &str)> = names.iter().map(|name| ("READ", name.as_str())).collect();

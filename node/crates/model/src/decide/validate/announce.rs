@@ -11,6 +11,7 @@ use crate::{
     admit::{Admission, Target},
     announce::{self, ANNOUNCE_TO, SCLS_MAX, SubtreeLookup},
     entity::{is_absolute, normal},
+    remote_entity::entity_path,
     route,
     value::Struct,
 };
@@ -240,7 +241,7 @@ impl<E, L: FnMut(SubtreeLookup<'_>) -> Result<Option<Arc<Representation>>, E>> A
         target: &Target,
         resource_type: ResourceType,
     ) -> Result<Option<Struct>, E> {
-        let issuer = self.scl.local_path(&request.requesting_entity.0).filter(
+        let issuer = entity_path(self.scl, &request.requesting_entity.0).filter(
             |issuer| matches!(issuer.segments(), [applications, _] if applications == "applications"),
         );
         let Some(issuer) = issuer else { return Ok(None) };

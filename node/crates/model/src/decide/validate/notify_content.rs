@@ -2,14 +2,15 @@
 //!
 //! A notification about contentInstances stores each instance that it carries, with its id and times. Any other
 //! notification stores one instance whose content is the representation, in its original media type, so that a
-//! notification's content is always stored. A notifyCollection stores the instances of all its notifications in order.
+//! notification's content is always stored; if it reports an error, the instance has no readings.
+//! A notifyCollection stores the instances of all its notifications in order.
 //!
 //! This crate does not parse documents: the caller parses the representation, and replaces the document with the result
 //! if [`carries_instances`] returns true.
 
 use super::{body::unexpected_body, name};
 use crate::{
-    Body, Path, Refusal, Representation, ResourceType, Value,
+    Body, Path, Refusal, Representation, ResourceType, Value, forwarded,
     value::{Content, ContentForm, Struct},
 };
 use bytes::Bytes;
@@ -77,6 +78,9 @@ fn of_notify(collection: &Path, mut notify: Struct) -> Result<Vec<Representation
     let content = Content { content_type, bytes, form: ContentForm::Binary };
     let mut representation = Representation::new(ResourceType::ContentInstance);
     representation.set("content", Value::Content(content));
+    if notify.text("statusCode").is_some_and(|status| !matches!(status, "STATUS_OK" | "STATUS_CREATED")) {
+        forwarded::mark_readings_type(&mut representation, String::new());
+    }
     Ok(vec![representation])
 }
 

@@ -10,6 +10,7 @@ use crate::{
     announce::{self, SubtreeLookup},
     entity::normal,
     primitive::ReferencePoint,
+    remote_entity::{entity_path, normalized_entity},
     route,
 };
 use std::{net::IpAddr, sync::Arc};
@@ -57,7 +58,7 @@ pub fn names_itself(scl: &Scl, request: &RequestPrimitive) -> Result<(), Refusal
         _ => return Ok(()),
     };
     let Some(name) = child.text(attribute) else { return Ok(()) };
-    let issuer = scl.local_path(&scl.entity(&request.requesting_entity.0).0);
+    let issuer = entity_path(scl, &normalized_entity(scl, &request.requesting_entity.0).0);
     match issuer.as_ref().map(|issuer| issuer.segments()) {
         Some([]) => Ok(()),
         Some([of, id]) if of == collection && id == name => Ok(()),
@@ -131,7 +132,7 @@ fn of_application<E>(
 ) -> Result<Result<(), Refusal>, E> {
     let issuer = &request.requesting_entity.0;
     let over_mid = request.reference_point == ReferencePoint::Mid
-        || match scl.local_path(issuer) {
+        || match entity_path(scl, issuer) {
             Some(path) => path.segments().first().is_some_and(|first| first == "scls"),
             None if Uri::parse(issuer).is_some() => {
                 let issuer = normal(issuer);

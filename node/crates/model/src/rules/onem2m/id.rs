@@ -177,7 +177,7 @@ pub fn originator(scl: &Scl, entity: &str) -> String {
     if let Some(id) = application.filter(|id| is_name(id) && id.len() <= SEGMENT_BYTES_MAX) {
         return ae_id(id);
     }
-    match scl.local_path(entity).as_ref().map(Path::segments) {
+    match crate::remote_entity::entity_path(scl, entity).as_ref().map(Path::segments) {
         Some([]) => ADMINISTRATOR.to_owned(),
         Some([applications, id]) if applications == "applications" => ae_id(id),
         Some([scls, id]) if scls == "scls" => format!("/{id}"),

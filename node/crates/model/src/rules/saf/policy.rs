@@ -148,8 +148,8 @@ impl Policies {
 /// Returns true if an entry of policyScope names the entity. An application is listed by its absolute or local address,
 /// or by its id.
 fn is_listed(listed: &str, entity: &Entity, scl: &Scl) -> bool {
-    let path = |uri: &str| scl.local_path(uri);
-    if listed == entity.0 || path(listed).is_some_and(|listed| path(&entity.0) == Some(listed)) {
+    let path = crate::remote_entity::entity_path(scl, &entity.0);
+    if listed == entity.0 || path.is_some() && scl.local_path(listed) == path {
         return true;
     }
     let is_id = !listed.contains('/') && listed != "default";

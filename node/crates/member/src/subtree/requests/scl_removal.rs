@@ -1,0 +1,150 @@
+//! The removal of an scl deletes everything that its SCL has stored here, even if the SCL has only deregistered or missed
+//! a refresh. The leader therefore logs and audits each removal with what it deleted (docs/standard/procedures.md 2.4).
+
+use super::audit::Companion;
+use crate::subtree::{
+    ShardError, ShardHandle,
+    state::view::{View, ViewError},
+};
+use banyan_model::{
+    Command, Entity, Operation, Path, RequestId, ResourceType, Scl, StatusCode, TreeView,
+    key::{Key, Range},
+    primitive::Conditions,
+    record::{Record, Resource},
+    represent,
+    tables::Category,
+    tree::Tree,
+};
+use banyan_proto::convert;
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use std::{fmt, ops::ControlFlow};
+
+/// The number of expiry index entries that one `Expire` reads.
+const DUE_MAX: usize = 256;
+
+/// A removal that is about to be proposed.
+#[derive(Default)]
+pub(super) struct SclRemoval {
+    pub(super) path: Path,
+    /// The requestingEntity; `None` if the scl has expired.
+    pub(super) entity: Option<String>,
+    resources: u64,
+    containers: u64,
+    instances: u64,
+    bytes: u64,
+}
+
+impl SclRemoval {
+    /// Returns `None` unless the command deletes an scl.
+    pub(super) fn of(
+        view: &View<'_>,
+        scl: &Scl,
+        command: &Command,
+    ) -> Result<Option<Box<SclRemoval>>, ViewError> {
+        let operation = match &command.operation {
+            Operation::NamingMembers(operation) => operation,
+            operation => operation,
+        };
+        let Operation::Delete { path, .. } = operation else { return Ok(None) };
+        if scl_at(&Tree::new(view, scl), path)?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(SclRemoval::count(view, path, Some(command.entity.0.clone()))?)))
+    }
+
+    /// Counts the contents of an scl, without reading its instances.
+    fn count(view: &View<'_>, path: &Path, entity: Option<String>) -> Result<SclRemoval, ViewError> {
+        let mut removal = SclRemoval { path: path.clone(), entity, ..SclRemoval::default() };
+        let [resources, containers, ..] = Range::subtree(path);
+        for range in [resources, containers] {
+            view.scan(&range, false, &mut |_, record| {
+                match record {
+                    Record::Resource(resource) => {
+                        let category = resource.representation.resource_type.def().category;
+                        removal.resources += u64::from(category != Category::Collection);
+                    }
+                    Record::Instances(state) => {
+                        removal.containers += 1;
+                        removal.instances += state.count;
+                        removal.bytes += state.bytes;
+                    }
+                    _ => {}
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
+        Ok(removal)
+    }
+
+    /// Logs the removal if this response confirms it.
+    pub(super) fn log(&self, response: &Bytes) {
+        if !convert::response_from_bytes(response.clone())
+            .is_ok_and(|response| response.status == StatusCode::Ok)
+        {
+            return;
+        }
+        let SclRemoval { resources, containers, instances, bytes, .. } = self;
+        let scl = self.path.name();
+        let by = self.entity.as_deref().unwrap_or("expirationTime");
+        if *instances > 0 {
+            tracing::warn!(scl, by, resources, containers, instances, bytes, "scl removed with its data");
+        } else {
+            tracing::info!(scl, by, resources, containers, "scl removed");
+        }
+    }
+}
+
+impl fmt::Display for SclRemoval {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SclRemoval { resources, containers, instances, bytes, .. } = self;
+        write!(f, "resources={resources} containers={containers} instances={instances} bytes={bytes}")
+    }
+}
+
+impl ShardHandle {
+    /// Deletes the expired scls that the next `Expire` would delete without a record. Returns true if there were any.
+    pub(in crate::subtree) async fn remove_expired_scls(&self) -> Result<bool, ShardError> {
+        let shard = &self.inner;
+        let at = shard.signals.stamp();
+        let expired = shard.read(|view| {
+            let mut due = Vec::new();
+            view.scan(&Range::due_until(at), false, &mut |key, record| {
+                if let Record::Due { path } = record {
+                    due.push((Key::due_time(key), path));
+                }
+                if due.len() < DUE_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            let mut expired = Vec::new();
+            for (time, path) in &due {
+                if let Some(scl) = scl_at(&Tree::new(view, &shard.scl), path)?
+                    && scl.representation.datetime("expirationTime") == *time
+                {
+                    expired.push((SclRemoval::count(view, path, None)?, represent::etag(&scl)));
+                }
+            }
+            Ok(expired)
+        })?;
+        let removals = expired.into_iter().map(|(removal, etag)| async move {
+            // A refresh may be ahead in the log.
+            let conditions = Conditions { if_match: vec![etag], ..Conditions::default() };
+            let operation =
+                shard.with_members_named(Operation::Delete { path: removal.path.clone(), conditions });
+            let entity = Entity(shard.scl.base.clone());
+            let command = Command { id: RequestId::default(), at, entity, operation, hops: 0, trace: None };
+            let entry = match Companion::without_actor(shard) {
+                Some(companion) => companion.entry(shard, command, Some(&removal)),
+                None => convert::command_into_bytes(command),
+            };
+            self.propose(entry).await.map(|response| removal.log(&response))
+        });
+        Ok(!try_join_all(removals).await?.is_empty())
+    }
+}
+
+fn scl_at(tree: &Tree<'_, View<'_>>, path: &Path) -> Result<Option<Resource>, ViewError> {
+    if !matches!(path.segments(), [collection, _] if collection == "scls") {
+        return Ok(None);
+    }
+    Ok(tree.resource(path)?.filter(|found| found.representation.resource_type == ResourceType::Scl))
+}
