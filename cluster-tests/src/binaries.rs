@@ -23,6 +23,18 @@ impl Binaries {
     }
 }
 
+/// Returns the binaries that `cluster-tests/build-release` has built for a release. Reports a skip if there are none.
+pub fn released(version: &str) -> Option<Binaries> {
+    let home = || std::env::home_dir().unwrap_or_default().join(".cache");
+    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(home, PathBuf::from);
+    let binaries = Binaries::in_directory(&cache.join("banyan-releases").join(version));
+    if !binaries.node.exists() {
+        banyan_testkit::skip::report(&format!("release-{version}"), "run cluster-tests/build-release");
+        return None;
+    }
+    Some(binaries)
+}
+
 /// Makes [`build`] return the binaries in the given directory instead of building them.
 ///
 /// # Panics

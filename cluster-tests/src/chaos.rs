@@ -9,6 +9,7 @@ mod delivery_log;
 mod devices;
 mod fault;
 mod feeds;
+mod gateway;
 mod group;
 mod instances;
 mod lwm2m;
@@ -49,6 +50,7 @@ pub use fault::Fault;
 use fault::Faults;
 use feeds::Feeds;
 pub use feeds::{CORRUPTING_RELAY, undetected_corruptions};
+use gateway::Gateway;
 use group::Group;
 use instances::Instances;
 use lwm2m::Lwm2m;
@@ -105,6 +107,7 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     let cluster = Cluster::start(binaries, archive.shipping(restores::SETTINGS, config)).await;
     let faults = Faults::new(seed.rng(u64::MAX), kinds, lan.clone());
     let mut run = Run {
+        binaries,
         cluster,
         archive,
         faults,
@@ -180,6 +183,7 @@ fn possible_faults(mut kinds: Vec<Fault>) -> (Option<Arc<Lan>>, Vec<Fault>) {
 
 /// A run in progress.
 struct Run<'a> {
+    binaries: &'a Binaries,
     cluster: Cluster,
     archive: Archive,
     faults: Faults,
@@ -208,6 +212,7 @@ impl Run<'_> {
             stop: Arc::clone(&stop),
             mqtt_errors: mqtt_errors.clone(),
         };
+        let gateway = Gateway::start(&context, &self.binaries.node).await;
         let registers = Registers::start(&context).await;
         let all = Instances::start(&context, &subscriber, "all", None).await;
         let few = Instances::start(&context, &subscriber, "few", Some(FEW)).await;
@@ -258,6 +263,7 @@ impl Run<'_> {
         onem2m.end(self).await;
         devices.end(self).await;
         lwm2m.end(self).await;
+        gateway.end(self).await;
         // The wills are checked after the other clients, because those of a killed edge may not be due yet.
         wills.end(self).await;
         self.judge("mqtt protocol", mqtt_errors.check().map_err(shorten));

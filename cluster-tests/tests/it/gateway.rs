@@ -21,7 +21,7 @@ use crate::support::{alone, beside, cluster, expect};
 /// Timeout for a change on a busy machine, including a failover.
 const WITHIN: Duration = Duration::from_secs(45);
 /// Short enough for refreshes during the test, and long enough for a failover on a busy machine. An expired
-/// registration is recreated, but is briefly missing.
+/// m2mPoc is recreated, but is briefly missing.
 const LIFETIME_MS: u64 = 24_000;
 const ID: &str = "gw-42";
 const URI: &str = "http://gw-42.example.com";
@@ -252,19 +252,25 @@ async fn life(reach: Reach) {
         .await;
 
     // Kill the leader of the scl's shard. The registration survives and is refreshed.
-    let before = expect("read the scl", 200, nscl.device(OWN).retrieve(OWN).await);
+    let lease = format!("{OWN}/m2mPocs/mid");
+    let before = expect("read the lease", 200, nscl.device(OWN).retrieve(&lease).await);
     let expires = |reply: &Reply| body::element(reply.text(), "expirationTime").map(str::to_owned);
     let leader = nscl.leader(OWN).await;
     nscl.kill_node(leader);
     let refreshed = |reply: &Reply| reply.status == 200 && expires(reply) > expires(&before);
-    until(&gateway, nscl.device(OWN), OWN, "it is refreshed", refreshed).await;
+    until(&gateway, nscl.device(OWN), &lease, "it is refreshed", refreshed).await;
     both_ways(&gateway, &nscl, "two").await;
     nscl.start_node(leader);
     nscl.wait_node(leader).await;
 
     // After a kill and a restart, the gateway recovers its registration and its tree.
     gateway.process.kill().expect("a child can be killed");
-    gateway = Gateway::start(dir.path(), &address, &nscl, reach);
+    let settings = Gateway::settings(ID, dir.path(), &address, &nscl, reach);
+    gateway = Gateway::start_with(
+        dir.path(),
+        &address,
+        &format!("registration.deregister_on_stop = true\n{settings}"),
+    );
     registered(&gateway, &nscl).await;
     until(&gateway, gateway.device(METER), METER, "its tree is there", |reply| reply.status == 200).await;
     both_ways(&gateway, &nscl, "three").await;
@@ -275,6 +281,8 @@ async fn life(reach: Reach) {
     assert!(matches!(deleted, 200 | 204), "{deleted}");
     registered(&gateway, &nscl).await;
     both_ways(&gateway, &nscl, "four").await;
+    let announcement = format!("{OWN}/containers/publicAnnc");
+    until(&gateway, nscl.device(OWN), &announcement, "it is announced again", is_there).await;
 
     gateway.process.signal(Signal::Terminate).expect("a running child takes a signal");
     let ended = gateway.process.wait(WITHIN).expect("the gateway exits on SIGTERM");
