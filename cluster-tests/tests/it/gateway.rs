@@ -534,6 +534,9 @@ fn a_gateway_is_managed_from_its_nscl() {
         // The gateway publishes its deviceInfo before its commands.
         let download = format!("{mgmt_objs}/download");
         until(&gateway, nscl.device("/m2m"), &download, "its commands", |reply| reply.status == 200).await;
+        let by_application =
+            nscl.device(READER).request("POST", &format!("{download}/execEnable"), &[], b"").await;
+        expect("a network application executes a command", 404, by_application);
         let mut operator = nscl.device("/m2m");
         for (file, code) in [("2.0", "0"), ("missing", "9002")] {
             let arguments = format!(

@@ -29,7 +29,7 @@ const DESCRIBE_INTERVAL: Duration = Duration::from_secs(3_600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of characters in a result that quotes the last line of the executable's standard error.
 const LINE_MAX: usize = 256;
-/// The accessRight of the management objects.
+/// The name of the management objects' accessRight, and of the group that holds it.
 const RIGHT: &str = "management";
 /// Names and cmdTypes of the predefined commands.
 const COMMANDS: [(&str, &str); 3] = [("reboot", "REBOOT"), ("reset", "RESET"), ("download", "DOWNLOAD")];
@@ -75,7 +75,9 @@ impl ManagedGateway {
     /// Writes the management objects that describe this gateway.
     async fn describe(&self) -> Result<(), String> {
         let right = Path::scl_base().child("accessRights").child(RIGHT);
-        self.create(&right, access_right(&self.nscl_base)).await?;
+        if self.ask(Method::Retrieve, &right, Body::None).await? == Body::None {
+            self.create(&right, access_right(&self.create_managers().await?)).await?;
+        }
         let mut objects = vec![
             (DEVICE_INFO, described(ResourceType::EtsiDeviceInfo, &facts(&self.scl_id))),
             ("memory", memory()),
@@ -98,6 +100,27 @@ impl ManagedGateway {
             self.create(&path, object).await?;
         }
         Ok(())
+    }
+
+    /// Creates the group of the entities that may manage the gateway, and returns its address. As a group's member, the
+    /// NSCL stands only for itself. As a holder, it would include every application and device that is registered there.
+    async fn create_managers(&self) -> Result<String, String> {
+        let path = Path::scl_base().child("groups").child(RIGHT);
+        let mut group = Representation::new(ResourceType::Group);
+        group.set("memberType", Value::Text("MIXED".to_owned()));
+        group.set("members", Value::List(Vec::new()));
+        self.create(&path, group).await?;
+        // A request would look the member up at the NSCL, which may be unreachable.
+        let members = Operation::UpdateAttribute {
+            path: path.clone(),
+            attribute: "members",
+            value: Value::List(vec![self.nscl_base.clone()]),
+            conditions: Conditions::default(),
+        };
+        match self.desk.operate_own(&path, members).await.map(|response| response.status) {
+            Some(StatusCode::Ok) => self.address(&path),
+            status => Err(format!("{path}: failed to set the members: {status:?}")),
+        }
     }
 
     /// Creates a resource, or updates a description that has changed.
@@ -258,14 +281,14 @@ fn memory() -> Representation {
 }
 
 /// Returns an accessRight that grants the NSCL all permissions.
-fn access_right(nscl_base: &str) -> Representation {
+fn access_right(holder: &str) -> Representation {
     let list = |name, field: &'static str, texts: &[&str]| {
         let fields = texts.iter().map(|text| (field, Value::Text((*text).to_owned()))).collect();
         Value::Struct(Struct { name, fields })
     };
     let permissions = || {
         let flags = ["READ", "WRITE", "DELETE", "CREATE", "DISCOVER"];
-        let holders = vec![("holderRefs", list("HolderRefListType", "holderRef", &[nscl_base]))];
+        let holders = vec![("holderRefs", list("HolderRefListType", "holderRef", &[holder]))];
         let permission = vec![
             ("id", Value::Text("nscl".to_owned())),
             ("permissionFlags", list("PermissionFlagListType", "flag", &flags)),
