@@ -257,10 +257,11 @@ async fn outcome(client: &Client, method: &str, path: &str, id: &str, body: &str
 /// Posts a value with gzip to the cluster, as its administrator.
 fn post_compressed(site: &Installation, path: &str, value: &str) {
     let file = site.path("value.gz");
-    let mut encoder = GzEncoder::new(std::fs::File::create(&file).unwrap(), Compression::fast());
-    encoder.write_all(value.as_bytes()).unwrap();
-    encoder.finish().unwrap();
-    let token = std::fs::read_to_string(site.edges[0].file("token")).unwrap();
+    let mut encoder =
+        GzEncoder::new(std::fs::File::create(&file).expect("the directory is writable"), Compression::fast());
+    encoder.write_all(value.as_bytes()).expect("the file is writable");
+    encoder.finish().expect("the file is writable");
+    let token = std::fs::read_to_string(site.edges[0].file("token")).expect("init wrote a token");
     let mut curl = Command::new("curl");
     curl.args([
         "--fail-with-body",
@@ -272,7 +273,7 @@ fn post_compressed(site: &Installation, path: &str, value: &str) {
         "Content-Encoding: gzip",
     ]);
     curl.args(["--data-binary", &format!("@{}", file.display()), &site.base().replace("/m2m", path)]);
-    let output = curl.arg("--cacert").arg(site.edges[0].ca()).output().unwrap();
+    let output = curl.arg("--cacert").arg(site.edges[0].ca()).output().expect("curl is installed");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -280,8 +281,8 @@ fn post_compressed(site: &Installation, path: &str, value: &str) {
 async fn rows(client: &Client, container: &str, query: &str) -> Vec<(i64, String)> {
     let reply = client.get(&format!("{container}/readings?format=jsonl&{query}")).await.expect(200);
     let row = |line| {
-        let reading: serde_json::Value = serde_json::from_str(line).unwrap();
-        (Timestamp::parse(reading["time"].as_str().unwrap()).unwrap().0, reading["value"].to_string())
+        let reading: serde_json::Value = serde_json::from_str(line).expect("a line of JSON");
+        (reading["time"].as_str().and_then(Timestamp::parse).expect("a time").0, reading["value"].to_string())
     };
     reply.text().lines().map(row).collect()
 }

@@ -176,15 +176,18 @@ async fn notify<S: Source>(
     let notify = members::listed(source, context, queue, head.at, notify).await;
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));
+    let verdict = send_to_contact(source, context, queue, entries, notify).await;
     // No outage ends a gateway's subscription. Its forwarding also outlasts rejections, which the operator can correct.
-    let outlasts_outages = !is_last && is_for_nscl(source, &notify).await?;
-    let outlasts_rejections = outlasts_outages && is_container_contact(&notify.contact);
+    let outlasts_outages =
+        !is_last && matches!(verdict, Verdict::Failed(_)) && is_for_nscl(source, head).await?;
+    let outlasts_rejections = outlasts_outages
+        && matches!(&head.message, Message::Notify { contact, .. } if is_container_contact(contact));
     let is_overdue = || {
         !outlasts_outages
             && source.since(due) >= context.config.give_up_after
             && tries.failed.saturating_add(1) >= ATTEMPTS_MIN
     };
-    let (fate, why_ended) = match send_to_contact(source, context, queue, entries, notify).await {
+    let (fate, why_ended) = match verdict {
         Verdict::Taken => {
             context.counters.count(CountedOutcome::Confirmed);
             if let Some(subscriber) = &subscriber {
@@ -234,11 +237,13 @@ async fn notify<S: Source>(
 }
 
 /// Returns true if this node is a gateway's, and the contact or the subscriber belongs to its NSCL.
-async fn is_for_nscl<S: Source>(source: &S, notify: &outbox::Notify) -> Result<bool, SourceError> {
-    let Some(id) = source.nscl_id() else { return Ok(false) };
+async fn is_for_nscl<S: Source>(source: &S, entry: &OutboxEntry) -> Result<bool, SourceError> {
+    let (Some(id), Message::Notify { contact, creator, .. }) = (source.nscl_id(), &entry.message) else {
+        return Ok(false);
+    };
     // Until the gateway has created the scl of its NSCL, any contact may belong to it.
     let Some(link) = source.link(&announce::scl_path(id)).await? else { return Ok(true) };
-    let mut addresses = notify.creator.iter().chain([&notify.contact]);
+    let mut addresses = creator.iter().chain([contact]);
     Ok(addresses.any(|address| route::is_at_or_below(&normal(address), &normal(&link))))
 }
 
