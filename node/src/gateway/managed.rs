@@ -280,7 +280,7 @@ fn memory() -> Representation {
     memory
 }
 
-/// Returns an accessRight that grants the NSCL all permissions.
+/// Returns an accessRight that grants its holder all permissions.
 fn access_right(holder: &str) -> Representation {
     let list = |name, field: &'static str, texts: &[&str]| {
         let fields = texts.iter().map(|text| (field, Value::Text((*text).to_owned()))).collect();
