@@ -16,9 +16,10 @@ use crate::subtree::{Lease, LeaseFuture, Rights, RightsError, Shards, Source, We
 use banyan_client::{Client, RequestError};
 use banyan_metrics::counters;
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, StatusCode, Uri, announce, entity::normal,
-    internal::qualify_holders, value::NamedReference,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, StatusCode, Uri, Value, announce,
+    entity::normal, internal::qualify_holders, links, value::NamedReference,
 };
+use banyan_proto::release::Feature;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::{
@@ -196,7 +197,7 @@ impl Inner {
         let deadline = Instant::now() + self.timeout;
         let resource = match source {
             Source::Here(path) => resource(shards, client, path, deadline).await,
-            Source::Linked(link) => linked(client, link, deadline).await,
+            Source::Linked(link) => linked(shards, client, link, deadline).await,
             Source::Overlapping(uri) => client.overlapping(uri, deadline.into()).await.map(some),
             Source::Registered => registered(shards, client, deadline).await.map(Some),
             Source::LinkEntry { link, scl } => {
@@ -263,17 +264,26 @@ async fn resource(
 
 /// Returns the SCLs with this `link`; `None` if no SCL has ever registered it.
 async fn linked(
+    shards: &WeakShards,
     client: &Client,
     link: &str,
     deadline: Instant,
 ) -> Result<Option<Representation>, RequestError> {
-    let entries = client.links(link, deadline.into()).await?;
-    let was_registered = entries.map(|entries| entries.iter().any(|entry| entry.uri == normal(link)));
-    if was_registered == Some(false) {
+    let is_being_built =
+        client.map().borrow().as_ref().is_some_and(|map| !Feature::LinkIndexComplete.is_in(&map.features));
+    let index =
+        shards.upgrade().and_then(|shards| shards.owner(&links::place(link))).filter(|_| !is_being_built);
+    let entries = match index.map(|shard| shard.links(link, REGISTERED_MAX)) {
+        Some(Ok(entries)) => Some(entries),
+        _ => client.links(link, deadline.into()).await?,
+    };
+    let Some(entries) = entries else { return client.linked(link, deadline.into()).await.map(some) };
+    if !entries.iter().any(|entry| entry.uri == normal(link)) {
         return Ok(None);
     }
-    let scls = client.linked(link, deadline.into()).await?;
-    Ok(if was_registered.is_some() { Some(announce::registered(scls)) } else { some(scls) })
+    let mut scls = announce::registered(client.linked(link, deadline.into()).await?);
+    scls.set("link", Value::Text(link.to_owned()));
+    Ok(Some(scls))
 }
 
 /// Returns registered SCLs in the form in which a lease stores them; `None` if the list is empty.

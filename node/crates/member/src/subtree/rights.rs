@@ -12,8 +12,8 @@ pub enum Source {
     Here(Path),
     /// At another SCL, by its URI.
     Elsewhere(String),
-    /// The SCLs that are registered here with this `link`, in the form of `announce::registered`. The list is empty,
-    /// rather than absent, if all of them have deregistered.
+    /// The SCLs that are registered here with this `link`, in the form of `announce::registered`. If all of them have
+    /// deregistered, the empty list has the attribute `link`.
     Linked(String),
     /// The SCLs whose `link` is this URI or is above or below it, in the same form.
     Overlapping(String),

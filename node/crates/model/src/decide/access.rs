@@ -372,8 +372,8 @@ impl<'a> Decision<'a> {
 pub enum HolderLookup<'a> {
     /// The resource at an address.
     At(&'a str),
-    /// The SCLs registered here with this `link`: see [`announce::registered`]. The list is empty if all of them have
-    /// deregistered.
+    /// The SCLs registered here with this `link`: see [`announce::registered`]. If all of them have
+    /// deregistered, the empty list has the attribute `link`.
     Linked(&'a str),
 }
 
@@ -518,7 +518,7 @@ impl<E> RightsCheck<'_, E> {
         Ok(None)
     }
 
-    /// Reduces an ambiguous [`reference`] that could match the entity to its local address, unless it belongs to another
+    /// Reduces an ambiguous reference that could match the entity to its local address, unless it belongs to another
     /// SCL. The address of an sclBase is never reduced, because it would cover all local applications.
     fn resolve(&mut self, reference: String) -> Result<String, E> {
         if !is_ambiguous(self.scl, &reference) {
@@ -531,10 +531,11 @@ impl<E> RightsCheck<'_, E> {
 
     /// Returns true if an address belongs to another SCL.
     fn is_remote(&mut self, uri: &str) -> Result<bool, E> {
-        match possible_link(self.scl, uri) {
-            Some(link) => Ok(self.lookups_left == 0 || self.find(HolderLookup::Linked(&link))?.is_some()),
-            None => Ok(self.scl.local_path(uri).is_none()),
-        }
+        let Some(link) = possible_link(self.scl, uri) else { return Ok(self.scl.local_path(uri).is_none()) };
+        let is_known = |scls: Arc<Representation>| {
+            scls.get("link").is_some() || !announce::registered_in(&scls).is_empty()
+        };
+        Ok(self.lookups_left == 0 || self.find(HolderLookup::Linked(&link))?.is_some_and(is_known))
     }
 
     /// Returns true if a holderRef names a group that has the entity as a member, or the entity's SCL by another of its

@@ -517,10 +517,9 @@ fn only_retention_limits_the_queue_from_a_gateway_to_its_nscl() {
     let mut shard = Shard::default();
     let subscription = "containers/c/contentInstances/subscriptions/s";
     let scl = banyan_model::internal::UPLINK_ENTRY.to_owned();
-    shard.apply(Operation::EnterLink { link: "http://cloud/m2m".to_owned(), scl });
+    shard.apply(Operation::EnterLink { link: "http://contact".to_owned(), scl });
     shard.apply(support::create("containers/c", ResourceType::Container, &[("maxNrOfInstances", "10010")]));
-    let contact = [("contact", "http://cloud/m2m/containers/copy/contentInstances")];
-    shard.apply(support::create(subscription, ResourceType::Subscription, &contact));
+    shard.apply(support::create(subscription, ResourceType::Subscription, &[]));
     // Each of these instances gets its own entry.
     let large = support::instance("containers/c", None, &"x".repeat(600_000));
     for _ in 0..10_050 {

@@ -1,12 +1,12 @@
 //! An accessRight of another SCL names its holders relative to that SCL. Read here unchanged, a grant to its application
 //! `meter` would admit this SCL's application of the same name.
 
-use crate::{Path, Representation, Uri, Value, value::Struct};
+use crate::{Path, Representation, Uri, Value, route::is_at_or_below, value::Struct};
 
 /// The collections of sclBase in which an accessRight can be.
 const ROOTS: [&str; 3] = ["/accessRights/", "/applications/", "/scls/"];
 
-/// Replaces paths, bare names and application IDs in an accessRight that was retrieved from `uri` by absolute URIs.
+/// Replaces that SCL's paths, bare names and application IDs by absolute URIs, in an accessRight retrieved from `uri`.
 pub fn qualify_holders(access_right: &mut Representation, uri: &str) {
     let Some(Uri { origin, path, .. }) = Uri::parse(uri) else { return };
     let base = &path[..ROOTS.iter().filter_map(|root| path.find(root)).min().unwrap_or(0)];
@@ -20,7 +20,7 @@ pub fn qualify_holders(access_right: &mut Representation, uri: &str) {
 fn qualify(element: &mut Struct, origin: &str, base: &str) {
     for field in &mut element.fields {
         match field {
-            ("holderRef" | "domain", Value::Text(path)) if path.trim().starts_with('/') => {
+            ("holderRef" | "domain", Value::Text(path)) if is_at_or_below(path.trim(), base) => {
                 *path = [origin, path.trim()].concat();
             }
             ("holderRef", Value::Text(name)) if !name.contains(['/', ':']) => {
