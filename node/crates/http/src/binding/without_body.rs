@@ -12,6 +12,7 @@ use crate::{
         claims::Claims,
         conditions, criteria, deletion, fleet,
         readings::{container_of, instance, now, watched_container},
+        stored,
         target::{self, Destination},
     },
     response::ResponseContext,
@@ -106,6 +107,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             reached_at,
             ..RequestPrimitive::new(method, target, requesting_entity)
         };
+        if primitive.correlation.is_some() {
+            let query = head.uri.query().unwrap_or_default();
+            stored::keep_for_application(&mut primitive, query, &head.headers).map_err(refused)?;
+        }
         if group::leads_to_members(&primitive.target) && context.format == Format::Json {
             // In a group fan-out, the members' responses are embedded documents, which also have to be JSON. If the
             // request has a body, the body's format overrides this later.

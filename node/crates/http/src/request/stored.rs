@@ -1,16 +1,17 @@
-//! The parts of a stored request for another SCL that a primitive has no field for: the parameters that are not
-//! filterCriteria, and the time of acceptance (docs/standard/procedures.md 16).
+//! The parts of a stored request for another SCL or an application that a primitive has no field for: the parameters that
+//! are not filterCriteria, and the time of acceptance (docs/standard/procedures.md 16).
 //!
 //! Both are stored in `reached_at`, as the relative reference `?query#milliseconds`. Nodes of every release keep that
-//! field, and use it only for local targets. Unlike the target, the field may differ when a client repeats its request.
+//! field, and use it only to create channels. Unlike the target, the field may differ when a client repeats its request.
 
 use super::{
     criteria, deletion,
     readings::{container_of, is_container, now},
+    target,
     upload::Parameters,
 };
 use crate::names::ACCEPTED;
-use banyan_model::{Method, Path, Refusal, RequestPrimitive, Timestamp, Uri, saf};
+use banyan_model::{Method, Path, Refusal, RequestPrimitive, Timestamp, Uri};
 use banyan_net::percent;
 use http::HeaderMap;
 
@@ -50,9 +51,26 @@ pub(crate) fn keep(
     Ok(())
 }
 
+/// Like [`keep`], for a local asynchronous request that the tree may retarget to an application's aPoC.
+pub(crate) fn keep_for_application(
+    request: &mut RequestPrimitive,
+    query: &str,
+    headers: &HeaderMap,
+) -> Result<(), Refusal> {
+    let [first, _, below, ..] = request.target.segments() else { return Ok(()) };
+    // A request for these collections may create a channel, which needs the real `reached_at`.
+    if first != "applications" || ["notificationChannels", "groups"].contains(&below.as_str()) {
+        return Ok(());
+    }
+    let accepted = accepted_at(headers)?.unwrap_or_else(now);
+    let is_in_filter = |name: &str| request.method == Method::Retrieve && criteria::is_criterion(name);
+    let query = criteria::without(&target::without_target_id(query), is_in_filter);
+    request.reached_at = Some(format!("?{query}#{}", accepted.0));
+    Ok(())
+}
+
 /// Returns what [`keep`] has stored: the query, and the value of the header for the time of acceptance.
 pub(crate) fn kept(request: &RequestPrimitive) -> Option<(&str, &str)> {
-    saf::outward_uri(&request.target)?;
     request.reached_at.as_deref()?.strip_prefix('?')?.rsplit_once('#')
 }
 
@@ -74,7 +92,7 @@ pub(crate) fn remote_path(uri: &str) -> Path {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use banyan_model::Entity;
+    use banyan_model::{Entity, saf};
 
     #[test]
     fn parameters_are_kept_and_relative_times_become_absolute() {

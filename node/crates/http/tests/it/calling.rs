@@ -7,7 +7,7 @@ use banyan_model::{
     Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Timestamp, Value,
     filter::FilterCriteria,
-    primitive::{Conditions, NotifyMedia},
+    primitive::{Conditions, Correlation, NotifyMedia},
     value::Struct,
 };
 use bytes::Bytes;
@@ -93,6 +93,26 @@ async fn a_request_arrives_unchanged() {
             assert_eq!(seen, expected);
         }
     }
+}
+
+#[tokio::test]
+async fn an_asynchronous_request_for_an_application_keeps_its_parameters() {
+    let bench = Bench::open().await;
+    let stored = async |method, below: &str| {
+        let correlation = Some(Correlation { id: "7".to_owned(), contact: None });
+        let primitive = RequestPrimitive { correlation, ..request(method, "/applications", Body::None) };
+        let uri = format!("http://{}/m2m/applications/valve/{below}?sizeFrom=2&percent=30", bench.address);
+        let sent = caller().request(&primitive, &uri, Format::Xml).unwrap();
+        Client::new(ClientConfig::default()).send(sent, Duration::from_secs(10)).await.unwrap();
+        bench.fake.seen.lock().unwrap().pop().unwrap()
+    };
+    for method in [Method::Retrieve, Method::Execute, Method::Delete] {
+        let primitive = stored(method, "commands/open").await;
+        let forwarded = caller().request(&primitive, "http://valve.invalid/open", Format::Xml).unwrap();
+        assert_eq!(forwarded.uri().query(), Some("sizeFrom=2&percent=30"), "{method:?}");
+    }
+    let channel = stored(Method::Create, "notificationChannels").await;
+    assert_eq!(channel.reached_at, Some(format!("http://{}", bench.address)));
 }
 
 #[tokio::test]
