@@ -11,9 +11,11 @@ use banyan_testkit::{skip::has_program, wait::eventually};
 use cluster_tests::binaries;
 use cluster_tests::body::{self, permission};
 use cluster_tests::device::Reply;
+use cluster_tests::fake::Server;
 use cluster_tests::fault::Signal;
 use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, LinkState, Options, TIMEOUT};
 use flate2::{Compression, write::GzEncoder};
+use serde_json::json;
 
 use crate::support::beside;
 
@@ -192,6 +194,28 @@ fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
             let instances = client.get(&format!("{container}/contentInstances")).await.expect(200).json();
             assert_eq!(instances["contentInstances"]["currentNrOfInstances"], 5, "{instances}");
         }
+    });
+}
+
+#[test]
+fn a_stored_command_reaches_the_server_of_a_gateways_application() {
+    beside(LIMIT, || async {
+        let site = Installation::start().await;
+        let (meter, billing) = applications(&site).await;
+        let (sender, received) = std::sync::mpsc::channel();
+        let server = Server::start(move |request| {
+            sender.send(request.uri().to_string()).unwrap();
+            async { http::Response::new(String::new()) }
+        })
+        .await;
+        let path =
+            json!({"path": "commands/", "accessRightID": "/m2m/applications/meter/accessRights/shared"});
+        let application =
+            json!({"aPoC": format!("http://{}", server.authority), "aPoCPaths": {"aPoCPath": [path]}});
+        meter.put("/m2m/applications/meter", json!({"application": application})).await.expect(200);
+        let reply =
+            outcome(&billing, "POST", "/gw-1/applications/meter/commands/limit?percent=30", "1", "").await;
+        assert_eq!(received.try_iter().collect::<Vec<_>>(), ["/commands/limit?percent=30"], "{reply:?}");
     });
 }
 

@@ -5,7 +5,7 @@ use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
 use banyan_codec::{Format, Limits};
 use banyan_http::{self as binding, Hop, SendError, channel_http};
-use banyan_model::{Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, channel};
+use banyan_model::{Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, channel};
 use banyan_proto::convert::{self, ConversionError};
 use bytes::Bytes;
 use http::header;
@@ -23,6 +23,12 @@ impl Sender {
     ) -> Result<(ResponsePrimitive, &'static str), ConversionError> {
         let request = convert::request_from_bytes(request)?;
         let hop = match &self.cluster {
+            // A gateway's default route would send the request to the NSCL.
+            Some(cluster)
+                if is_for_apoc(&request.target) && !route::is_claimed(cluster, contact, limit).await =>
+            {
+                None
+            }
             Some(cluster) => match route::hop(cluster, contact, limit).await {
                 Ok(hop) => hop,
                 Err(refusal) => return Ok((refusal.into(), "undeliverable")),
@@ -96,4 +102,10 @@ impl Sender {
         let response = channel_requests::through(cluster, channel, &message, &id, limit).await?;
         Ok(channel_http::response(&response, &id))
     }
+}
+
+/// Returns true if an application serves this path itself, so that the request has been retargeted to its aPoC.
+fn is_for_apoc(target: &Path) -> bool {
+    let [first, _, below, ..] = target.segments() else { return false };
+    first == "applications" && ResourceType::Application.def().child(below).is_none()
 }
