@@ -4,7 +4,7 @@ use crate::{
     clock,
     subtree::{ShardHandle, handle::Inner},
 };
-use banyan_model::{Operation, Timestamp, apply};
+use banyan_model::{Timestamp, apply};
 use std::{sync::Arc, time::Duration};
 
 /// Delay between two batches of resources that expired together, so that other writes can proceed.
@@ -18,6 +18,7 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs while the replica is the leader. The caller cancels the task.
 pub(crate) async fn run(shard: Arc<Inner>) {
+    let mut checked = None;
     loop {
         // Clear the signal first, so that any later signal is newer than the following read.
         let signal = shard.signals.take_due();
@@ -29,6 +30,7 @@ pub(crate) async fn run(shard: Arc<Inner>) {
         let mut due = [stored, signal].into_iter().flatten().min();
         // A new, earlier expiry time arrives as a signal; later ones do not affect this wait.
         while due.is_none_or(|due| clock::now() < due) {
+            checked = None;
             tokio::select! {
                 () = shard.signals.due_sooner() => {
                     due = [due, shard.signals.take_due()].into_iter().flatten().min();
@@ -40,20 +42,14 @@ pub(crate) async fn run(shard: Arc<Inner>) {
         // The resource may have been deleted or changed.
         let is_due = |due: Option<Timestamp>| due.is_some_and(|due| due <= clock::now());
         if shard.read(|view| apply::next_due(view)).is_ok_and(is_due) {
-            tokio::time::sleep(if expire(&shard).await { BATCH_DELAY } else { PAUSE }).await;
+            tokio::time::sleep(if expire(&shard, &mut checked).await { BATCH_DELAY } else { PAUSE }).await;
         }
     }
 }
 
-async fn expire(shard: &Arc<Inner>) -> bool {
+async fn expire(shard: &Arc<Inner>, checked: &mut Option<Vec<u8>>) -> bool {
     let handle = ShardHandle { inner: shard.clone(), is_confirmed: false };
-    let expire = async {
-        if handle.remove_expired_scls().await? {
-            return Ok(());
-        }
-        handle.operate(Operation::Expire).await.map(drop)
-    };
-    match tokio::time::timeout(PROPOSAL_TIMEOUT, expire).await {
+    match tokio::time::timeout(PROPOSAL_TIMEOUT, handle.expire(checked)).await {
         Ok(Ok(())) => true,
         Ok(Err(error)) => {
             let error = &error as &dyn std::error::Error;

@@ -20,8 +20,8 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use std::{fmt, ops::ControlFlow};
 
-/// The number of expiry index entries that one `Expire` reads.
-const DUE_MAX: usize = 256;
+/// The number of expiry index entries that are checked in one step.
+const DUE_MAX: usize = 1_024;
 
 /// A removal that is about to be proposed.
 #[derive(Default)]
@@ -103,15 +103,22 @@ impl fmt::Display for SclRemoval {
 }
 
 impl ShardHandle {
-    /// Deletes the expired scls that the next `Expire` would delete without a record. Returns true if there were any.
-    pub(in crate::subtree) async fn remove_expired_scls(&self) -> Result<bool, ShardError> {
+    /// Takes one step toward removing what has expired. `Expire` would delete an scl without a record, so it is proposed
+    /// only once no scl is due at its timestamp. `checked` is the key up to which the expiry index has no scl.
+    pub(in crate::subtree) async fn expire(&self, checked: &mut Option<Vec<u8>>) -> Result<(), ShardError> {
         let shard = &self.inner;
         let at = shard.signals.stamp();
+        let mut range = Range::due_until(at);
+        if let Some(checked) = checked {
+            range.from = [checked.as_slice(), &[0]].concat().min(range.to.clone());
+        }
+        let mut due = Vec::new();
+        let mut last = None;
         let expired = shard.read(|view| {
-            let mut due = Vec::new();
-            view.scan(&Range::due_until(at), false, &mut |key, record| {
+            view.scan(&range, false, &mut |key, record| {
                 if let Record::Due { path } = record {
                     due.push((Key::due_time(key), path));
+                    last = Some(key.to_vec());
                 }
                 if due.len() < DUE_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
@@ -125,20 +132,32 @@ impl ShardHandle {
             }
             Ok(expired)
         })?;
+        let command = |operation| Command {
+            id: RequestId::default(),
+            at,
+            entity: Entity(shard.scl.base.clone()),
+            operation: shard.with_members_named(operation),
+            hops: 0,
+            trace: None,
+        };
+        if expired.is_empty() {
+            *checked = last.or(checked.take());
+            if due.len() < DUE_MAX {
+                self.propose(convert::command_into_bytes(command(Operation::Expire))).await?;
+            }
+            return Ok(());
+        }
         let removals = expired.into_iter().map(|(removal, etag)| async move {
             // A refresh may be ahead in the log.
             let conditions = Conditions { if_match: vec![etag], ..Conditions::default() };
-            let operation =
-                shard.with_members_named(Operation::Delete { path: removal.path.clone(), conditions });
-            let entity = Entity(shard.scl.base.clone());
-            let command = Command { id: RequestId::default(), at, entity, operation, hops: 0, trace: None };
+            let command = command(Operation::Delete { path: removal.path.clone(), conditions });
             let entry = match Companion::without_actor(shard) {
                 Some(companion) => companion.entry(shard, command, Some(&removal)),
                 None => convert::command_into_bytes(command),
             };
             self.propose(entry).await.map(|response| removal.log(&response))
         });
-        Ok(!try_join_all(removals).await?.is_empty())
+        try_join_all(removals).await.map(drop)
     }
 }
 
