@@ -2,7 +2,7 @@
 
 use banyan_testkit::wait::eventually;
 use cluster_tests::body::{self, permission};
-use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, TIMEOUT};
+use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, Service, TIMEOUT};
 use serde_json::json;
 
 pub(super) const ALL: &[&str] = &["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];
@@ -84,11 +84,19 @@ pub(super) async fn wait_for_status(client: &Client, path: &str, status: u16) {
     .await;
 }
 
-/// Waits until the gateway has failed `count` more deliveries.
-pub(super) async fn wait_for_failures(site: &Installation, count: u32) {
+/// Waits until the processes together have failed `count` more deliveries.
+pub(super) async fn wait_for_failures(senders: &[&Service], count: u32) {
     let failures = async || {
-        let results = site.gateway.metrics().await.by_label("banyan_deliveries_total", "result");
-        results.iter().filter(|(result, _)| *result != "confirmed").map(|(_, count)| count).sum::<f64>()
+        let mut sum = 0.0;
+        for sender in senders {
+            let results = sender.metrics().await.by_label("banyan_deliveries_total", "result");
+            sum += results
+                .iter()
+                .filter(|(result, _)| *result != "confirmed")
+                .map(|(_, count)| count)
+                .sum::<f64>();
+        }
+        sum
     };
     let expected = failures().await + f64::from(count);
     eventually(TIMEOUT, async || if failures().await >= expected { Ok(()) } else { Err("too few attempts") })

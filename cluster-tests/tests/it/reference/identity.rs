@@ -74,9 +74,9 @@ fn a_grant_to_a_gateways_application_admits_no_other_of_the_same_name() {
 fn a_gateway_works_without_authorities_and_after_they_are_added() {
     beside(LIMIT, || async {
         let (mut site, authorities) = without_authorities(Options::default()).await;
-        site.add_gateway();
         let operator = site.administrator();
         create_container(&operator, "/m2m", "early", &[&format!("{GATEWAY_BASE}/applications/meter")]).await;
+        site.add_gateway();
         site.application("meter").get("/m2m/containers/early").await.expect(404);
         site.gateway.start().await;
         forwarding::start(&site).await;
@@ -137,7 +137,7 @@ fn notifications_cross_mid_with_no_more_permissions_than_the_subscriber_has() {
         measure(&site, 1).await;
         wait_for_notification(&billing, BILLING, "1").await;
         wait_for_readings(&operator, &format!("{BILLING}/containers/inbox"), &[1]).await;
-        wait_for_failures(&site, 2).await;
+        wait_for_failures(&[&site.gateway], 2).await;
         for container in [format!("{BILLING}/containers/private"), format!("{SCL}/containers/history")] {
             operator.get(&format!("{container}/contentInstances/latest")).await.expect(404);
         }
@@ -155,14 +155,14 @@ fn notifications_cross_mid_with_no_more_permissions_than_the_subscriber_has() {
 }
 
 /// Returns the contactURI of a new channel.
-async fn create_channel(client: &Client, application: &str) -> String {
+pub(super) async fn create_channel(client: &Client, application: &str) -> String {
     let channel = json!({"notificationChannel": {"id": "inbox", "channelType": "LONG_POLLING"}});
     let channel =
         client.post(&format!("{application}/notificationChannels"), channel).await.expect(201).json();
     channel["notificationChannel"]["contactURI"].as_str().expect("a contact").to_owned()
 }
 
-async fn wait_for_notification(client: &Client, application: &str, value: &str) {
+pub(super) async fn wait_for_notification(client: &Client, application: &str, value: &str) {
     let poll = format!("{application}/notificationChannels/inbox/poll");
     eventually(TIMEOUT, async || {
         let reply = client.request("GET", &poll, &[("accept", "application/xml")], "").await;

@@ -15,6 +15,7 @@ use cluster_tests::fake::Server;
 use cluster_tests::fault::Signal;
 use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, LinkState, Options, TIMEOUT};
 use flate2::{Compression, write::GzEncoder};
+use http_body_util::BodyExt;
 use serde_json::json;
 
 use crate::support::beside;
@@ -146,14 +147,13 @@ fn the_cluster_serves_the_readings_of_a_gateway() {
 #[test]
 fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
     /// The method, the address below the container, the body, and the final status.
-    const REQUESTS: [(&str, &str, &str, u16); 7] = [
+    const REQUESTS: [(&str, &str, &str, u16); 6] = [
         ("POST", "/readings?time=2020-01-05T10:00:00Z", "6", 201),
         ("POST", "/readings?time=2020-01-06T10:00:00&zone=%2B01:00", "0", 201),
         ("DELETE", "/readings?since=2020-01-06&until=2020-01-06T09:30:00Z", "", 204),
         ("POST", "/readings?dry-run", "0", 200),
         ("POST", "/readings", "7", 201),
         ("POST", "/contentInstances", "8", 201),
-        ("GET", "/readings?limit=1", "", 400),
     ];
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -170,6 +170,7 @@ fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
             store(client, "POST", &format!("{container}/readings?time=noon"), "invalid", "0")
                 .await
                 .expect(400);
+            store(client, "GET", &format!("{container}/readings?limit=1"), "query", "").await.expect(400);
         }
         let accepted = start..=clock::now_ms();
         site.gateway.stop(Signal::Kill).await;
@@ -198,14 +199,48 @@ fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
 }
 
 #[test]
+fn a_stored_file_of_several_batches_is_imported_in_both_directions() {
+    const ROWS: usize = 12_000;
+    beside(LIMIT, || async {
+        let mut site = Installation::start().await;
+        let (meter, billing) = applications(&site).await;
+        let mut file = "time,power\n".to_owned();
+        (0..ROWS).for_each(|row| writeln!(file, "{},{row}", 1_600_000_000 + row).unwrap());
+        let headers =
+            [("x-etsi-correlationid", "file"), ("x-etsi-trpdt", "PT1H"), ("content-type", "text/csv")];
+        // A client that is connected learns immediately that it must split the file.
+        let rejected = meter.request("POST", &format!("{DATA}/readings"), &headers, &file).await;
+        assert!(rejected.expect(400).text().contains("split the file"));
+
+        let directions =
+            [(&meter, CLUSTER_DATA, &billing, "billing"), (&billing, REMOTE_DATA, &meter, "meter")];
+        site.link.set(LinkState::Cut).await;
+        for (sender, container, ..) in directions {
+            sender.request("POST", &format!("{container}/readings"), &headers, &file).await.expect(202);
+        }
+        site.link.set(LinkState::Open).await;
+        for (sender, container, owner, name) in directions {
+            let receipt = outcome(sender, "POST", &format!("{container}/readings"), "file", &file).await;
+            assert_eq!(receipt.json()["readings"], ROWS, "{receipt:?}");
+            let stored = values(owner, &format!("/m2m/applications/{name}/containers/data"), "").await;
+            assert!(stored.into_iter().eq((0..ROWS).map(|row| row.to_string())), "{container}");
+        }
+    });
+}
+
+#[test]
 fn a_stored_command_reaches_the_server_of_a_gateways_application() {
     beside(LIMIT, || async {
         let site = Installation::start().await;
         let (meter, billing) = applications(&site).await;
         let (sender, received) = std::sync::mpsc::channel();
         let server = Server::start(move |request| {
-            sender.send(request.uri().to_string()).unwrap();
-            async { http::Response::new(String::new()) }
+            let sender = sender.clone();
+            async move {
+                let uri = request.uri().to_string();
+                sender.send((uri, request.collect().await.unwrap().to_bytes())).unwrap();
+                http::Response::new(String::new())
+            }
         })
         .await;
         let path =
@@ -213,9 +248,13 @@ fn a_stored_command_reaches_the_server_of_a_gateways_application() {
         let application =
             json!({"aPoC": format!("http://{}", server.authority), "aPoCPaths": {"aPoCPath": [path]}});
         meter.put("/m2m/applications/meter", json!({"application": application})).await.expect(200);
-        let reply =
-            outcome(&billing, "POST", "/gw-1/applications/meter/commands/limit?percent=30", "1", "").await;
-        assert_eq!(received.try_iter().collect::<Vec<_>>(), ["/commands/limit?percent=30"], "{reply:?}");
+        let target = "/gw-1/applications/meter/commands/limit?percent=30";
+        let requests = [("POST", ""), ("POST", "on"), ("POST", r#"{"watts": 1.50}"#), ("PUT", "<limit/>")];
+        for (id, (method, body)) in requests.into_iter().enumerate() {
+            let reply = outcome(&billing, method, target, &id.to_string(), body).await;
+            let expected = ("/commands/limit?percent=30".to_owned(), body.into());
+            assert_eq!(received.try_iter().collect::<Vec<_>>(), [expected], "{reply:?}");
+        }
     });
 }
 

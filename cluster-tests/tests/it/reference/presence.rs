@@ -6,12 +6,14 @@ use banyan_model::Timestamp;
 use banyan_testkit::wait::eventually;
 use cluster_tests::body::{self, permission};
 use cluster_tests::fault::Signal;
-use cluster_tests::reference::{Installation, LinkState, Options, POSITION, TIMEOUT};
+use cluster_tests::reference::{GATEWAY_BASE, Installation, LinkState, Options, POSITION, TIMEOUT};
 use serde_json::json;
 
 use super::forwarding::{
-    self, ALL, ANNOUNCEMENT, COPY, DATA, SCL, measure, wait_for_failures, wait_for_readings, wait_for_status,
+    self, ALL, ANNOUNCEMENT, COPY, DATA, METER, SCL, measure, wait_for_failures, wait_for_readings,
+    wait_for_status,
 };
+use super::identity::{create_channel, wait_for_notification};
 use crate::support::beside;
 
 const LIMIT: Duration = Duration::from_secs(400);
@@ -73,12 +75,41 @@ fn forwarding_outlasts_the_retry_period() {
         measure(&site, 1).await;
         site.set_clocks_ahead(25 * HOUR_S);
         // A subscription ends with the third failure after the retry period.
-        wait_for_failures(&site, 4).await;
+        wait_for_failures(&[&site.gateway], 4).await;
         let subscription = format!("{DATA}/contentInstances/subscriptions/copy");
         site.gateway_application("meter").get(&subscription).await.expect(200);
         measure(&site, 2).await;
         site.link.set(LinkState::Open).await;
         wait_for_readings(&site.administrator(), COPY, &[1, 2]).await;
+    });
+}
+
+#[test]
+fn subscriptions_at_the_cluster_outlast_a_week_without_the_gateway() {
+    beside(LIMIT, || async {
+        let mut site = Installation::start().await;
+        let operator = site.administrator();
+        forwarding::create_copy(&site).await;
+        let meter = site.gateway_application("meter");
+        meter.register("meter", &[]).await;
+        forwarding::create_container(&meter, METER, "data", &[METER, &site.base()]).await;
+        let container = format!("{GATEWAY_BASE}/applications/meter/containers/data/contentInstances");
+        let contacts = [("channel", create_channel(&meter, METER).await), ("container", container)];
+        for (id, contact) in &contacts {
+            let subscriptions = "/nscl/scls/gw-1/containers/power/contentInstances/subscriptions";
+            meter.post(subscriptions, body::subscription(id, contact)).await.expect(201);
+        }
+
+        site.gateway.stop(Signal::Terminate).await;
+        operator.post(&format!("{COPY}/readings"), 1).await.expect(201);
+        site.set_clocks_ahead(7 * 24 * HOUR_S);
+        wait_for_failures(&site.nodes.iter().collect::<Vec<_>>(), 8).await;
+        for (id, _) in contacts {
+            operator.get(&format!("{COPY}/contentInstances/subscriptions/{id}")).await.expect(200);
+        }
+        site.gateway.start().await;
+        wait_for_readings(&meter, DATA, &[1]).await;
+        wait_for_notification(&meter, METER, "1").await;
     });
 }
 
@@ -210,6 +241,38 @@ fn each_removal_of_an_scl_is_logged_and_audited_with_its_contents() {
         site.gateway.stop(Signal::Terminate).await;
         operator.get(SCL).await.expect(404);
         check_removal(&site, "delete", "containers=1 instances=1 bytes=4").await;
+    });
+}
+
+#[test]
+fn scls_that_expire_between_other_resources_are_all_audited() {
+    const SCLS: i64 = 60;
+    beside(LIMIT, || async {
+        let mut site = Installation::init(Options::default()).await;
+        site.start_cluster().await;
+        let operator = site.administrator();
+        let first = banyan::clock::now().0 + HOUR_S * 1_000;
+        for number in 0..SCLS {
+            // The container wakes the leader just before its scl expires.
+            let at = |offset| Timestamp(first + 30 * number + offset).to_string();
+            let id = format!("site-{number}");
+            operator
+                .post("/m2m/scls", body::scl(&id, &format!("https://{id}.invalid/m2m")))
+                .await
+                .expect(201);
+            let container = json!({"container": {"id": "c", "expirationTime": at(0)}});
+            operator.post(&format!("/m2m/scls/{id}/containers"), container).await.expect(201);
+            let expiration = json!({"expirationTime": at(1 + number % 4)});
+            operator.put(&format!("/m2m/scls/{id}/expirationTime"), expiration).await.expect(200);
+        }
+        site.stop_cluster(Signal::Terminate).await;
+        site.set_clocks_ahead((first - banyan::clock::now().0) / 1_000 - 5);
+        site.start_cluster().await;
+        for number in 0..SCLS {
+            wait_for_status(&operator, &format!("/m2m/scls/site-{number}"), 404).await;
+            let audit = site.ctl(&format!("audit --device site-{number}"));
+            assert!(audit.contains("expire"), "site-{number}: {audit}");
+        }
     });
 }
 

@@ -357,7 +357,10 @@ async fn start_accepting_requests(startup: Startup) {
     };
     info!(scl = %scl.id, base = %scl.base, %public_uri, "connected to the cluster");
     if config.mid.listens() && !config.open && scl.authorities.is_empty() {
-        warn!("the cluster has no `authorities`, so a Host header or a contact cannot name another SCL");
+        warn!(
+            "the cluster has no `authorities`, so a Host header or a contact cannot name another SCL, and a gateway's \
+             URI names a local entity until the gateway is added or registers; set `authorities` on the nodes"
+        );
     }
     let mut cluster =
         ClusterContext::new(binding_config(&config, scl), identity, public_uri, &sender, forwarder);

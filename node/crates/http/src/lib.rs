@@ -61,6 +61,7 @@ pub use intake::{BufferedBody, RequestBody};
 pub use names::CORRELATION_ID;
 pub use outgoing::{Caller, response, status_code};
 pub use relay::{Hop, Relay};
+pub use request::target::{is_for_apoc, own_channel};
 pub use response::{ErrorText, http_status, refusal, response_notify};
 pub use server::{Server, ServerConfig, Service};
 pub use spelling::HeaderSpelling;

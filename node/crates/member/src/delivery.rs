@@ -41,6 +41,7 @@ mod failures;
 mod forward;
 mod local_contact;
 mod members;
+mod outage;
 mod outbound;
 mod revocation;
 mod roots;

@@ -56,7 +56,7 @@ impl Sender {
         };
         let at_nscl = Uri::parse(creator).filter(is_at_nscl);
         if at_nscl.is_some()
-            && let Some(channel) = own_channel(&contact, creator)
+            && let Some(channel) = binding::own_channel(&contact, creator)
         {
             contact = channel;
         }
@@ -98,16 +98,6 @@ impl Sender {
     fn absolute(&self, address: &str) -> String {
         if address.starts_with('/') { format!("{}{address}", self.public_uri) } else { address.to_owned() }
     }
-}
-
-/// If a contact is a channel of its subscriber at another SCL, returns it with the authority of that SCL's `link`. A
-/// contactURI has the authority through which the channel was created, and only the link leads over mId.
-pub(super) fn own_channel(contact: &str, subscriber: &str) -> Option<String> {
-    let owner = Uri::parse(subscriber)?;
-    let path = Uri::parse(contact)?.path;
-    path.strip_prefix(owner.path)?
-        .starts_with("/notificationChannels/")
-        .then(|| [owner.origin, path].concat())
 }
 
 /// Returns true if a contact looks like a resource of an SCL. A notification to such a contact is subject to access

@@ -1,6 +1,6 @@
 //! Notifications to a container or a channel of an SCL that polls, and therefore accepts no connection.
 
-use super::{Sender, notify::own_channel};
+use super::Sender;
 use crate::cluster::{channel_requests, route};
 use banyan_http::{self as binding, Hop};
 use banyan_model::{Method, Refusal, Uri, channel, internal::is_container_contact, route::is_at_or_below};
@@ -42,7 +42,7 @@ impl Sender {
         let from =
             request.headers().get(header::FROM).and_then(|from| from.to_str().ok()).unwrap_or_default();
         let is_local = is_at_or_below(from, &self.from);
-        let contact = own_channel(&contact, from).filter(|_| !is_local).unwrap_or(contact);
+        let contact = banyan_http::own_channel(&contact, from).filter(|_| !is_local).unwrap_or(contact);
         let (Some(cluster), Some(Uri { authority, .. })) = (&self.cluster, Uri::parse(&contact)) else {
             return Ok(None);
         };

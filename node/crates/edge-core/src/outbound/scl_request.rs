@@ -4,8 +4,8 @@
 use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
 use banyan_codec::{Format, Limits};
-use banyan_http::{self as binding, Hop, SendError, channel_http};
-use banyan_model::{Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, channel};
+use banyan_http::{self as binding, Hop, SendError, channel_http, is_for_apoc};
+use banyan_model::{Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, channel};
 use banyan_proto::convert::{self, ConversionError};
 use bytes::Bytes;
 use http::header;
@@ -102,10 +102,4 @@ impl Sender {
         let response = channel_requests::through(cluster, channel, &message, &id, limit).await?;
         Ok(channel_http::response(&response, &id))
     }
-}
-
-/// Returns true if an application serves this path itself, so that the request has been retargeted to its aPoC.
-fn is_for_apoc(target: &Path) -> bool {
-    let [first, _, below, ..] = target.segments() else { return false };
-    first == "applications" && ResourceType::Application.def().child(below).is_none()
 }

@@ -5,6 +5,7 @@ use crate::{
     Handler,
     handler::{Lines, Selection},
     identity::Identity,
+    names::ACCEPTED,
     request::{readings::set_batch, upload::Upload},
 };
 use banyan_codec::readings::{NewBatch, import::Import};
@@ -65,11 +66,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let mut outcome: Option<ResponsePrimitive> = None;
         for (batch, bytes) in original.into_iter().chain(parts.map(|part| (part.batch, part.bytes.into()))) {
             if batch.count < import.count() && request.correlation.is_some() {
-                return Refusal::attribute(
-                    "readings",
-                    "too many for an asynchronous request; split the file",
-                )
-                .into();
+                if !head.headers.contains_key(ACCEPTED) {
+                    let why = "too many for an asynchronous request; split the file";
+                    return Refusal::attribute("readings", why).into();
+                }
+                // Another SCL has stored the request, and repeats it until it gets this response. A repeated batch has no
+                // effect, so the request need not be stored here too.
+                request.correlation = None;
             }
             set_batch(&mut request, &batch, &bytes);
             let mut response = self.handler.exchange(request.clone(), peer).await.response;

@@ -145,7 +145,9 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             if primitive.method == Method::Create {
                 primitive.method = intake::post(&primitive.body);
             }
-            if primitive.method == Method::Create {
+            if primitive.correlation.is_some() && target::is_for_apoc(&primitive.target) {
+                primitive.body = unchanged(&head.headers, &body.bytes)?;
+            } else if primitive.method == Method::Create {
                 readings::add_span_at(&mut primitive, stored::accepted_at(&head.headers).map_err(refused)?);
             }
         }
@@ -280,11 +282,15 @@ fn stored(
         primitive.method =
             intake::post(&intake::decode(&head.method, &target, &head.headers, &body.bytes, rules));
     }
-    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    if let Some(content_type) = content_type {
-        primitive.body = Body::Raw { content_type: content_type.to_owned(), bytes: body.bytes.clone() };
-    } else if !body.bytes.is_empty() {
-        return Err(refused(Refusal::new(StatusCode::BadRequest, "Content-Type: missing")));
-    }
+    primitive.body = unchanged(&head.headers, &body.bytes)?;
     Ok(primitive)
+}
+
+/// Returns the body of a stored request that another SCL or an application interprets.
+fn unchanged(headers: &HeaderMap, bytes: &Bytes) -> Result<Body, Box<ResponsePrimitive>> {
+    match headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()) {
+        Some(content_type) => Ok(Body::Raw { content_type: content_type.to_owned(), bytes: bytes.clone() }),
+        None if bytes.is_empty() => Ok(Body::None),
+        None => Err(refused(Refusal::new(StatusCode::BadRequest, "Content-Type: missing"))),
+    }
 }

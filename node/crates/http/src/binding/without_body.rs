@@ -13,7 +13,7 @@ use crate::{
         conditions, criteria, deletion, fleet,
         readings::{container_of, instance, now, watched_container},
         stored,
-        target::{self, Destination},
+        target::{self, Destination, is_for_apoc},
     },
     response::ResponseContext,
 };
@@ -22,8 +22,8 @@ use banyan_codec::{
     readings::{Column, Deletion},
 };
 use banyan_model::{
-    Body, Entity, Method, Path, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
-    admit, channel, group,
+    Body, Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, admit, channel,
+    group,
     primitive::{Conditions, NotifyMedia},
     readings::ReadingsRequest,
 };
@@ -107,7 +107,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             reached_at,
             ..RequestPrimitive::new(method, target, requesting_entity)
         };
-        if primitive.correlation.is_some() {
+        if primitive.correlation.is_some() && is_for_apoc(&primitive.target) {
             let query = head.uri.query().unwrap_or_default();
             stored::keep_for_application(&mut primitive, query, &head.headers).map_err(refused)?;
         }
@@ -212,15 +212,7 @@ fn select_events(
 /// True if a path may lead to raw content or to an application's own resources. Both are returned in their own media
 /// type, even if the client accepts neither XML nor JSON.
 fn may_be_content(target: &Path) -> bool {
-    let segments = target.segments();
-    let application = ResourceType::Application;
-    let is_own = |name: &str| {
-        application.attribute(name).is_some()
-            || application.def().children.iter().any(|child| child.segment == name)
-    };
-    let served =
-        matches!(segments, [collection, _, below, ..] if collection == "applications" && !is_own(below));
-    served || is_content(target)
+    is_for_apoc(target) || is_content(target)
 }
 
 fn is_content(target: &Path) -> bool {

@@ -18,7 +18,7 @@ use http::HeaderMap;
 /// Stores the parameters and the time of acceptance in a request for `uri`.
 ///
 /// # Errors
-/// The request changes readings and has an invalid parameter.
+/// The request queries readings, or changes them and has an invalid parameter.
 pub(crate) fn keep(
     request: &mut RequestPrimitive,
     uri: &str,
@@ -30,6 +30,11 @@ pub(crate) fn keep(
     let has_readings = container_of(&path).is_some();
     // Relative times such as `until=1h` count from the acceptance, so they are made absolute.
     let times = match request.method {
+        // A stored response has no link to its next page, so it would look complete.
+        Method::Retrieve if has_readings => {
+            let why = "cannot be queried in a stored request; omit X-etsi-correlationID and X-etsi-trpdt";
+            return Err(Refusal::attribute("readings", why));
+        }
         Method::Delete if has_readings => {
             let span = deletion::read(query, accepted)?.span;
             let since = Some(span.first).filter(|since| *since != Timestamp::FIRST);
@@ -51,17 +56,12 @@ pub(crate) fn keep(
     Ok(())
 }
 
-/// Like [`keep`], for a local asynchronous request that the tree may retarget to an application's aPoC.
+/// Like [`keep`], for a local asynchronous request that the tree retargets to an application's aPoC.
 pub(crate) fn keep_for_application(
     request: &mut RequestPrimitive,
     query: &str,
     headers: &HeaderMap,
 ) -> Result<(), Refusal> {
-    let [first, _, below, ..] = request.target.segments() else { return Ok(()) };
-    // A request for these collections may create a channel, which needs the real `reached_at`.
-    if first != "applications" || ["notificationChannels", "groups"].contains(&below.as_str()) {
-        return Ok(());
-    }
     let accepted = accepted_at(headers)?.unwrap_or_else(now);
     let is_in_filter = |name: &str| request.method == Method::Retrieve && criteria::is_criterion(name);
     let query = criteria::without(&target::without_target_id(query), is_in_filter);

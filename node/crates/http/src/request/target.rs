@@ -1,7 +1,7 @@
 //! Resolves the target of a request from its address to a path below sclBase.
 
 use super::claims::{Claims, Field};
-use banyan_model::{Path, Refusal, Scl, StatusCode};
+use banyan_model::{Path, Refusal, ResourceType, Scl, StatusCode, Uri};
 use banyan_net::percent;
 use http::uri::Authority;
 
@@ -112,6 +112,26 @@ fn host(claim: Field<'_>) -> Result<Option<&str>, Refusal> {
 
 fn bad(info: &str) -> Refusal {
     Refusal::new(StatusCode::BadRequest, info)
+}
+
+/// If a contact is a channel of its subscriber at another SCL, returns it with the authority of that SCL's `link`. A
+/// contactURI has the authority through which the channel was created, and only the link leads over mId.
+pub fn own_channel(contact: &str, subscriber: &str) -> Option<String> {
+    let owner = Uri::parse(subscriber)?;
+    let path = Uri::parse(contact)?.path;
+    path.strip_prefix(owner.path)?
+        .starts_with("/notificationChannels/")
+        .then(|| [owner.origin, path].concat())
+}
+
+/// Returns true if the tree has no such resource or attribute below an application, so that only the application's aPoC
+/// can serve the path.
+pub fn is_for_apoc(target: &Path) -> bool {
+    let [collection, _, below, ..] = target.segments() else { return false };
+    let application = ResourceType::Application;
+    collection == "applications"
+        && application.def().child(below).is_none()
+        && application.attribute(below).is_none()
 }
 
 #[cfg(test)]

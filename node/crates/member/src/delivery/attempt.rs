@@ -7,17 +7,15 @@ use super::{
     dispatcher::DispatcherContext,
     ending, events,
     failures::Subscriber,
-    local_contact, members, roots,
+    local_contact, members, outage, roots,
     source::{Source, SourceError},
     tries::FailedAttempts,
 };
 use banyan_model::{
-    Body, Operation, Path, StatusCode, announce,
-    entity::normal,
+    Body, Operation, Path, StatusCode,
     internal::is_container_contact,
     onem2m::event,
     outbox::{self, Message, Notification, OutboxEntry, next_notify},
-    route,
 };
 use banyan_proto::{
     convert,
@@ -177,16 +175,18 @@ async fn notify<S: Source>(
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));
     let verdict = send_to_contact(source, context, queue, entries, notify).await;
-    // No outage ends a gateway's subscription. Its forwarding also outlasts rejections, which the operator can correct.
-    let outlasts_outages =
-        !is_last && matches!(verdict, Verdict::Failed(_)) && is_for_nscl(source, head).await?;
-    let outlasts_rejections = outlasts_outages
-        && matches!(&head.message, Message::Notify { contact, .. } if is_container_contact(contact));
-    let is_overdue = || {
-        !outlasts_outages
-            && source.since(due) >= context.config.give_up_after
-            && tries.failed.saturating_add(1) >= ATTEMPTS_MIN
-    };
+    let mut is_overdue =
+        source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
+    let mut outlasts_rejections = false;
+    if !is_last
+        && let (Verdict::Failed(_), Message::Notify { contact, creator, .. }) = (&verdict, &head.message)
+    {
+        let creator = creator.as_deref();
+        is_overdue = is_overdue && !outage::crosses_mid(source, contact, creator).await?;
+        // A gateway's forwarding also outlasts rejections, which the operator can correct.
+        outlasts_rejections =
+            is_container_contact(contact) && outage::is_for_nscl(source, contact, creator).await?;
+    }
     let (fate, why_ended) = match verdict {
         Verdict::Taken => {
             context.counters.count(CountedOutcome::Confirmed);
@@ -213,7 +213,7 @@ async fn notify<S: Source>(
             tracing::warn!(shard, subscription = %queue, why, "contact keeps rejecting notifications, ending the subscription");
             (CountedOutcome::Refused, Some(StatusCode::Forbidden))
         }
-        Verdict::Failed(Failure { why, .. }) if is_overdue() => {
+        Verdict::Failed(Failure { why, .. }) if is_overdue => {
             tracing::warn!(shard, subscription = %queue, why, "notification abandoned, ending the subscription");
             (CountedOutcome::GivenUp, Some(StatusCode::GatewayTimeout))
         }
@@ -234,17 +234,6 @@ async fn notify<S: Source>(
         ending::end(source, queue, up_to, why_ended).await?;
     }
     Ok(QueueAction::Again(Duration::ZERO))
-}
-
-/// Returns true if this node is a gateway's, and the contact or the subscriber belongs to its NSCL.
-async fn is_for_nscl<S: Source>(source: &S, entry: &OutboxEntry) -> Result<bool, SourceError> {
-    let (Some(id), Message::Notify { contact, creator, .. }) = (source.nscl_id(), &entry.message) else {
-        return Ok(false);
-    };
-    // Until the gateway has created the scl of its NSCL, any contact may belong to it.
-    let Some(link) = source.link(&announce::scl_path(id)).await? else { return Ok(true) };
-    let mut addresses = creator.iter().chain([contact]);
-    Ok(addresses.any(|address| route::is_at_or_below(&normal(address), &normal(&link))))
 }
 
 /// Returns the delay before the next check of an aggregation's queue. Returns `None` for other queues, and once the

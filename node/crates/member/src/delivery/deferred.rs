@@ -16,7 +16,7 @@ use super::{
     counters::CountedOutcome,
     dispatcher::DispatcherContext,
     forward::{StoredRequest, forward},
-    local_contact,
+    local_contact, outage,
     source::{Source, SourceError},
     tries::FailedAttempts,
 };
@@ -157,6 +157,11 @@ pub(super) async fn send<S: Source>(
         Some(place) => source.deferred(place)?.map(|(deferred, _)| deferred),
         None => None,
     };
+    let mut is_overdue = source.since(entry.at) >= context.config.give_up_after
+        && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
+    if is_overdue && let Some(DeferredRequest { contact: Some(contact), entity, .. }) = &deferred {
+        is_overdue = !outage::crosses_mid(source, contact, Some(entity)).await?;
+    }
     let verdict = match (place, deferred) {
         (Some(place), Some(deferred)) => send_to_contact(source, context, &place, deferred).await,
         _ => Verdict::Hopeless("no response is stored"),
@@ -178,10 +183,7 @@ pub(super) async fn send<S: Source>(
             tracing::warn!(shard, %queue, why, "cannot send the asynchronous response");
             CountedOutcome::GivenUp
         }
-        Verdict::Failed(Failure { why, .. })
-            if source.since(entry.at) >= context.config.give_up_after
-                && tries.failed.saturating_add(1) >= ATTEMPTS_MIN =>
-        {
+        Verdict::Failed(Failure { why, .. }) if is_overdue => {
             tracing::warn!(shard, %queue, why, "asynchronous response abandoned after repeated failures");
             CountedOutcome::GivenUp
         }

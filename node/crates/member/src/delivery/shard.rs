@@ -10,7 +10,8 @@ use banyan_client::Client;
 use banyan_model::{
     Operation, Path, Representation, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, Scl,
     StatusCode, Timestamp, announce::AnnouncementPlan, deferred::DeferredRequest, dependent::Dependent,
-    onem2m::rate_limit, outbox::OutboxEntry, placement::ShardId, saf::ForwardingTerms,
+    onem2m::rate_limit, outbox::OutboxEntry, placement::ShardId, route::MATCHED_BY_WAY_OF,
+    saf::ForwardingTerms,
 };
 use banyan_program::error_chain::with_causes;
 use std::time::Duration;
@@ -152,6 +153,11 @@ impl Source for ShardSource {
         let resource = self.client.access_right(scl, deadline).await.map_err(failed)?;
         let is_scl = |resource: &Representation| resource.resource_type == ResourceType::Scl;
         Ok(resource.filter(is_scl).and_then(|scl| scl.text("link").map(str::to_owned)))
+    }
+
+    async fn is_at_registered_scl(&self, uri: &str) -> Result<bool, SourceError> {
+        let route = self.client.route(uri, Instant::now() + MESSAGE_TIMEOUT).await.map_err(failed)?;
+        Ok(route.is_some_and(|route| route.matched > MATCHED_BY_WAY_OF))
     }
 
     async fn call_scl(

@@ -102,6 +102,11 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns the `link` of a registered SCL; `None` if it is not registered.
     fn link(&self, scl: &Path) -> impl Future<Output = Result<Option<String>, SourceError>> + Send;
 
+    /// Returns true if an address belongs to a registered SCL, whether or not that SCL is online.
+    fn is_at_registered_scl(&self, _uri: &str) -> impl Future<Output = Result<bool, SourceError>> + Send {
+        async { Ok(false) }
+    }
+
     /// Sends a request to any resource by its URI.
     fn call(
         &self,
