@@ -23,7 +23,10 @@ use std::{env, error::Error, path::PathBuf, process::ExitCode, time::Duration};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A replicated ETSI M2M Service Capability Layer.
+/// Banyan is a replicated IoT server.
+///
+/// Devices send data over MQTT, CoAP or HTTP, and are managed over LwM2M, TR-069 or OMA DM. Applications read the same
+/// data as time series, as live streams, or through the ETSI M2M and oneM2M APIs.
 #[derive(Parser)]
 #[command(name = "banyan", version = banyan_program::version!())]
 struct Program {
@@ -38,7 +41,7 @@ struct Program {
 enum Command {
     /// Run a cluster member.
     Node(Box<config::Arguments>),
-    /// Run an edge: serve HTTP to applications, devices and other SCLs, and forward requests to the nodes.
+    /// Run an edge: serve HTTP, MQTT, CoAP and the device management protocols, and forward requests to the nodes.
     #[command(version = banyan_program::version!())]
     Edge(Box<banyan_edge::Arguments>),
     /// Run a gateway (GSCL): serve device applications from a local resource tree and register at an NSCL.

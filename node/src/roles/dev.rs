@@ -61,6 +61,10 @@ const GATEWAY_URI: &str = "http://gateway.example.net";
 const PAGES: [&str; 2] = ["http://localhost:*", "http://127.0.0.1:*"];
 /// Default MQTT address.
 const MQTT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1883);
+/// Preferred port of the console: the usual admin port of an edge.
+const CONSOLE_PORT: u16 = 9091;
+/// Preferred port of the first node, to which `banyan ctl` connects by default.
+const NODE_PORT: u16 = 7000;
 /// User name for the console.
 const PERSON: &str = "dev";
 /// File in a persistent data directory that stores the nodes' ports, by which the members identify each other.
@@ -69,7 +73,7 @@ const PORTS: &str = "ports";
 /// Options of `banyan dev`.
 #[derive(Args, Debug)]
 pub struct Arguments {
-    /// Address of the edge.
+    /// Address of the edge. With port 0, the console and the nodes also use random ports.
     #[arg(long, value_name = "[HOST:]PORT", default_value = "127.0.0.1:8080", value_parser = address)]
     listen: SocketAddr,
     /// A `host[:port]` that addresses this SCL; may be repeated. Default: the loopback address in `--listen`. With
@@ -80,9 +84,9 @@ pub struct Arguments {
     /// Address of the gateway for device applications (dIa).
     #[arg(long, value_name = "[HOST:]PORT", default_value = "127.0.0.1:0", value_parser = address)]
     gateway: SocketAddr,
-    /// Address of the console.
-    #[arg(long, value_name = "[HOST:]PORT", default_value = "127.0.0.1:0", value_parser = address)]
-    console: SocketAddr,
+    /// Address of the console. Default: 127.0.0.1:9091, or another port if that one is in use.
+    #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
+    console: Option<SocketAddr>,
     /// Address for TR-069 devices; disabled if omitted. A device's scl is named after its user name, or else its serial
     /// number.
     #[arg(long, value_name = "[HOST:]PORT", value_parser = address)]
@@ -137,6 +141,25 @@ impl Arguments {
     /// Returns the default log directives, which are quiet so that the startup banner is the first output.
     pub fn log_filter(&self) -> &'static str {
         if self.verbose { "info" } else { QUIET }
+    }
+
+    /// Returns the preferred port, or 0 for a random one if an option claims that port or `--listen` is random too.
+    fn preferred_port(&self, port: u16) -> u16 {
+        let options =
+            [Some(self.listen), Some(self.gateway), self.console, self.devices, self.mqtt, self.coap];
+        let is_claimed = options.iter().flatten().any(|address| address.port() == port);
+        if is_claimed || self.listen.port() == 0 { 0 } else { port }
+    }
+
+    /// Returns the address that the console tries first.
+    fn console_address(&self) -> SocketAddr {
+        self.console.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, self.preferred_port(CONSOLE_PORT)).into())
+    }
+
+    /// Returns the port that the first node tries first. Persistent data needs the same port at every start, so it
+    /// avoids the port that any other cluster on this machine would take in the meantime.
+    fn node_port(&self) -> u16 {
+        if self.data.is_some() { 0 } else { self.preferred_port(NODE_PORT) }
     }
 
     /// Returns the authorities that address this SCL; an empty list means any authority. The listen address and
@@ -262,7 +285,7 @@ async fn run_until_signal(arguments: Arguments) -> Result<(), DevError> {
 }
 
 async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>) -> Result<(), DevError> {
-    let listeners = listeners(dir).await?;
+    let listeners = listeners(dir, arguments.node_port()).await?;
     let addresses: Vec<SocketAddr> =
         listeners.iter().map(TcpListener::local_addr).collect::<io::Result<_>>().map_err(DevError::Port)?;
     let (stopping, stopped) = watch::channel(false);
@@ -278,7 +301,7 @@ async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>
     let edge = edge.map_err(|error| match error {
         banyan_edge::StartError::Listen { address, .. } if is_in_use(&error) => {
             let option = match address {
-                _ if address == arguments.console => "--console",
+                _ if Some(address) == arguments.console => "--console",
                 _ if Some(address) == arguments.devices => "--devices",
                 _ if Some(address) == arguments.mqtt => "--mqtt",
                 _ if Some(address) == arguments.coap => "--coap",
@@ -290,7 +313,7 @@ async fn serve(arguments: &Arguments, dir: &Path, stop: impl Future<Output = ()>
         error => error.into(),
     })?;
     let listens = edge.addresses().http.unwrap_or(arguments.listen);
-    let console = edge.addresses().admin.unwrap_or(arguments.console);
+    let console = edge.addresses().admin.unwrap_or_else(|| arguments.console_address());
     let mid = edge.addresses().mid_psk.unwrap_or(listens);
     let device_ports = DevicePorts { cwmp: edge.devices_address(), coap: edge.coap_address() };
     let mqtt = edge.mqtt_address();
@@ -432,20 +455,30 @@ fn node_config(dir: &Path, number: usize, addresses: &[SocketAddr]) -> Config {
     }
 }
 
-/// Binds the edge's ports. Falls back to a free port for MQTT if `--mqtt` is not given and the default port is in use.
+/// Binds the edge's ports. MQTT and the console fall back to a free port if their default port is in use. Only the
+/// bind itself decides that, because another process could take a port that an earlier probe found free.
 async fn bind_edge(
     arguments: &Arguments,
-    config: banyan_edge::Config,
+    mut config: banyan_edge::Config,
 ) -> Result<Edge, banyan_edge::StartError> {
-    let mut other_port = config.clone();
-    other_port.mqtt.listen = Some((Ipv4Addr::LOCALHOST, 0).into());
-    match Edge::bind(config).await {
-        Err(banyan_edge::StartError::Listen { address, source })
-            if source.kind() == io::ErrorKind::AddrInUse && arguments.mqtt.is_none() && address == MQTT =>
-        {
-            Edge::bind(other_port).await
+    loop {
+        let bound = Edge::bind(config.clone()).await;
+        let in_use = match &bound {
+            Err(banyan_edge::StartError::Listen { address, source })
+                if source.kind() == io::ErrorKind::AddrInUse && address.port() != 0 =>
+            {
+                Some(*address)
+            }
+            _ => return bound,
+        };
+        let any_port = Some((Ipv4Addr::LOCALHOST, 0).into());
+        if arguments.mqtt.is_none() && config.mqtt.listen == in_use {
+            config.mqtt.listen = any_port;
+        } else if arguments.console.is_none() && config.admin == in_use {
+            config.admin = any_port;
+        } else {
+            return bound;
         }
-        bound => bound,
     }
 }
 
@@ -455,7 +488,7 @@ fn edge_config(arguments: &Arguments, nodes: &[SocketAddr], people: PathBuf) -> 
     let devices = arguments.devices.or(for_demo);
     banyan_edge::Config {
         listen: Some(arguments.listen),
-        admin: Some(arguments.console),
+        admin: Some(arguments.console_address()),
         console: banyan_edge::config::Console { people: Some(people), ..Default::default() },
         // `direct` identifies a device without a cookie by its connection. That is safe because the devices are on this
         // machine, and needed because some clients return no cookie to a bare IP address.
@@ -548,8 +581,9 @@ async fn wait_registered(
     })
 }
 
-/// Binds the nodes' ports, and records them in the data directory so that a restart reuses them.
-async fn listeners(dir: &Path) -> Result<Vec<TcpListener>, DevError> {
+/// Binds the nodes' ports, and records them in the data directory so that a restart reuses them. The first node of a
+/// new cluster gets `first_port` if that port is free.
+async fn listeners(dir: &Path, first_port: u16) -> Result<Vec<TcpListener>, DevError> {
     let file = dir.join(PORTS);
     let failed = |action: &'static str| {
         let path = file.clone();
@@ -566,7 +600,14 @@ async fn listeners(dir: &Path) -> Result<Vec<TcpListener>, DevError> {
     }
     let mut listeners = Vec::new();
     for port in ports {
-        listeners.push(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(DevError::Port)?);
+        let preferred = if port == 0 && listeners.is_empty() { first_port } else { port };
+        let bound = match TcpListener::bind((Ipv4Addr::LOCALHOST, preferred)).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && preferred != port => {
+                TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await
+            }
+            bound => bound,
+        };
+        listeners.push(bound.map_err(DevError::Port)?);
     }
     let ports: Vec<String> = listeners
         .iter()
@@ -644,6 +685,61 @@ impl Folder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::FromArgMatches;
+
+    fn parse(options: &str) -> Arguments {
+        let command = Arguments::augment_args(clap::Command::new("dev").no_binary_name(true));
+        let matches = command.try_get_matches_from(options.split_whitespace()).expect("valid options");
+        Arguments::from_arg_matches(&matches).expect("valid options")
+    }
+
+    #[test]
+    fn the_documented_ports_are_preferred_unless_an_option_conflicts() {
+        for (options, console, node) in [
+            ("", 9091, 7000),
+            ("--listen 8081", 9091, 7000),
+            ("--listen 0", 0, 0),
+            ("--listen 0 --console 9091", 9091, 0),
+            ("--console 0", 0, 7000),
+            ("--listen 7000", 9091, 0),
+            ("--gateway 9091", 0, 7000),
+            ("--data kept", 9091, 0),
+        ] {
+            let arguments = parse(options);
+            assert_eq!(arguments.console_address().port(), console, "{options}");
+            assert_eq!(arguments.node_port(), node, "{options}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_gives_up_a_preferred_port_but_not_a_recorded_one() {
+        let other = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let in_use = other.local_addr().expect("an address").port();
+        let dir = tempfile::tempdir().expect("a directory");
+        let bound = listeners(dir.path(), in_use).await.expect("other ports");
+        assert_eq!(bound.len(), NODES);
+        assert!(matches!(listeners(dir.path(), in_use).await, Err(DevError::Port(_))));
+    }
+
+    #[tokio::test]
+    async fn the_edge_gives_up_default_ports_but_not_explicit_ones() {
+        let others = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let [console, mqtt] = others.each_ref().map(|other| other.local_addr().expect("an address"));
+        let dir = tempfile::tempdir().expect("a directory");
+        let (people, _) = provision::people(dir.path()).expect("a file");
+        let defaults = parse("--listen 0");
+        let mut config = edge_config(&defaults, &[console], people);
+        config.admin = Some(console);
+        config.mqtt.listen = Some(mqtt);
+
+        let edge = bind_edge(&defaults, config.clone()).await.expect("other ports");
+        assert!(edge.addresses().admin.is_some_and(|address| address != console));
+        assert!(edge.mqtt_address().is_some_and(|address| address != mqtt));
+        for option in [format!("--console {console}"), format!("--mqtt {mqtt}")] {
+            let bound = bind_edge(&parse(&option), config.clone()).await;
+            assert!(bound.is_err_and(|error| is_in_use(&error)), "{option}");
+        }
+    }
 
     #[test]
     fn a_bare_port_means_the_loopback_address() {
@@ -672,7 +768,7 @@ mod tests {
             demo: false,
             verbose: false,
             gateway: ([127, 0, 0, 1], 0).into(),
-            console: ([127, 0, 0, 1], 0).into(),
+            console: None,
             devices: None,
             mqtt: None,
             coap: None,

@@ -11,7 +11,6 @@ use crate::{
     table,
 };
 use banyan_model::security::M2mNodeId;
-use banyan_program::output::print;
 use banyan_proto::v1::{
     ImportKeys, ListKeys, ListedNode, RevokeKeys, RotateKey, keys_answer::Kind as Answer,
     keys_question::Kind as Question,
@@ -100,8 +99,8 @@ fn m2m_node(text: &str) -> Result<M2mNodeId, &'static str> {
 
 pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError> {
     match command {
-        Command::Seal { plain, out, transfer_key } => seal(&plain, &out, &transfer_key),
-        Command::Import { file, transfer_key, node } => import(&file, &transfer_key, &node).await,
+        Command::Seal { plain, out, transfer_key } => seal(&plain, &out, &transfer_key, output),
+        Command::Import { file, transfer_key, node } => import(&file, &transfer_key, &node, output).await,
         Command::List { node } => {
             let nodes = all(&node).await?;
             let json: Vec<_> = nodes.iter().map(json).collect();
@@ -117,7 +116,7 @@ pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError
                 _ => Err(node.unexpected()),
             }
         }
-        Command::Rotate { m2m_node, out, node } => rotate(m2m_node, &out, &node).await,
+        Command::Rotate { m2m_node, out, node } => rotate(m2m_node, &out, &node, output).await,
         Command::Revoke { m2m_node, index, node } => {
             let revoke = RevokeKeys { node: octets(m2m_node), index, source: SOURCE.to_owned() };
             match node.keys(Question::Revoke(revoke)).await? {
@@ -184,17 +183,18 @@ pub(crate) fn write(mut to: fs::File, file: &Path, text: &str) -> Result<(), Ctl
     result.map_err(|source| CtlError::File { file: file.to_owned(), source })
 }
 
-fn seal(plain: &Path, out: &Path, key: &Path) -> Result<(), CtlError> {
+fn seal(plain: &Path, out: &Path, key: &Path, output: Output) -> Result<(), CtlError> {
     let key = transfer_key(key)?;
     let lines = read(plain)?;
     let unusable = |source| CtlError::Keys { file: plain.to_owned(), source };
     let count = Keys::read(&lines).map_err(unusable)?.0.len();
     let sealed = sealed::seal(&lines, &key).map_err(unusable)?;
     write(create(out)?, out, &sealed)?;
-    print(format_args!("sealed {count} keys in {}\n", out.display())).map_err(CtlError::Print)
+    let json = serde_json::json!({ "sealed": count, "file": out.to_string_lossy() });
+    output.print(json, || format!("sealed {count} keys in {}\n", out.display()))
 }
 
-async fn import(file: &Path, key: &Path, node: &NodeArguments) -> Result<(), CtlError> {
+async fn import(file: &Path, key: &Path, node: &NodeArguments, output: Output) -> Result<(), CtlError> {
     let key = transfer_key(key)?;
     let unusable = |source| CtlError::Keys { file: file.to_owned(), source };
     let lines = sealed::open(&read(file)?, &key).map_err(unusable)?;
@@ -217,12 +217,16 @@ async fn import(file: &Path, key: &Path, node: &NodeArguments) -> Result<(), Ctl
             why,
         }));
     }
-    let sum = format!("{} imported, {} rejected\n", keys.0.len() - refused.len(), refused.len());
-    if refused.is_empty() {
-        return print(sum).map_err(CtlError::Print);
-    }
-    print(sum + &table::rejected_keys(&refused)).map_err(CtlError::Print)?;
-    Err(CtlError::NotTaken(refused.len()))
+    let imported = keys.0.len() - refused.len();
+    let rejected: Vec<_> = refused
+        .iter()
+        .map(|key| serde_json::json!({ "line": key.line, "node": key.node, "index": key.index, "reason": key.why }))
+        .collect();
+    output.print(serde_json::json!({ "imported": imported, "rejected": rejected }), || {
+        let sum = format!("{imported} imported, {} rejected\n", refused.len());
+        if refused.is_empty() { sum } else { sum + &table::rejected_keys(&refused) }
+    })?;
+    if refused.is_empty() { Ok(()) } else { Err(CtlError::NotTaken(refused.len())) }
 }
 
 pub(crate) async fn all(node: &NodeArguments) -> Result<Vec<ListedNode>, CtlError> {
@@ -241,7 +245,12 @@ pub(crate) async fn all(node: &NodeArguments) -> Result<Vec<ListedNode>, CtlErro
     }
 }
 
-async fn rotate(m2m_node: M2mNodeId, out: &Path, node: &NodeArguments) -> Result<(), CtlError> {
+async fn rotate(
+    m2m_node: M2mNodeId,
+    out: &Path,
+    node: &NodeArguments,
+    output: Output,
+) -> Result<(), CtlError> {
     // Create the file first, so that no key is issued that cannot be saved.
     let to_stdout = out == Path::new("-");
     let file = if to_stdout { None } else { Some(create(out)?) };
@@ -258,8 +267,8 @@ async fn rotate(m2m_node: M2mNodeId, out: &Path, node: &NodeArguments) -> Result
     match file {
         Some(file) => {
             write(file, out, &line)?;
-            print(format_args!("wrote root key {index} of {m2m_node} to {}\n", out.display()))
-                .map_err(CtlError::Print)
+            let json = serde_json::json!({ "node": m2m_node.to_string(), "index": index, "file": out.to_string_lossy() });
+            output.print(json, || format!("wrote root key {index} of {m2m_node} to {}\n", out.display()))
         }
         None => {
             let printed = io::stdout().write_all(line.as_bytes());

@@ -16,7 +16,7 @@ pub(crate) enum Output {
     #[default]
     Table,
     /// One JSON document on standard output, with member and cluster IDs as 16 hexadecimal digits and times in the ETSI
-    /// M2M format
+    /// M2M format. `token create` prints only the token, unless `--out` names a file
     Json,
     /// CSV, for `device list` and `audit`
     Csv,

@@ -13,7 +13,6 @@ use banyan_model::{
     Path as ResourcePath,
     security::{KEY_OCTETS, TOKEN_PREFIX},
 };
-use banyan_program::output::print;
 use banyan_proto::v1::{
     CreateToken, ListTokens, ListedToken, RevokeToken, keys_answer::Kind as Answer,
     keys_question::Kind as Question,
@@ -81,7 +80,7 @@ fn lifetime(text: &str) -> Result<Duration, &'static str> {
 pub(crate) async fn run(command: Command, output: Output) -> Result<(), CtlError> {
     match command {
         Command::Create { entity, expires, label, out, node } => {
-            make(entity, expires, label, &out, &node).await
+            make(entity, expires, label, &out, &node, output).await
         }
         Command::List { node } => {
             let tokens = all(&node).await?;
@@ -115,6 +114,7 @@ async fn make(
     label: String,
     out: &Path,
     node: &NodeArguments,
+    output: Output,
 ) -> Result<(), CtlError> {
     let entity = absolute(entity, node).await?;
     // Create the file first, so that no token is issued that cannot be saved.
@@ -132,11 +132,13 @@ async fn make(
     match file {
         Some(file) => {
             write(file, out, &token)?;
-            let listed = table::tokens(&[listed]);
-            print(format_args!("{listed}wrote the token to {}\n", out.display())).map_err(CtlError::Print)
+            let created = serde_json::json!({ "created": json(&listed), "file": out.to_string_lossy() });
+            output.print(created, || {
+                format!("{}wrote the token to {}\n", table::tokens(&[listed]), out.display())
+            })
         }
         None => {
-            // Only the token goes to standard output, so that scripts can capture it.
+            // Only the token goes to standard output, in every format, so that scripts can capture it.
             let mut notes = io::stderr();
             let noted = writeln!(notes, "{}token (shown only once):", table::tokens(&[listed]));
             let printed = noted.and_then(|()| io::stdout().write_all(token.as_bytes()));

@@ -7,7 +7,8 @@ use clap::Parser;
 use crate::config::Config;
 use banyan_edge_core::config::{ConfigError, FurtherCredentials};
 
-/// Edge of a Banyan cluster: serves HTTP on mIa and mId, and forwards requests to the nodes
+/// Edge of a Banyan cluster: serves HTTP, MQTT, CoAP and the device management protocols, and forwards requests to
+/// the nodes
 #[derive(Debug, Parser)]
 #[command(name = "banyan-edge", version)]
 pub struct Arguments {

@@ -1,10 +1,15 @@
 //! Validation of node settings.
 
-use super::{Config, ConfigError, Raft, SectionKey, Storage, Tls, setting_error};
+use super::{Config, ConfigError, Raft, Request, SectionKey, Storage, Subtree, Tls, setting_error};
 use crate::{backup, delivery, directory, handover, request, security, subtree};
 use banyan_model::{Timestamp, uri::is_http_origin};
 use banyan_net::tls::{ClientFiles, KeyFiles};
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 /// Validated settings, in the form that the modules use.
 #[derive(Debug, Clone)]
@@ -87,6 +92,7 @@ impl Config {
         let keys = self.keys.checked(&data)?;
         let handover = self.keys.handover()?;
         check_counts(&subtree, &request)?;
+        warn_of_ranges(&subtree, &request);
         check_delivery(&delivery)?;
         let client = self.client(&directory);
         client.validate()?;
@@ -169,6 +175,32 @@ fn check_counts(subtree: &subtree::Config, request: &request::Config) -> Result<
     match counts.into_iter().find(|(_, count)| *count == 0) {
         Some((setting, _)) => Err(setting_error(setting, "must be greater than 0")),
         None => Ok(()),
+    }
+}
+
+/// Logs the values that are out of range but do not keep a node from serving, such as a limit of 0 for long polls.
+/// They are not errors, because released versions start with them.
+fn warn_of_ranges(subtree: &subtree::Config, request: &request::Config) {
+    // A gateway validates the same settings several times.
+    static WARNING: Once = Once::new();
+    let of_subtree = subtree.problems().into_iter().map(|error| {
+        if error.setting.starts_with("policy") {
+            setting_error(error.setting, error.why)
+        } else {
+            section_error("subtree", Subtree::KEYS, error.setting, error.why)
+        }
+    });
+    let of_request = request
+        .problems()
+        .into_iter()
+        .map(|error| section_error("request", Request::KEYS, error.setting, error.why));
+    let problems: Vec<ConfigError> = of_subtree.chain(of_request).collect();
+    if !problems.is_empty() {
+        WARNING.call_once(|| {
+            for problem in problems {
+                tracing::warn!(%problem, "a setting is out of range; requests that depend on it may fail");
+            }
+        });
     }
 }
 

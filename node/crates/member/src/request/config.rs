@@ -110,6 +110,11 @@ impl Config {
     /// # Errors
     /// Names the setting and its requirement.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.problems().into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Returns every setting that is out of range.
+    pub(crate) fn problems(&self) -> Vec<ConfigError> {
         let counts = [
             ("requests_max", self.requests_max),
             ("members_max", self.members_max),
@@ -137,10 +142,7 @@ impl Config {
         let zero = counts.into_iter().filter(|(_, count)| *count == 0).map(|(setting, _)| setting);
         let zero =
             zero.chain(times.into_iter().filter(|(_, time)| time.is_zero()).map(|(setting, _)| setting));
-        match { zero }.next() {
-            Some(setting) => Err(ConfigError { setting, why: "must not be 0" }),
-            None => Ok(()),
-        }
+        zero.map(|setting| ConfigError { setting, why: "must not be 0" }).collect()
     }
 }
 

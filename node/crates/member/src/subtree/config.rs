@@ -70,6 +70,11 @@ impl Config {
     /// # Errors
     /// Names the setting and its requirement.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.problems().into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Returns every setting that is out of range.
+    pub(crate) fn problems(&self) -> Vec<ConfigError> {
         let counts = [
             ("requests_max", self.requests_max),
             ("shard_requests_max", self.shard_requests_max),
@@ -77,27 +82,27 @@ impl Config {
             ("listings_max", self.listings_max),
             ("outbox_bytes_max", self.outbox_bytes_max),
         ];
-        if let Some((setting, _)) = counts.into_iter().find(|(_, count)| *count == 0) {
-            return Err(ConfigError { setting, why: "must not be 0" });
-        }
+        let zero = counts.into_iter().filter(|(_, count)| *count == 0);
+        let mut problems: Vec<_> =
+            zero.map(|(setting, _)| ConfigError { setting, why: "must not be 0" }).collect();
         if self.write_within.is_zero() {
-            return Err(ConfigError { setting: "write_within", why: "must not be 0" });
+            problems.push(ConfigError { setting: "write_within", why: "must not be 0" });
         }
         if self.idle < Duration::from_millis(20) {
-            return Err(ConfigError { setting: "idle", why: "must be at least 20 ms" });
+            problems.push(ConfigError { setting: "idle", why: "must be at least 20 ms" });
         }
         let Policy { expiration_min_ms: min, expiration_max_ms: max, expiration_default_ms: default, .. } =
             self.policy;
         if min < 0 || max < 0 || default < 0 {
-            return Err(ConfigError { setting: "policy", why: "expiration times must not be negative" });
+            problems.push(ConfigError { setting: "policy", why: "expiration times must not be negative" });
         }
         if max != 0 && (min > max || default > max) {
-            return Err(ConfigError {
+            problems.push(ConfigError {
                 setting: "policy.expiration_max_ms",
                 why: "must not be below expiration_min_ms and expiration_default_ms",
             });
         }
-        Ok(())
+        problems
     }
 }
 
