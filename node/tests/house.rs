@@ -17,11 +17,12 @@ const CRATES: &[(&str, &str)] = &[
     ("node/crates/model", ""),
     ("node/crates/metrics", ""),
     ("node/crates/program", ""),
-    ("node/crates/management", ""),
     ("node/crates/storage", "metrics"),
     ("proto", "model"),
     ("node/crates/trace", "model"),
     ("node/crates/codec", "model"),
+    // Uses only the detection of text encodings.
+    ("node/crates/management", "codec"),
     ("node/crates/backup", "model proto"),
     ("node/crates/broker", "model proto"),
     ("node/crates/registry", "codec model proto"),
@@ -190,6 +191,19 @@ const CLOCKS: &[&str] = &[
     "node/crates/trace/src/step.rs",
 ];
 
+/// The only file that may decide by the text of a rejection.
+const REASONS: &str = "node/crates/model/src/vocabulary/reason.rs";
+
+/// Findings of `text_inspections` that do not depend on the wording of a rejection.
+const HARMLESS_INSPECTIONS: &[&str] = &[
+    // Removes control characters.
+    "node/crates/codec/src/interface.rs: info.contains",
+    // The text is an error of serde in the same process.
+    "node/crates/edge-core/src/web/devices/changes.rs: why.starts_with",
+    // Copies the text into a message.
+    "proto/src/convert/encode.rs: info.as_bytes",
+];
+
 const OPEN_TO_ALL: &[&str] = &["config", "renamed", "clock", "task", "telemetry"];
 
 fn root() -> PathBuf {
@@ -325,22 +339,35 @@ fn production_code(text: &str) -> String {
     code
 }
 
+/// Splits code into words, `::`, `==`, `!=` and single characters.
+fn tokens(code: &str) -> Vec<&str> {
+    let mut rest = code.trim_start();
+    let mut tokens = Vec::new();
+    while let Some(first) = rest.chars().next() {
+        let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
+        let is_pair = matches!(rest.get(..2), Some("::" | "==" | "!="));
+        let (token, after) = rest.split_at(if is_pair { 2 } else { word.max(first.len_utf8()) });
+        tokens.push(token);
+        rest = after.trim_start();
+    }
+    tokens
+}
+
+fn is_word(token: &str) -> bool {
+    token.starts_with(|c: char| c.is_alphanumeric() || c == '_')
+}
+
 /// Returns the paths that production code references. A `use` tree gives the full path of each of its names:
 /// `use a::{b, c::*}` gives `a::b` and `a::c::*`.
 fn paths(text: &str) -> BTreeSet<String> {
     let code = production_code(text);
-    let mut rest = code.trim_start();
     let mut paths = BTreeSet::new();
     let mut path = String::new();
     // The prefix before each open brace of a `use` tree.
     let mut prefixes: Vec<String> = Vec::new();
-    while let Some(first) = rest.chars().next() {
-        let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
-        let length = if rest.starts_with("::") { 2 } else { word.max(first.len_utf8()) };
-        let (token, after) = rest.split_at(length);
-        rest = after.trim_start();
+    for token in tokens(&code) {
         let is_complete = !path.is_empty() && !path.ends_with("::");
-        let is_name = word > 0 || token == "*" && path.ends_with("::");
+        let is_name = is_word(token) || token == "*" && path.ends_with("::");
         match token {
             "::" if path.is_empty() => {}
             "::" => path.push_str(token),
@@ -355,7 +382,7 @@ fn paths(text: &str) -> BTreeSet<String> {
                     "," => path = prefixes.last().cloned().unwrap_or_default(),
                     "}" => drop(prefixes.pop()),
                     ";" => prefixes.clear(),
-                    _ if word > 0 => path.push_str(token),
+                    _ if is_word(token) => path.push_str(token),
                     _ => {}
                 }
             }
@@ -467,6 +494,100 @@ fn only_the_listed_files_read_the_wall_clock() {
     let mut clocks: Vec<PathBuf> = files.into_iter().filter(reads_clock).collect();
     clocks.sort();
     assert_eq!(clocks, CLOCKS.iter().map(|file| root().join(file)).collect::<Vec<_>>());
+}
+
+/// Returns the expressions in production code that compare or parse `info`, or a message made from it, which is named
+/// `why` or `reason` by convention. Code may test whether there is a text at all.
+fn text_inspections(text: &str) -> Vec<String> {
+    const CONVERSIONS: &str =
+        "as_str as_ref as_deref clone to_owned to_string trim to_lowercase to_ascii_lowercase";
+    const SEARCHES: &str = "contains starts_with ends_with strip_prefix strip_suffix trim_start_matches find rfind \
+                            split splitn rsplit split_once rsplit_once split_whitespace parse eq ne eq_ignore_ascii_case";
+    let is_in = |list: &str, method: &str| list.split(' ').any(|listed| listed == method);
+    let is_constant = |token: &str| token == "\"" || is_word(token) && token == token.to_uppercase();
+    let code = production_code(text);
+    let tokens = tokens(&code);
+    let mut found = Vec::new();
+    for (at, &name) in
+        tokens.iter().enumerate().filter(|(_, name)| matches!(**name, "info" | "why" | "reason"))
+    {
+        let mut before = &tokens[..at];
+        while let [rest @ .., _, "."] | [rest @ .., "&" | "*"] = before {
+            before = rest;
+        }
+        let mut after = tokens[at + 1..].strip_prefix(&["(", ")"]).unwrap_or(&tokens[at + 1..]);
+        let is_str = after.starts_with(&[".", "as_str"]);
+        while let [".", method, "(", ")", rest @ ..] = after
+            && is_in(CONVERSIONS, method)
+        {
+            after = rest;
+        }
+        // The other two names are also used for enums.
+        let is_text = name == "info" || is_str;
+        let usage = match (before, after) {
+            (_, [".", method, "(" | "::", ..])
+                if is_in(SEARCHES, method) || is_text && *method == "as_bytes" =>
+            {
+                format!(".{method}")
+            }
+            (_, [".", ..]) => continue,
+            (_, ["==" | "!=", other, ..]) | ([.., other, "==" | "!="], _)
+                if is_text || is_constant(other) =>
+            {
+                " ==".to_owned()
+            }
+            ([.., "match"] | [.., "matches", "!", "("], _) if is_text => " in a pattern".to_owned(),
+            // Only a pattern needs this conversion of `info`.
+            _ if name == "info" && is_str => ".as_str".to_owned(),
+            _ => continue,
+        };
+        found.push(format!("{name}{usage}"));
+    }
+    found
+}
+
+#[test]
+fn only_reason_compares_or_parses_the_text_of_a_rejection() {
+    let mut files = Vec::new();
+    for (dir, _) in CRATES.iter().filter(|(dir, _)| *dir != "node/crates/testkit") {
+        walk(&root().join(dir).join("src"), &mut files);
+    }
+    files.sort();
+    let mut found = Vec::new();
+    for file in &files {
+        let name = file.strip_prefix(root()).expect("walked below the root").to_string_lossy();
+        if name != REASONS && !name.ends_with("tests.rs") && !name.contains("/tests/") {
+            let text = fs::read_to_string(file).expect("readable");
+            found.extend(text_inspections(&text).iter().map(|usage| format!("{name}: {usage}")));
+        }
+    }
+    assert_eq!(found, HARMLESS_INSPECTIONS, "add a variant to `Reason` in {REASONS} instead");
+}
+
+#[test]
+fn a_decision_by_the_text_of_a_rejection_is_found() {
+    for (code, expected) in [
+        ("if response.info != UNKNOWN_NAME {", "info =="),
+        ("if expected == &self.response.info {", "info =="),
+        ("BadRequest if info.starts_with(\"content: \") => Quota,", "info.starts_with"),
+        ("response\n    .info\n    .to_lowercase()\n    .contains(\"full\")", "info.contains"),
+        ("match response.info.parse::<HttpStatus>() {", "info.parse"),
+        ("match &*refusal.info {", "info in a pattern"),
+        ("matches!(why.as_str(), \"full\")", "why in a pattern"),
+        ("if let (FULL, None) = (response.info.as_str(), body) {", "info.as_str"),
+        ("Note::parse(state.info.as_bytes())", "info.as_bytes"),
+        ("!why.starts_with(\"arrivedUntil: \")", "why.starts_with"),
+        ("error.reason() == \"full\"", "reason =="),
+    ] {
+        assert_eq!(text_inspections(code), [expected], "{code}");
+    }
+    for code in [
+        "Reason::DryRun.matches(&response.info) || response.info.is_empty()",
+        "node == info.node && info.split.is_none() && why == WakeReason::Told",
+        "#[cfg(test)]\nfn is_full() -> bool {\n    info == FULL\n}",
+    ] {
+        assert!(text_inspections(code).is_empty(), "{code}");
+    }
 }
 
 #[test]

@@ -10,5 +10,7 @@ pub mod v1 {
 
 pub mod convert;
 pub mod directory;
+#[doc(hidden)]
+pub mod internal;
 pub mod release;
 mod renamed;

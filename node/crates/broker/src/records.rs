@@ -17,13 +17,13 @@ use banyan_model::{
     apply::Effect,
     key::{Key, Range},
     path::Slot,
-    record::Record,
 };
-use banyan_proto::{convert, v1};
+use banyan_proto::{internal::records::decode, v1};
 use bytes::Bytes;
-use prost::Message;
 use std::ops::ControlFlow;
 use xxhash_rust::xxh3::xxh3_128;
+
+pub(crate) use banyan_proto::internal::records::{encode, get, scan};
 
 pub(crate) const CLIENT: &[u8] = b"c";
 pub(crate) const PROGRESS: &[u8] = b"p";
@@ -51,38 +51,6 @@ pub(crate) fn connection_key(id: v1::MqttConnectionId, session: &Path) -> Key {
     Key::broker_index(CONNECTIONS, id.edge, session.slot(), &id.serial.to_be_bytes())
 }
 
-pub(crate) fn encode(message: &impl Message) -> Record {
-    Record::Reply(message.encode_to_vec().into())
-}
-
-fn decode<M: Message + Default, V: TreeView>(view: &V, key: &[u8], record: Record) -> Result<M, V::Error> {
-    match record {
-        Record::Reply(bytes) => convert::whole("broker record", bytes).map_err(|_| view.corrupt(key)),
-        _ => Err(view.corrupt(key)),
-    }
-}
-
-pub(crate) fn get<M: Message + Default, V: TreeView>(view: &V, key: &Key) -> Result<Option<M>, V::Error> {
-    view.get(key)?.map(|record| decode(view, &key.bytes, record)).transpose()
-}
-
-/// Visits the decoded records of a range until `visit` breaks.
-pub(crate) fn scan<M: Message + Default, V: TreeView>(
-    view: &V,
-    range: &Range,
-    mut visit: impl FnMut(&[u8], M) -> ControlFlow<()>,
-) -> Result<(), V::Error> {
-    let mut result = Ok(());
-    view.scan(range, false, &mut |key, record| match decode(view, key, record) {
-        Ok(message) => visit(key, message),
-        Err(error) => {
-            result = Err(error);
-            ControlFlow::Break(())
-        }
-    })?;
-    result
-}
-
 /// Returns the state of the client with this session.
 ///
 /// # Errors
@@ -99,7 +67,7 @@ pub fn timers<V: TreeView>(
     view: &V,
     mut visit: impl FnMut(v1::MqttTimer) -> ControlFlow<()>,
 ) -> Result<(), V::Error> {
-    scan(view, &Range::broker_index(TIMERS, 0), |_, timer| visit(timer))
+    scan(view, &Range::broker_index(TIMERS, 0), false, |_, timer| visit(timer))
 }
 
 /// Returns the will that must be published before a timer is handled, with the number of its connection.
@@ -170,12 +138,14 @@ pub fn connections<V: TreeView>(
         range.from.push(0);
     }
     let mut found = Vec::new();
-    scan(view, &range, |key, session: v1::Path| match (Key::broker_index_parts(key), Key::number(key)) {
-        (Some((owner, ..)), Some(serial)) if owner == edge && found.len() < count => {
-            found.push(Connection { serial, session: session.into() });
-            ControlFlow::Continue(())
+    scan(view, &range, false, |key, session: v1::Path| {
+        match (Key::broker_index_parts(key), Key::number(key)) {
+            (Some((owner, ..)), Some(serial)) if owner == edge && found.len() < count => {
+                found.push(Connection { serial, session: session.into() });
+                ControlFlow::Continue(())
+            }
+            _ => ControlFlow::Break(()),
         }
-        _ => ControlFlow::Break(()),
     })?;
     Ok(found)
 }

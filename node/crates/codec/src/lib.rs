@@ -15,6 +15,9 @@ pub use renamed::*;
 pub mod onem2m;
 pub mod readings;
 
+#[doc(hidden)]
+pub mod internal;
+
 mod edition;
 mod interface;
 mod listing;
@@ -27,6 +30,7 @@ mod collect;
 mod lexical;
 mod renamed;
 mod schema;
+mod text_encoding;
 
 pub use edition::Edition;
 pub use interface::{

@@ -18,7 +18,7 @@ use crate::{
 use banyan_backup::Place;
 use banyan_codec::readings::{duration, point_in_time};
 use banyan_http::request::readings::now;
-use banyan_model::Timestamp;
+use banyan_model::{Timestamp, internal::Reason};
 use banyan_program::{backoff::Backoff, error_chain::with_causes, output::note, signals};
 use clap::{ArgGroup, Args};
 use futures_util::future::LocalBoxFuture;
@@ -234,9 +234,7 @@ impl ExportError {
     fn is_permanent(&self) -> bool {
         match self {
             // This clock is ahead of the edge's.
-            ExportError::Data(DataError::Refused { why, .. }) => {
-                !why.starts_with("arrivedUntil: must not be after")
-            }
+            ExportError::Data(DataError::Refused { why, .. }) => !Reason::WindowInFuture.matches(why),
             ExportError::Data(DataError::Silent { .. } | DataError::Busy { .. })
             | ExportError::Destination { .. } => false,
             ExportError::Data(_) => true,

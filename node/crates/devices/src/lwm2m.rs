@@ -54,7 +54,7 @@ use banyan_management::lwm2m::Resources;
 use banyan_model::{Entity, Path, Scl, Uri};
 use banyan_net::Budget;
 use banyan_registry::profile::Profile;
-use definitions::DefinitionCache;
+use definitions::ObjectDefinitions;
 use device::{Device, DeviceCache};
 use parking_lot::Mutex;
 use session::Lwm2mSession;
@@ -78,7 +78,7 @@ pub(crate) struct LwM2m {
     settings: Coap,
     results: ResultRecorder,
     writer: Arc<ReportWriter>,
-    definitions: DefinitionCache,
+    definitions: ObjectDefinitions,
     default_profile: Arc<Profile>,
     metrics: Arc<DeviceMetrics>,
     /// Downloads firmware for devices that cannot download it themselves.
@@ -143,7 +143,7 @@ impl LwM2m {
             settings: settings.clone(),
             results: ResultRecorder::new(edge, Arc::clone(metrics)),
             writer: ReportWriter::new(client.clone(), Arc::new(Sessions::new(false)), Arc::clone(metrics)),
-            definitions: DefinitionCache::new(Arc::clone(resources)),
+            definitions: ObjectDefinitions::new(Arc::clone(resources)),
             default_profile: Arc::default(),
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),

@@ -3,9 +3,11 @@
 //! In reading order: `forward` receives the requests of all bindings and applies the rules for registrations
 //! (`registration`) and contacts; `poll` serves long polls and `listing` long listings; `readings` merges a container's
 //! readings and `live` streams new ones; `route` finds the route to another SCL; `channel_requests` sends to an SCL
-//! that has to poll; `tokens` looks up bearer tokens; `closures` receives revocations.
+//! that has to poll; `tokens` looks up bearer tokens; `closures` receives revocations; `definitions` caches the
+//! types that an operator has added.
 
 pub(crate) mod channel_requests;
+pub mod definitions;
 pub(crate) mod route;
 pub mod subscriber;
 pub(crate) mod text_content;

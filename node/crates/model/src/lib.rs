@@ -18,7 +18,7 @@ pub use vocabulary::{
     command_values, contact, entity, onem2m_request, path, primitive, readings, security, status, tables,
     time, trace, uri, value,
 };
-use vocabulary::{deferred_path, remote_entity};
+use vocabulary::{deferred_path, percent, reason, remote_entity};
 
 mod stored;
 pub use stored::{

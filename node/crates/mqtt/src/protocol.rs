@@ -33,7 +33,7 @@ pub use wire::Wire;
 
 pub use banyan_edge_core::config::TopicRulesError;
 
-use banyan_model::{Refusal, StatusCode};
+use banyan_model::{Refusal, StatusCode, internal::Reason};
 use std::num::NonZeroU32;
 
 /// The quality of service (delivery guarantee) of a message.
@@ -119,14 +119,16 @@ impl MessageRefusal {
 
 impl From<Refusal> for MessageRefusal {
     fn from(Refusal { status, info, .. }: Refusal) -> MessageRefusal {
+        let is_above_limit = matches!(
+            Reason::of(status, &info),
+            Some(Reason::ContentAboveLimit | Reason::ContentAboveMaxByteSize)
+        );
         let cause = match status {
             StatusCode::PermissionDenied | StatusCode::Forbidden | StatusCode::NotFound => {
                 RefusalCause::Right
             }
             StatusCode::PayloadTooLarge => RefusalCause::Quota,
-            // A message always has content, so an error about the content means that it exceeds the SCL's size limit or
-            // maxByteSize.
-            StatusCode::BadRequest if info.starts_with("content: ") => RefusalCause::Quota,
+            _ if is_above_limit => RefusalCause::Quota,
             _ => RefusalCause::Other,
         };
         MessageRefusal { cause, why: info }

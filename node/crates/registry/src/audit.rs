@@ -61,7 +61,7 @@ pub(crate) fn store<V: TreeView>(
 /// The state cannot be read.
 pub fn search<V: TreeView>(view: &V, search: &v1::AuditSearch) -> Result<v1::AuditPage, V::Error> {
     let mut collector = Collector::new(search);
-    records::scan(view, &range(search.since_ms, search.until_ms), true, |record| collector.visit(record))?;
+    records::scan(view, &range(search.since_ms, search.until_ms), true, |_, record| collector.visit(record))?;
     Ok(collector.page)
 }
 

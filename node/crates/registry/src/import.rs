@@ -10,11 +10,17 @@ mod table;
 mod tests;
 
 use crate::{Protocol, device, secrets, values};
+use banyan_codec::internal::{EncodedText, Evidence};
 use banyan_model::Scl;
 use banyan_proto::v1::{self, DeviceValue};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::UTF_8;
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap, HashSet};
+
+pub use encoding_rs::Encoding;
+
+const ENCODING_REMEDY: &str = "save the file as UTF-8, or name its encoding, as in --encoding windows-1251 \
+                               (over HTTP: ?encoding=windows-1251)";
 
 /// What the file itself does not say.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +32,17 @@ pub struct Options {
     pub labels: Vec<DeviceValue>,
     /// Column headings, each with the field that the column holds.
     pub columns: Vec<DeviceValue>,
+    /// The text encoding of a file without a byte order mark.
+    pub encoding: Option<&'static Encoding>,
+}
+
+/// Parses the value of [`Options::encoding`].
+///
+/// # Errors
+/// No encoding has this name.
+pub fn parse_encoding(name: &str) -> Result<&'static Encoding, String> {
+    Encoding::for_label_no_replacement(name.as_bytes())
+        .ok_or_else(|| format!("invalid encoding {name:?}; expected a name such as windows-1251"))
 }
 
 /// The content of a device file.
@@ -151,20 +168,33 @@ impl NewDevice {
 /// # Errors
 /// The reason why no line of the file can be read, with the remedy.
 pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, String> {
-    for label in &options.labels {
-        values::label(label.clone())?;
-    }
-    let (text, encoding) = decode(bytes)?;
+    let common_labels = options.labels.iter().cloned().map(values::label).collect::<Result<Vec<_>, _>>()?;
+    let encoded = EncodedText::of_file(bytes, options.encoding, || None);
+    let text = decode(encoded)?;
     let mut file = DeviceFile::default();
-    if encoding != UTF_8 {
-        file.notes.push(format!("the encoding is {}", encoding.name()));
-    }
-    if credentials::is_credentials_file(&text) {
-        credentials::read(&text, options, scl, &mut file)?;
+    let outcome = if credentials::is_credentials_file(&text) {
+        credentials::read(&text, options, scl, &mut file)
     } else {
-        table::read(&text, options, &mut file)?;
+        table::read(&text, options, &mut file)
+    };
+    if encoded.evidence == Evidence::Missing {
+        let unknown = format!("unknown text encoding; {ENCODING_REMEDY}");
+        outcome.map_err(|why| format!("{why}; the file also has an {unknown}"))?;
+        // Titles and ignored columns are not stored, so their encoding does not matter.
+        let is_readable =
+            |one: &DeviceValue| one.key.is_ascii() && one.value.is_ascii() || common_labels.contains(one);
+        if !file.devices.iter().flat_map(|device| device.labels.iter().chain(&device.facts)).all(is_readable)
+        {
+            return Err(unknown);
+        }
+        file.notes.insert(0, "the encoding is unknown, so only ASCII text is imported".to_owned());
+    } else {
+        outcome?;
+        if encoded.encoding != UTF_8 {
+            file.notes.insert(0, format!("the encoding is {}", encoded.encoding.name()));
+        }
     }
-    if encoding == WINDOWS_1252 {
+    if encoded.evidence.is_guess() {
         // The encoding is a guess, and a wrong one would lock the device out.
         let is_ascii = |device: &NewDevice| {
             let password = device.secret.as_ref().map_or("", |secret| &secret.password);
@@ -173,7 +203,7 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
                 .all(|text| text.is_ascii())
         };
         file.reject(|device| {
-            (!is_ascii(device)).then(|| "a name or secret is not ASCII; save the file as UTF-8".to_owned())
+            (!is_ascii(device)).then(|| format!("a name or secret is not ASCII; {ENCODING_REMEDY}"))
         });
     }
     file.reject_duplicates();
@@ -184,24 +214,17 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
     Ok(file)
 }
 
-fn decode(bytes: &[u8]) -> Result<(String, &'static Encoding), String> {
+fn decode(EncodedText { bytes, encoding, .. }: EncodedText<'_>) -> Result<String, String> {
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xD0\xCF\x11\xE0") {
         return Err("the file is a workbook or a ZIP archive; save the sheet as CSV".to_owned());
     }
     if bytes.starts_with(b"\x1F\x8B") {
         return Err("the file is compressed with gzip; decompress it".to_owned());
     }
-    let (encoding, bytes) = match (Encoding::for_bom(bytes), bytes) {
-        (Some((encoding, length)), _) => (encoding, &bytes[length..]),
-        (None, [1..=127, 0, 1..=127, 0, ..]) => (UTF_16LE, bytes),
-        (None, [0, 1..=127, 0, 1..=127, ..]) => (UTF_16BE, bytes),
-        _ if str::from_utf8(bytes).is_ok() => (UTF_8, bytes),
-        _ => (WINDOWS_1252, bytes),
-    };
     match encoding.decode_without_bom_handling_and_without_replacement(bytes) {
         // Classic Mac OS ends lines with a carriage return, and DOS ends files with Ctrl-Z.
         Some(text) if !text.contains('\0') => {
-            Ok((text.trim_end_matches('\u{1a}').replace("\r\n", "\n").replace('\r', "\n"), encoding))
+            Ok(text.trim_end_matches('\u{1a}').replace("\r\n", "\n").replace('\r', "\n"))
         }
         _ => Err("the file is not text, or its encoding is damaged; save it as CSV in UTF-8".to_owned()),
     }

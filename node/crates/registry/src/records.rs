@@ -18,11 +18,12 @@ use banyan_model::{
     SubtreeRoot, TreeView,
     key::{Key, Range},
     path::Slot,
-    record::Record,
 };
-use banyan_proto::{convert, v1};
+use banyan_proto::v1;
 use prost::Message;
 use std::{collections::BTreeSet, ops::ControlFlow};
+
+pub(crate) use banyan_proto::internal::records::{encode, get, scan};
 
 pub(crate) const DEVICES: u8 = b'd';
 const LOGINS: u8 = b'l';
@@ -77,39 +78,6 @@ pub(crate) fn terms(record: &v1::DeviceRecord) -> BTreeSet<u64> {
     values.chain([term("protocol", &record.protocol)]).chain(blocked).collect()
 }
 
-pub(crate) fn encode(message: &impl Message) -> Record {
-    Record::Reply(message.encode_to_vec().into())
-}
-
-fn decode<M: Message + Default, V: TreeView>(view: &V, key: &[u8], record: Record) -> Result<M, V::Error> {
-    match record {
-        Record::Reply(bytes) => convert::whole("registry record", bytes).map_err(|_| view.corrupt(key)),
-        _ => Err(view.corrupt(key)),
-    }
-}
-
-pub(crate) fn get<M: Message + Default, V: TreeView>(view: &V, key: &Key) -> Result<Option<M>, V::Error> {
-    view.get(key)?.map(|record| decode(view, &key.bytes, record)).transpose()
-}
-
-/// Visits the decoded records of a range until `visit` breaks.
-pub(crate) fn scan<M: Message + Default, V: TreeView>(
-    view: &V,
-    range: &Range,
-    is_reversed: bool,
-    mut visit: impl FnMut(M) -> ControlFlow<()>,
-) -> Result<(), V::Error> {
-    let mut result = Ok(());
-    view.scan(range, is_reversed, &mut |key, record| match decode(view, key, record) {
-        Ok(message) => visit(message),
-        Err(error) => {
-            result = Err(error);
-            ControlFlow::Break(())
-        }
-    })?;
-    result
-}
-
 /// Returns the first records of a range.
 pub(crate) fn first<M: Message + Default, V: TreeView>(
     view: &V,
@@ -117,7 +85,7 @@ pub(crate) fn first<M: Message + Default, V: TreeView>(
     limit: usize,
 ) -> Result<Vec<M>, V::Error> {
     let mut found = Vec::new();
-    scan(view, range, false, |message| {
+    scan(view, range, false, |_, message| {
         found.push(message);
         if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;

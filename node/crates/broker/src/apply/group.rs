@@ -70,7 +70,7 @@ impl<V: TreeView> Context<'_, V> {
         let members = Range::broker(&sessions_of(session), &prefix);
         loop {
             let mut first = None;
-            records::scan(self.tree.view(), &members, |_, member: v1::Path| {
+            records::scan(self.tree.view(), &members, false, |_, member: v1::Path| {
                 first = Some(Path::from(member));
                 ControlFlow::Break(())
             })?;

@@ -16,7 +16,7 @@ pub(super) fn key(session: &Path, filter: &[u8; 16]) -> Key {
 impl<V: TreeView> Context<'_, V> {
     pub(super) fn subscriptions(&self, session: &Path) -> Result<Vec<v1::MqttSubscription>, V::Error> {
         let mut subscriptions = Vec::new();
-        records::scan(self.tree.view(), &Range::broker(session, SUBSCRIPTION), |_, subscription| {
+        records::scan(self.tree.view(), &Range::broker(session, SUBSCRIPTION), false, |_, subscription| {
             subscriptions.push(subscription);
             ControlFlow::Continue(())
         })?;

@@ -7,6 +7,7 @@ use super::{
 };
 use banyan_model::{
     Refusal, StatusCode,
+    internal::Reason,
     onem2m::{
         extra::DEFINITION,
         generic::SPECIALIZATION,
@@ -196,11 +197,11 @@ impl<'a> Element<'a> {
             let hint =
                 if known.is_empty() { String::new() } else { format!("use {}, or ", known.join(" or ")) };
             let why = format!(
-                "{SPECIALIZATION}: {} has no definition {}; {hint}add one with `banyan ctl flex add`",
+                "{} has no definition {}; {hint}add one with `banyan ctl flex add`",
                 self.name,
                 cnd.unwrap_or_default()
             );
-            Refusal::new(StatusCode::NotImplemented, why)
+            Reason::UnknownSpecialization.with(why)
         })
     }
 }

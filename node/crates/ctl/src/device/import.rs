@@ -11,7 +11,7 @@ use banyan_program::output::note;
 use banyan_proto::v1::{DeviceValue, PutMode};
 use banyan_registry::{
     Protocol,
-    import::{self, NewDevice, Options, RejectedLine, Summary},
+    import::{self, Encoding, NewDevice, Options, RejectedLine, Summary},
     secrets, show, values,
 };
 use clap::Args;
@@ -40,6 +40,9 @@ pub(crate) struct Import {
     /// The meaning of a column, such as 'Serial Number=name' or 'PSK=key_hex'; can be repeated
     #[arg(long, value_name = "HEADING=FIELD", value_parser = values::parse)]
     column: Vec<DeviceValue>,
+    /// Text encoding, if it is not UTF-8, UTF-16 or Western European: windows-1251, shift_jis
+    #[arg(long, value_name = "NAME", value_parser = import::parse_encoding)]
+    encoding: Option<&'static Encoding>,
     /// Replace the credentials of devices that already have others
     #[arg(long)]
     rotate: bool,
@@ -54,7 +57,7 @@ pub(crate) struct Import {
 }
 
 pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlError> {
-    let Import { file: path, protocol, label, column, rotate, out, dry_run, node } = import;
+    let Import { file: path, protocol, label, column, encoding, rotate, out, dry_run, node } = import;
     let mut bytes = Zeroizing::new(Vec::new());
     let read = if path == Path::new("-") {
         io::stdin().read_to_end(&mut bytes)
@@ -66,6 +69,7 @@ pub(super) async fn import(import: Import, output: Output) -> Result<(), CtlErro
     registry.check_in_use().map_err(failed)?;
     let mut options = Options::default();
     (options.protocol, options.labels, options.columns) = (protocol, label, column);
+    options.encoding = encoding;
     let mut file = import::read(&bytes, &options, &tree.scl).map_err(|why| unusable(&path, &why))?;
     drop(bytes);
     if let Some(out) = &out {

@@ -374,12 +374,10 @@ impl Logins {
             let proof = SessionCredential::Listed { user: user(), password: password.clone() };
             return Ok(Authenticated::new(self.device_of_entity(scl, entity)?, proof));
         }
-        let mut why = match self
-            .devices
-            .by_password(login.user(), is_reset, proves)
-            .await
-            .map_err(cluster_unavailable)?
-        {
+        let verdict =
+            self.devices.by_password(login.user(), is_reset, proves).await.map_err(cluster_unavailable)?;
+        let is_blocked = matches!(verdict, Verdict::Blocked);
+        let mut why = match verdict {
             Verdict::Accepted(login) if is_device(&login.account.path) => {
                 return Ok(Authenticated::by_account(login));
             }
@@ -389,7 +387,7 @@ impl Logins {
             _ => WRONG_PASSWORD,
         };
         if listed.is_none()
-            && why != REMOVED
+            && !is_blocked
             && let Some(cached) = self.find_device(login.user(), peer.address).await?
         {
             if let Some(authenticated) = proved(&cached) {

@@ -15,6 +15,7 @@ use banyan_http::{
 use banyan_model::{
     Body, Method, Path, Refusal, RequestId, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
     Uri, channel,
+    internal::Reason,
     primitive::{Listing, ReferencePoint},
     value::Struct,
 };
@@ -297,7 +298,7 @@ fn with_instances_hint(container: &Path, response: ResponsePrimitive) -> Respons
 
 /// Rewrites a name conflict to use the representation's naming attribute. The tree calls every name `id`.
 fn with_name_of(attribute: &str, response: ResponsePrimitive) -> ResponsePrimitive {
-    match response.info.strip_prefix("id: ") {
+    match Reason::NameInUse.detail(&response.info) {
         Some(why) if response.status == StatusCode::Conflict => {
             ResponsePrimitive { info: format!("{attribute}: {why}"), ..response }
         }

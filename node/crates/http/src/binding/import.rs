@@ -11,6 +11,7 @@ use crate::{
 use banyan_codec::readings::{NewBatch, import::Import};
 use banyan_model::{
     Body, Method, Refusal, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Timestamp,
+    internal::Reason,
     readings::{ANY_OVERLAP, MeasuredSpan},
 };
 use banyan_net::{Peer, Share};
@@ -24,8 +25,6 @@ const READING_BYTES: usize = 80;
 const COMPARED_SPARE: usize = 10_000;
 /// Maximum number of series that a receipt lists.
 const SERIES_MAX: usize = 100;
-/// The tree returns a malformed body's error only after authorization, so this error shows that a request is allowed.
-const AUTHORIZED: &str = "readings: dry run";
 
 impl<H: Handler, I: Identity> Binding<H, I> {
     /// Stores a file. `request` is the CREATE at the container's readings, without its body.
@@ -137,13 +136,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         receipt: Value,
         peer: &Peer,
     ) -> ResponsePrimitive {
-        let body = Body::Malformed(Refusal::new(StatusCode::BadRequest, AUTHORIZED));
+        let body = Body::Malformed(Reason::DryRun.rejection());
         let response = self
             .handler
             .exchange(RequestPrimitive { body, correlation: None, ..request }, peer)
             .await
             .response;
-        if response.info == AUTHORIZED {
+        if Reason::DryRun.matches(&response.info) {
             with_receipt(ResponsePrimitive::status(StatusCode::Ok), receipt)
         } else {
             response

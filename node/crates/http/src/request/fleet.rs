@@ -6,7 +6,7 @@ use super::{
     selection::{Presentation, Selection, time_in, zone},
 };
 use banyan_codec::readings::{Column, Combination, FleetLayout, Interval, duration};
-use banyan_model::{Path, Refusal, Timestamp, query::fleet, readings::READINGS};
+use banyan_model::{Path, Refusal, Timestamp, internal::Reason, query::fleet, readings::READINGS};
 use std::ops::Range;
 
 /// The parameters that a query of one container does not have.
@@ -273,7 +273,7 @@ impl OwnParameters {
                 "is required with arrivedSince; use it as the start of the next window",
             )),
             (_, Some(until)) if until > now => {
-                Err(refuse("arrivedUntil", &format!("must not be after the current time, {now}")))
+                Err(Reason::WindowInFuture.with(format_args!("the current time, {now}")))
             }
             (since, Some(until)) if since > until => {
                 Err(refuse("arrivedUntil", "must not be before arrivedSince"))

@@ -3,15 +3,13 @@
 //! Only the elements that Banyan uses are validated. Entities from a DOCTYPE are never expanded.
 
 use super::{DataType, ObjectDefinition, ResourceDefinition, data_type::excerpt};
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use banyan_codec::internal::{EncodedText, Evidence};
+use encoding_rs::{Encoding, UTF_8};
 use quick_xml::{
     escape::resolve_xml_entity,
     events::{BytesStart, Event},
 };
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 const DEPTH_MAX: usize = 32;
 /// Maximum length of a name, in bytes.
@@ -33,13 +31,18 @@ impl ObjectDefinition {
     /// # Errors
     /// [`DefinitionError`].
     pub fn read_xml(bytes: &[u8]) -> Result<Vec<ObjectDefinition>, DefinitionError> {
-        let root = Element::read(&decoded(bytes))?;
+        let encoded = EncodedText::of_file(bytes, None, || declared_encoding(bytes));
+        let root = Element::read(&encoded.decode_lossy())?;
         if root.name != "LWM2M" {
             return Err(root.error(format!("the root element is {}; expected LWM2M", excerpt(&root.name))));
         }
         root.required("Object")?;
         let mut ids = BTreeSet::new();
         let unique = |element: &Element| match object(element)? {
+            object if encoded.evidence == Evidence::Missing && !is_ascii(&object) => {
+                let cause = "unknown text encoding; save the file as UTF-8, or name its encoding in the XML declaration";
+                Err(element.error(cause.to_owned()))
+            }
             object if ids.insert(object.id) => Ok(object),
             object => Err(element.error(format!("object {} is defined twice", object.id))),
         };
@@ -90,23 +93,17 @@ fn is_multiple(element: &Element) -> Result<bool, DefinitionError> {
     Ok(element.choice("MultipleInstances", &["Single", "Multiple"])? == "Multiple")
 }
 
-/// Decodes a file. The bytes take precedence over the XML declaration, which editors do not update.
-fn decoded(bytes: &[u8]) -> Cow<'_, str> {
-    let encoding = match (Encoding::for_bom(bytes), bytes) {
-        (Some((encoding, _)), _) => encoding,
-        (_, [_, 0, ..]) => UTF_16LE,
-        (_, [0, ..]) => UTF_16BE,
-        _ if std::str::from_utf8(bytes).is_ok() => encoding_rs::UTF_8,
-        _ => match quick_xml::Reader::from_str(&String::from_utf8_lossy(bytes)).read_event() {
-            Ok(Event::Decl(declaration)) => declaration
-                .encoding()
-                .and_then(|label| Encoding::for_label(label.ok()?.as_bytes()))
-                .filter(|encoding| encoding.output_encoding() != encoding_rs::UTF_8),
-            _ => None,
-        }
-        .unwrap_or(encoding_rs::WINDOWS_1252),
-    };
-    encoding.decode(bytes).0
+fn is_ascii(object: &ObjectDefinition) -> bool {
+    let texts = object.resources.values().flat_map(|resource| [&resource.name, &resource.unit]);
+    texts.chain([&object.name, &object.version]).all(|text| text.is_ascii())
+}
+
+/// Returns the encoding in the XML declaration. A declaration that is readable as ASCII cannot be in UTF-16.
+fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    let text = String::from_utf8_lossy(bytes);
+    let Ok(Event::Decl(declaration)) = quick_xml::Reader::from_str(&text).read_event() else { return None };
+    let label = declaration.encoding()?.ok()?;
+    Encoding::for_label(label.as_bytes()).filter(|encoding| encoding.output_encoding() != UTF_8)
 }
 
 /// An element with its line and its `ID` attribute, both of which [`crate::document::Element`] drops.

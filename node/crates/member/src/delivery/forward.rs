@@ -88,12 +88,14 @@ pub(super) async fn forward<S: Source>(
 }
 
 fn timed_out(why: &ResponsePrimitive) -> ResponsePrimitive {
-    let info = match (why.status, why.info.as_str()) {
-        (StatusCode::Accepted, _) => {
+    let info = match why.status {
+        StatusCode::Accepted => {
             "the next SCL accepted the request, but its response did not arrive in time".to_owned()
         }
-        (status, "") => format!("the tolerable delay expired while forwarding the request: {status:?}"),
-        (_, info) => format!("the tolerable delay expired while forwarding the request: {info}"),
+        status if why.info.is_empty() => {
+            format!("the tolerable delay expired while forwarding the request: {status:?}")
+        }
+        _ => format!("the tolerable delay expired while forwarding the request: {}", why.info),
     };
     Refusal::new(StatusCode::GatewayTimeout, info).into()
 }

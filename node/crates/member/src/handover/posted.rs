@@ -3,7 +3,10 @@
 //! No error message quotes the body, because it could contain the key.
 
 use crate::{clock, security::names_an_scl};
-use banyan_model::security::{IDENTITY_OCTETS_MAX, KEY_OCTETS, M2mNodeId, read_hex};
+use banyan_model::{
+    internal::Reason,
+    security::{IDENTITY_OCTETS_MAX, KEY_OCTETS, M2mNodeId, read_hex},
+};
 use banyan_proto::v1;
 use bytes::Bytes;
 use serde_json::{Map, Value};
@@ -41,10 +44,12 @@ impl Refusal {
 
     /// Translates a rejection by the key group, which calls an identity an alias.
     pub(super) fn from_key_group(why: &str) -> Refusal {
-        match why.split_once(": ") {
-            Some(("alias", why)) => Refusal::about("identity", why),
-            Some(("scl_id", why)) => Refusal::about("scl_id", why),
-            _ => Refusal::of(why),
+        if let Some(detail) = Reason::UnusableAlias.detail(why) {
+            Refusal::about("identity", detail)
+        } else if let Some(detail) = Reason::UnusableSclId.detail(why) {
+            Refusal::about("scl_id", detail)
+        } else {
+            Refusal::of(why)
         }
     }
 

@@ -20,7 +20,8 @@ use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
 use banyan_model::{
     Body, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResponsePrimitive, StatusCode,
-    Value, admit::Target, group, onem2m::remote, primitive::NotifyMedia, tables::Mode, value::Struct,
+    Value, admit::Target, group, internal::Reason, onem2m::remote, primitive::NotifyMedia, tables::Mode,
+    value::Struct,
 };
 use banyan_proto::{convert, v1::answer::What};
 use bytes::Bytes;
@@ -109,8 +110,8 @@ impl RequestRouter {
         let identifier = match open.request.group_request.take() {
             Some(identifier) if identifier.is_empty() || identifier.len() > IDENTIFIER_MAX => {
                 let length = identifier.len();
-                let why = format_args!("must be 1 to {IDENTIFIER_MAX} bytes long, but has {length}");
-                return Refusal::attribute("groupRequestIdentifier", why).into();
+                let why = format_args!("1 to {IDENTIFIER_MAX} bytes long, but has {length}");
+                return Reason::InvalidGroupRequest.with(why).into();
             }
             Some(identifier) => identifier,
             None => format!("{:032x}", rand::random::<u128>()),

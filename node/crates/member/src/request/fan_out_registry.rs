@@ -6,7 +6,7 @@
 //! through another leader is expanded again, at most once per leader during one request.
 
 use super::fan_out::delayed::UnfinishedFanOuts;
-use banyan_model::{Path, Refusal, RequestId, StatusCode};
+use banyan_model::{Path, Refusal, RequestId, StatusCode, internal::Reason};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{
@@ -97,7 +97,7 @@ impl FanOutRegistry {
             Some(before) if id.session != 0 && same(*before, id) => return Ok(()),
             Some(_) => {
                 let why = "this group has already handled a request with this identifier";
-                return Err(Refusal::attribute("groupRequestIdentifier", why));
+                return Err(Reason::RepeatedGroupRequest.with(why));
             }
             None => {}
         }

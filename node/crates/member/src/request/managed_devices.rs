@@ -8,13 +8,15 @@ use crate::subtree::{ShardError, ShardHandle};
 use banyan_client::RequestError;
 use banyan_model::{
     Body, Method, Operation, Path, Refusal, RequestPrimitive, ResourceType, StatusCode, Value,
-    admit::Admission, holds::is_reserved, internal::entity_path, partial::Edit, primitive::Conditions,
-    record::Resource, represent,
+    admit::Admission,
+    holds::is_reserved,
+    internal::{Reason, entity_path},
+    partial::Edit,
+    primitive::Conditions,
+    record::Resource,
+    represent,
 };
-use banyan_proto::{
-    convert::ConversionError,
-    v1::{self, answer::What, keys_question, registry_operation},
-};
+use banyan_proto::v1::{self, answer::What, keys_question, registry_operation};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tracing::warn;
 
@@ -157,9 +159,7 @@ impl RequestRouter {
             Ok(_) => Ok(None),
             // During a rolling upgrade, the key group's leader may run release 0.3.0, which does not know this
             // operation. That release also deletes an scl without revoking its credentials.
-            Err(RequestError::Refused(why)) if why == ConversionError::Missing("question").to_string() => {
-                Ok(None)
-            }
+            Err(RequestError::Refused(why)) if Reason::UnknownKeyOperation.matches(&why) => Ok(None),
             Err(error) => {
                 warn!(scl = %request.target, %error, "failed to revoke credentials; the scl was not deleted");
                 Ok(Some(busy(self.inner.config.retry_after, "failed to revoke the scl's credentials")))
@@ -197,4 +197,15 @@ async fn remove_copied_rights(shard: &ShardHandle, device: &Path) -> Result<bool
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Reason;
+    use banyan_proto::convert::ConversionError;
+
+    #[test]
+    fn the_decoding_error_for_an_unknown_key_operation_is_recognized() {
+        assert!(Reason::UnknownKeyOperation.matches(&ConversionError::Missing("question").to_string()));
+    }
 }

@@ -13,6 +13,7 @@ use banyan_model::{
     StatusCode, Value,
     admit::{Admission, Target},
     group::{self, Consistency, MemberCheck},
+    internal::Reason,
     record::Resource,
 };
 use banyan_proto::convert;
@@ -120,8 +121,8 @@ impl RequestRouter {
         group::check_count(count, membership.max)?;
         let members_max = self.inner.config.group_members_max;
         if count > members_max {
-            let info = format!("members: has {count} entries, but this SCL allows at most {members_max}");
-            return Err(Refusal::new(StatusCode::Forbidden, info).into());
+            let detail = format!("has {count} entries, but this SCL allows at most {members_max}");
+            return Err(Reason::TooManyMembers.with(detail).into());
         }
         let time_left = deadline.saturating_duration_since(Instant::now());
         let until = deadline - (time_left / 4).min(MARGIN_MAX);

@@ -10,6 +10,7 @@ use crate::{clock, subtree::Write};
 use banyan_model::{
     Body, Entity, Method, Operation, Path, Refusal, Representation, RequestId, RequestPrimitive,
     ResourceType, ResponsePrimitive, StatusCode, Value, group,
+    internal::Reason,
     onem2m::{address, claim, extra},
     onem2m_request::{OneM2mRequest, Purpose},
     query,
@@ -135,7 +136,7 @@ impl RequestRouter {
     ) -> Result<(), ResponsePrimitive> {
         if child.resource_type == ResourceType::Application && self.stored(holder, deadline).await?.is_some()
         {
-            return Err(Refusal::new(StatusCode::Conflict, "aei: this AE-ID is already registered").into());
+            return Err(Reason::AlreadyRegistered.with("this AE-ID is already registered").into());
         }
         Ok(())
     }

@@ -5,8 +5,9 @@ use super::{Kind, RequestRouter, RoutedRequest, response_of};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
     Body, Method, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
+    internal::Reason,
     onem2m::{address, expiry::InheritedExpiry, filter::Filter, options},
-    onem2m_request::{HIDDEN_TARGET, Purpose},
+    onem2m_request::Purpose,
     query::{self, Search},
 };
 use banyan_proto::{convert, v1::answer::What};
@@ -132,7 +133,7 @@ impl RequestRouter {
         Ok(if !is_empty && !is_invalid || shard.is_visible(request, deadline).await? {
             response
         } else if is_empty {
-            ResponsePrimitive { info: HIDDEN_TARGET.to_owned(), ..response }
+            ResponsePrimitive { info: Reason::HiddenTarget.text().to_owned(), ..response }
         } else {
             ResponsePrimitive::status(StatusCode::PermissionDenied)
         })

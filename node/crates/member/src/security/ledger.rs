@@ -6,7 +6,10 @@
 //! node and the number of tokens are limited; a repeated command changes nothing and has the same outcome.
 
 use super::storage_keys;
-use banyan_model::security::{IDENTITY_OCTETS_MAX, KeyRef, M2mNodeId};
+use banyan_model::{
+    internal::Reason,
+    security::{IDENTITY_OCTETS_MAX, KeyRef, M2mNodeId},
+};
 use banyan_proto::{
     convert::{ConversionError, node_id, whole},
     v1::{self, KmrState, keys_command::Kind, keys_outcome},
@@ -153,29 +156,33 @@ impl<R: Records> Ledger<'_, R> {
         };
         let aliases = bind.map_or(&[][..], |bind| &bind.alias);
         if !names_an_scl(&scl) {
-            return Ok(Err(format!(
-                "scl_id: must be 1 to {SCL_ID_OCTETS_MAX} bytes long and not contain /, ? or #"
-            )));
+            let detail = format!("must be 1 to {SCL_ID_OCTETS_MAX} bytes long and not contain /, ? or #");
+            return Ok(Err(Reason::UnusableSclId.with(detail).info));
         }
         if M2mNodeId::parse(&scl).is_some_and(|other| other != node) {
-            return Ok(Err(format!("scl_id: {scl} is the id of another node")));
+            let detail = format!("{scl} is the id of another node");
+            return Ok(Err(Reason::UnusableSclId.with(detail).info));
         }
         let owner = |key: &[u8], records: &R| -> Result<bool, ConversionError> {
             Ok(records.get(key)?.is_none_or(|owner| owner.as_ref() == node.0))
         };
         if !owner(&storage_keys::scl(&scl), self.records)? {
-            return Ok(Err(format!("scl_id: {scl} belongs to another node")));
+            let detail = format!("{scl} belongs to another node");
+            return Ok(Err(Reason::UnusableSclId.with(detail).info));
         }
         for alias in aliases {
             if alias.is_empty() || alias.len() > IDENTITY_OCTETS_MAX {
-                return Ok(Err(format!("alias: must be 1 to {IDENTITY_OCTETS_MAX} bytes long")));
+                let detail = format!("must be 1 to {IDENTITY_OCTETS_MAX} bytes long");
+                return Ok(Err(Reason::UnusableAlias.with(detail).info));
             }
             if !owner(&storage_keys::alias(alias.as_bytes()), self.records)? {
-                return Ok(Err(format!("alias: {alias} belongs to another node")));
+                let detail = format!("{alias} belongs to another node");
+                return Ok(Err(Reason::UnusableAlias.with(detail).info));
             }
         }
         if aliases.len() > ALIASES_MAX {
-            return Ok(Err(format!("alias: a node can have at most {ALIASES_MAX} aliases")));
+            let detail = format!("a node can have at most {ALIASES_MAX} aliases");
+            return Ok(Err(Reason::UnusableAlias.with(detail).info));
         }
         // A repeated alias becomes the newest again.
         let mut all = record.alias.clone();

@@ -17,6 +17,7 @@ use crate::{
     name_index::{self, NameSet},
     onem2m::{event::EventKind, extra, generic, series::is_series, types::number, view},
     readings::{MeasuredSpan, NewReadings},
+    reason::Reason,
     record::{Instance, InstancesState, Record, Resource, instance_id, instance_sequence},
     repetition, represent,
 };
@@ -93,7 +94,7 @@ pub(super) fn add<V: TreeView>(
     };
     let (mut target, content) = match (Target::find(writer, container)?, content) {
         (None, _) => return Ok(Err(Refusal::not_found())),
-        (_, None) => return Ok(Err(Refusal::attribute("content", "missing"))),
+        (_, None) => return Ok(Err(Reason::InvalidContent.with("missing"))),
         (Some(target), Some(content)) => (target, content),
     };
     let content_size = match target.size_of(content) {
@@ -196,7 +197,7 @@ impl<'a> Target<'a> {
     pub(super) fn size_of(&self, content: &Content) -> Result<u64, Refusal> {
         let size = u64::try_from(content.bytes.len()).unwrap_or(u64::MAX);
         if self.limits.bytes.is_some_and(|max| size > max) {
-            return Err(Refusal::attribute("content", "larger than maxByteSize"));
+            return Err(Reason::ContentAboveMaxByteSize.rejection());
         }
         Ok(size)
     }

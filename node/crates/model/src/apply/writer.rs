@@ -8,6 +8,7 @@ use crate::{
     late,
     onem2m::{extra, id, series},
     primitive::Body,
+    reason::Reason,
     record::{Instance, InstancesState, Record, Resource, instance_sequence},
     represent,
     tree::Tree,
@@ -312,5 +313,5 @@ pub(super) fn set_time(representation: &mut Representation, name: &str, at: Time
 
 /// Returns a STATUS_CONFLICT that names the id.
 pub(super) fn conflict(name: &str) -> Refusal {
-    Refusal::new(StatusCode::Conflict, format!("id: {name} is already in use"))
+    Reason::NameInUse.with(format_args!("{name} is already in use"))
 }

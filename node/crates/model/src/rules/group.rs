@@ -9,6 +9,7 @@ pub use crate::renamed::group::*;
 use crate::{
     Path, Refusal, Representation, RequestId, ResourceType, Scl, StatusCode, Value,
     entity::{canonical, is_absolute},
+    reason::Reason,
     tables::Category,
 };
 use std::collections::HashSet;
@@ -127,9 +128,8 @@ pub fn distinct(scl: &Scl, group: Option<&Path>, members: &[String]) -> Result<V
 pub fn check_count(members: usize, max: Option<i64>) -> Result<(), Refusal> {
     match max.map(usize::try_from) {
         Some(Ok(max)) if members > max => {
-            let info =
-                format!("members: the group would have {members} members, but maxNrOfMembers is {max}");
-            Err(Refusal::new(StatusCode::Forbidden, info))
+            let detail = format!("the group would have {members} members, but maxNrOfMembers is {max}");
+            Err(Reason::TooManyMembers.with(detail))
         }
         _ => Ok(()),
     }

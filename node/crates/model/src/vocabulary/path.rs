@@ -1,6 +1,6 @@
 //! Paths inside one SCL, relative to sclBase, and the subtree that each one belongs to.
 
-use crate::ResourceType;
+use crate::{ResourceType, percent::percent_decode};
 use std::{
     cmp::Ordering,
     fmt,
@@ -270,20 +270,7 @@ pub(crate) fn decode_segment(text: &str) -> Option<String> {
     if !text.contains('%') {
         return is_sound(text).then(|| text.to_owned());
     }
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        out.push(match byte {
-            b'%' => {
-                let high = char::from(bytes.next()?).to_digit(16)?;
-                let low = char::from(bytes.next()?).to_digit(16)?;
-                u8::try_from(high * 16 + low).ok()?
-            }
-            other => other,
-        });
-    }
-    let segment = String::from_utf8(out).ok()?;
-    is_sound(&segment).then_some(segment)
+    percent_decode(text, false).filter(|segment| is_sound(segment))
 }
 
 pub(crate) fn is_sound(segment: &str) -> bool {

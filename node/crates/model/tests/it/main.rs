@@ -17,6 +17,7 @@ mod naive;
 mod name_index;
 mod onem2m;
 mod readings;
+mod reasons;
 #[path = "../../../codec/tests/it/sample.rs"]
 #[allow(dead_code)]
 mod sample;

@@ -18,6 +18,7 @@ pub(super) const PACKET_IDENTIFIER_NOT_FOUND: u8 = 0x92;
 pub(super) const TOPIC_ALIAS_INVALID: u8 = 0x94;
 pub(super) const PACKET_TOO_LARGE: u8 = 0x95;
 pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
+pub(super) const PAYLOAD_FORMAT_INVALID: u8 = 0x99;
 pub(super) const SHARED_SUBSCRIPTIONS_NOT_SUPPORTED: u8 = 0x9e;
 
 /// The reason code with which the server closes a connection.

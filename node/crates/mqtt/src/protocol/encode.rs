@@ -11,6 +11,7 @@ use super::{
     frame::{self, INTEGER_MAX, integer_length, put_integer},
     properties, string,
 };
+use banyan_model::internal::Reason;
 use bytes::{BufMut, BytesMut};
 use std::num::NonZeroU16;
 
@@ -71,6 +72,10 @@ impl Encoder<'_> {
             RefusalCause::Topic => code::TOPIC_NAME_INVALID,
             RefusalCause::Right => code::NOT_AUTHORIZED,
             RefusalCause::Quota => code::QUOTA_EXCEEDED,
+            // `RefusalCause` is released and cannot get a variant for this reason.
+            RefusalCause::Other if Reason::InvalidContent.matches(&refusal.why) => {
+                code::PAYLOAD_FORMAT_INVALID
+            }
             RefusalCause::Shared | RefusalCause::Other => code::UNSPECIFIED_ERROR,
         };
         self.acknowledgement(first, id, code, &refusal.why);

@@ -5,7 +5,7 @@ use banyan_http::{
     identity::{self, CredentialRef, Identification, Identity, TokenClaim},
     request::claims::{Claims, Field},
 };
-use banyan_model::{Entity, Refusal, Scl, StatusCode};
+use banyan_model::{Entity, Refusal, Scl, StatusCode, internal::named_attribute};
 use banyan_net::{Peer, percent};
 use base64::{Engine, prelude::BASE64_STANDARD};
 
@@ -113,7 +113,10 @@ fn attempts(user: &str, password: &str, peer: &Peer) -> Vec<Attempt> {
 }
 
 fn refusal(Refusal { status, info, .. }: Refusal) -> Option<LoginRefusal> {
-    let why = info.strip_prefix("Authorization: ").unwrap_or(&info).to_owned();
+    let why = match named_attribute(&info) {
+        Some(("Authorization", detail)) => detail.to_owned(),
+        _ => info,
+    };
     match status {
         StatusCode::ServiceUnavailable => None,
         StatusCode::RequestingEntityMissing => {

@@ -9,6 +9,7 @@ use banyan_edge_core::metrics::OneM2mOutcome;
 use banyan_http::{Response, handler::SentCallback};
 use banyan_model::{
     Path, Refusal, ResponsePrimitive, StatusCode,
+    internal::{Reason, named_attribute},
     onem2m::{id::resource_id, types::TYPES},
 };
 use bytes::Bytes;
@@ -279,14 +280,15 @@ impl From<Refusal> for OneM2mResponse {
 /// Converts an error from the cluster, independently of the request.
 impl From<ResponsePrimitive> for OneM2mResponse {
     fn from(ResponsePrimitive { status, info, retry_after_ms, .. }: ResponsePrimitive) -> OneM2mResponse {
-        let (attribute, why) = info.split_once(": ").unwrap_or(("", &info));
-        let code = match (status, attribute) {
-            (StatusCode::BadRequest, "groupRequestIdentifier") => Code::GROUP_REQUEST_EXISTS,
-            (StatusCode::Forbidden, "members") => Code::TOO_MANY_MEMBERS,
-            (StatusCode::BadRequest | StatusCode::Forbidden | StatusCode::PayloadTooLarge, "content") => {
+        let code = match (status, Reason::of(status, &info)) {
+            (_, Some(Reason::RepeatedGroupRequest)) => Code::GROUP_REQUEST_EXISTS,
+            (_, Some(Reason::TooManyMembers)) => Code::TOO_MANY_MEMBERS,
+            (StatusCode::BadRequest | StatusCode::Forbidden | StatusCode::PayloadTooLarge, _)
+                if Reason::InvalidContent.matches(&info) =>
+            {
                 Code::NOT_ACCEPTABLE
             }
-            (StatusCode::Conflict, "aei") => Code::ALREADY_REGISTERED,
+            (_, Some(Reason::AlreadyRegistered)) => Code::ALREADY_REGISTERED,
             (StatusCode::BadRequest | StatusCode::RequestingEntityMissing, _) => Code::BAD_REQUEST,
             (
                 StatusCode::NotFound
@@ -300,11 +302,12 @@ impl From<ResponsePrimitive> for OneM2mResponse {
             (StatusCode::RequestTimeout | StatusCode::GatewayTimeout, _) => Code::TIMEOUT,
             (StatusCode::Conflict, _) => Code::CONFLICT,
             (StatusCode::PayloadTooLarge, _) => Code::TOO_LARGE,
-            (StatusCode::NotImplemented, "cnd") => Code::UNKNOWN_SPECIALIZATION,
+            (_, Some(Reason::UnknownSpecialization)) => Code::UNKNOWN_SPECIALIZATION,
             (StatusCode::NotImplemented, _) => Code::NOT_IMPLEMENTED,
             (StatusCode::ServiceUnavailable, _) => Code::BUSY,
             _ => Code::INTERNAL_ERROR,
         };
+        let (attribute, why) = named_attribute(&info).unwrap_or_default();
         let refusal = match short_name(attribute) {
             Some(name) => OneM2mResponse::refusal(code, format!("{name}: {why}")),
             None if info.is_empty() => {
@@ -325,4 +328,17 @@ fn short_name(stored: &str) -> Option<&'static str> {
         .chain(attributes)
         .find(|(long, _)| !long.is_empty() && *long == stored)
         .map(|(_, short)| short)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_repeated_group_request_identifier_is_reported_as_existing() {
+        let code =
+            |reason: Reason| OneM2mResponse::from(ResponsePrimitive::from(reason.with("x"))).code.number;
+        assert_eq!(code(Reason::RepeatedGroupRequest), Code::GROUP_REQUEST_EXISTS.number);
+        assert_eq!(code(Reason::InvalidGroupRequest), Code::BAD_REQUEST.number);
+    }
 }

@@ -10,6 +10,7 @@ use super::{
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResponsePrimitive, StatusCode, Value,
+    internal::Reason,
     onem2m::{event, extra, monitor, options},
     onem2m_request::Purpose,
 };
@@ -55,8 +56,8 @@ impl Call {
         mut request: RequestPrimitive,
     ) -> Result<ResponsePrimitive, OneM2mResponse> {
         let response = self.cse.send(address, request.clone()).await;
-        if let (monitor::NEEDS_APPROVAL, Body::Representation(changes)) =
-            (response.info.as_str(), &mut request.body)
+        if Reason::NeedsApproval.matches(&response.info)
+            && let Body::Representation(changes) = &mut request.body
         {
             if let Some((path, subscription)) = self.approver(address).await? {
                 self.ask_for_approval(&path, &subscription).await?;

@@ -9,7 +9,8 @@ use super::{
 use banyan_http::Handler;
 use banyan_model::{
     Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResponsePrimitive, StatusCode,
-    onem2m::{address::UNKNOWN_NAME, claim, options},
+    internal::Reason,
+    onem2m::{claim, options},
     onem2m_request::{OneM2mRequest, Purpose},
 };
 use parking_lot::Mutex;
@@ -71,7 +72,7 @@ impl Cse {
         // The response to a non-blocking request arrives too late for a retry, so such a request bypasses the cache.
         if let Some(root) = self.root_names.get(name).filter(|_| request.correlation.is_none()) {
             let response = self.forwarder.handle(with_target(request.clone(), root, Some(name), below)).await;
-            if response.info != UNKNOWN_NAME {
+            if !Reason::UnknownName.matches(&response.info) {
                 return response;
             }
             self.root_names.remove(name);
@@ -90,7 +91,8 @@ impl Cse {
             Some(name) => with_target(request, self.root_names.get(name)?, Some(name), &address.names[1..]),
             None => with_target(request, address.start.clone(), None, &address.names),
         };
-        Some(self.forwarder.handle(request).await).filter(|response| response.info != UNKNOWN_NAME)
+        Some(self.forwarder.handle(request).await)
+            .filter(|response| !Reason::UnknownName.matches(&response.info))
     }
 
     async fn look_up_and_send(

@@ -8,7 +8,11 @@ use super::{
 };
 use banyan_codec::onem2m::verbatim;
 use banyan_edge_core::outbound::Delivery;
-use banyan_model::{RequestPrimitive, ResponsePrimitive, StatusCode, onem2m::options};
+use banyan_model::{
+    RequestPrimitive,
+    internal::{relay_response, relayed_status},
+    onem2m::options,
+};
 use banyan_proto::convert;
 use bytes::Bytes;
 use http::StatusCode as HttpStatus;
@@ -49,8 +53,8 @@ impl Cse {
         // Any node can relay. The receiver's shard spreads the load, and lets one node remember the receiver's edge.
         let shard = self.scl.local_path(target).unwrap_or_default().into();
         let why = match timeout_at(notification.deadline, self.send(&shard, contact)).await {
-            Ok(response) => match response.info.parse::<HttpStatus>() {
-                Ok(status) if response.status == StatusCode::Ok => return Delivery::answered(0, status),
+            Ok(response) => match relayed_status(&response).map(HttpStatus::from_u16) {
+                Some(Ok(status)) => return Delivery::answered(0, status),
                 _ => response.info,
             },
             Err(_) => "the receiver has not responded in time".to_owned(),
@@ -74,9 +78,7 @@ impl Cse {
         let notification = Notification { from, needs_response: true, ..notification.with(content, release) };
         let mut delivery = self.deliver(target, contact, &notification).await;
         if let status @ 1.. = delivery.result.http_status {
-            let response =
-                ResponsePrimitive { info: status.to_string(), ..ResponsePrimitive::status(StatusCode::Ok) };
-            delivery.result.response = Some(convert::response_to_bytes(&response));
+            delivery.result.response = Some(convert::response_to_bytes(&relay_response(status)));
         }
         Ok(delivery)
     }

@@ -12,6 +12,7 @@ use banyan_codec::onem2m::verbatim;
 use banyan_http::Handler;
 use banyan_model::{
     Body, Method, RequestPrimitive, ResponsePrimitive, StatusCode, Timestamp,
+    internal::stored_note,
     onem2m::{options::Schedule, types::number},
     onem2m_request::Purpose,
     primitive::Correlation,
@@ -45,7 +46,7 @@ impl Call {
         if state.status != StatusCode::Ok {
             return Err(self.refusal(state));
         }
-        let note = Note::parse(state.info.as_bytes()).map_err(internal_error)?;
+        let note = Note::parse(stored_note(&state)).map_err(internal_error)?;
         let mut schedule = Schedule::default();
         schedule.start = note.start_ms.map(Timestamp);
         let content = if self.parameters.content == Content::Nothing {

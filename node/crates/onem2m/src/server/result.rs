@@ -10,8 +10,9 @@ use super::{
 use banyan_codec::onem2m::verbatim;
 use banyan_model::{
     Body, Path, Refusal, Representation, ResourceType, ResponsePrimitive, StatusCode, Value,
+    internal::Reason,
     onem2m::{extra, id, monitor, remote, types::number},
-    onem2m_request::{HIDDEN_TARGET, LACKS_OPERATION, Purpose},
+    onem2m_request::Purpose,
     value::Struct,
 };
 use banyan_proto::convert;
@@ -82,8 +83,8 @@ impl Call {
         if response.status == StatusCode::PreconditionFailed {
             return response.into();
         }
-        let is_unauthorized = response.info.is_empty();
-        let is_bare = is_unauthorized || response.info == LACKS_OPERATION;
+        let is_unauthorized = Reason::NoPermission.matches(&response.info);
+        let is_bare = is_unauthorized || Reason::LacksOperation.matches(&response.info);
         let is_cse_base = || self.cse.address(&self.parameters.head.to).is_ok_and(|to| to.is_cse_base());
         let is_virtual = || ["/la", "/ol"].iter().any(|name| self.parameters.head.to.ends_with(name));
         let refusal = OneM2mResponse::from(response);
@@ -128,7 +129,7 @@ impl Call {
     }
 
     async fn single(&self, response: ResponsePrimitive) -> Result<OneM2mResponse, OneM2mResponse> {
-        if self.cse.hides_resources && response.info == HIDDEN_TARGET {
+        if self.cse.hides_resources && Reason::HiddenTarget.matches(&response.info) {
             return Err(self.missing_or_hidden());
         }
         if !matches!(response.status, StatusCode::Ok | StatusCode::Created) {

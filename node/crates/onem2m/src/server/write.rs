@@ -12,6 +12,7 @@ use super::{
 use banyan_codec::onem2m::{Element, Serialization, Specializations, check_creatable};
 use banyan_model::{
     Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Timestamp, Value,
+    internal::Reason,
     onem2m::{
         address, copies, extra,
         filter::parse_time,
@@ -20,7 +21,7 @@ use banyan_model::{
         rate_limit,
         types::number,
     },
-    onem2m_request::{LACKS_OPERATION, Purpose},
+    onem2m_request::Purpose,
     readings::{MeasuredSpan, ReadingsRequest},
 };
 use serde_json::value::{RawValue, to_raw_value};
@@ -61,7 +62,7 @@ impl Call {
             .cse
             .send_if_cached(address, request)
             .await
-            .filter(|response| response.info != LACKS_OPERATION)?;
+            .filter(|response| !Reason::LacksOperation.matches(&response.info))?;
         Some(self.result(response).await)
     }
 

@@ -1,5 +1,6 @@
 use super::*;
 use crate::tests::scl;
+use encoding_rs::WINDOWS_1252;
 use proptest::prelude::*;
 
 const CLEAN: &str = "name,password,key_hex,region\nmeter-1,s3cret-one,,north\nmeter-2,,00aabbcc,süd\n";
@@ -127,6 +128,49 @@ fn a_file_that_cannot_be_read_gets_an_error_with_the_remedy() {
 fn a_secret_in_a_guessed_encoding_is_rejected() {
     let file = file(WINDOWS_1252.encode("name,password\na,größe\nb,plain\n").0);
     assert!(file.rejected[0].reason.contains("save the file as UTF-8") && file.devices.len() == 1);
+}
+
+#[test]
+fn a_label_in_another_script_needs_the_name_of_its_encoding() {
+    for (name, city) in [
+        ("windows-1251", "Москва"),
+        ("windows-1251", "Уфа"),
+        ("windows-1253", "Αθήνα"),
+        ("shift_jis", "東京"),
+        ("gbk", "北京"),
+    ] {
+        let encoding = parse_encoding(name).unwrap();
+        let text = format!("name,password,city\na,plain,{city}\nb,{city},x\n");
+        let bytes = encoding.encode(&text).0;
+        assert_eq!(error(&bytes), format!("unknown text encoding; {ENCODING_REMEDY}"), "{city}");
+        let named = read(&bytes, &Options { encoding: Some(encoding), ..options() }, &scl()).unwrap();
+        assert_eq!(named.devices, file(&text).devices);
+        assert_eq!(named.devices[0].labels, [values::value("city", city)]);
+    }
+    assert!(parse_encoding("russian").unwrap_err().contains("such as windows-1251"));
+    assert!(error(b"name,city\na,K\xF6ln\nb,K\xC3\xB6ln\n").starts_with("unknown text encoding"));
+}
+
+#[test]
+fn text_in_an_unknown_encoding_is_accepted_where_it_is_not_stored() {
+    let text = "Накладная\nname,password,city\na,plain,Москва\n";
+    let labels = vec![values::value("region", "süd")];
+    let options = Options { columns: vec![values::value("city", "ignore")], labels, ..options() };
+    let file = read(&encoding_rs::WINDOWS_1251.encode(text).0, &options, &scl()).unwrap();
+    assert_eq!(file.devices[0].labels, options.labels);
+}
+
+#[test]
+fn western_labels_and_utf_16_need_no_option() {
+    for label in ["Größe", "„Fuß“", "«\u{a0}École\u{a0}»", "jäääär", "1\u{a0}–\u{a0}2", "Þýðing"]
+    {
+        let text = format!("name,password,site\na,plain,{label}\n");
+        assert_eq!(devices(WINDOWS_1252.encode(&text).0), devices(&text), "{label}");
+    }
+    let text = "name,city\na,Петропавловск-Камчатский\n";
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        assert_eq!(devices(text.encode_utf16().flat_map(order).collect::<Vec<_>>()), devices(text));
+    }
 }
 
 #[test]

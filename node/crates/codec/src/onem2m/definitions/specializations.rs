@@ -2,9 +2,11 @@
 //! (docs/onem2m.md).
 
 use super::{AttributeDefinition, Definition, Rules, built_in::TABLES};
-use crate::lexical::is_ncname;
+use crate::{
+    lexical::is_ncname,
+    text_encoding::{EncodedText, Evidence},
+};
 use banyan_model::{Representation, tables::Mode};
-use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -71,9 +73,16 @@ impl Specializations {
                 Specializations::BYTES_MAX >> 10
             )));
         }
-        let encoding = if str::from_utf8(file).is_ok() { UTF_8 } else { WINDOWS_1252 };
-        let text = Encoding::decode(encoding, file).0.replace("\r\n", "\n").replace('\r', "\n");
-        let Header { line, separator, columns } = Header::find(&text)?;
+        let encoded = EncodedText::of_file(file, None, || None);
+        let all = Specializations::parse(&encoded.decode_lossy().replace("\r\n", "\n").replace('\r', "\n"))?;
+        if encoded.evidence == Evidence::Missing && !all.to_csv().is_ascii() {
+            return Err(DefinitionError("unknown text encoding; save the file as UTF-8".to_owned()));
+        }
+        Ok(all)
+    }
+
+    fn parse(text: &str) -> Result<Specializations, DefinitionError> {
+        let Header { line, separator, columns } = Header::find(text)?;
         let body = text.splitn(line + 1, '\n').nth(line).unwrap_or_default();
         let mut reader = csv::ReaderBuilder::new();
         reader.has_headers(false).flexible(true).delimiter(separator).trim(csv::Trim::All);

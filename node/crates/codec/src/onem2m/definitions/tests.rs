@@ -249,6 +249,14 @@ fn definitions_are_read_as_editors_and_spreadsheets_save_them() {
 }
 
 #[test]
+fn a_definition_in_an_unknown_encoding_is_rejected() {
+    let read = |text: &str| Specializations::read(&encoding_rs::WINDOWS_1251.encode(text).0);
+    let error = read(&LAMP.replace("größe", "размер")).err().map(|error| error.to_string());
+    assert_eq!(error.as_deref(), Some("unknown text encoding; save the file as UTF-8"));
+    assert!(read(&format!("Лампы\n{}", LAMP.replace("größe", "size"))).is_ok(), "a title is not stored");
+}
+
+#[test]
 fn an_invalid_definition_is_rejected_with_its_line() {
     for (from, to, message) in [
         ("0..100", "percent", "line 2: type: unknown type \"percent\""),

@@ -1,13 +1,13 @@
 //! Decodes the text of a file, and recognizes files that are not text.
 
 use super::Context;
-use crate::readings::place::ErrorLocation;
+use crate::{
+    readings::place::ErrorLocation,
+    text_encoding::{EncodedText, Evidence, sample},
+};
 use banyan_model::Refusal;
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 use std::borrow::Cow;
-
-/// Number of leading bytes from which the kind of a file is judged.
-const SAMPLE_BYTES: usize = 4_096;
 
 const SIGNATURES: [(&[u8], &str); 5] = [
     (b"PK\x03\x04", "an Excel workbook or a ZIP archive; save the sheet as CSV, or unpack the archive"),
@@ -33,14 +33,13 @@ pub(super) fn decode<'b>(
     bytes: &'b [u8],
     context: &mut Context<'_>,
 ) -> Result<Option<Cow<'b, str>>, Refusal> {
-    let (marked, bytes) = match Encoding::for_bom(bytes) {
-        Some((encoding, length)) => (Some(encoding), &bytes[length..]),
-        None => (None, bytes),
-    };
-    let sample = &bytes[..bytes.len().min(SAMPLE_BYTES)];
-    let known = marked.or(context.options.encoding).or_else(|| utf_16(sample));
+    let EncodedText { bytes, encoding, evidence } =
+        EncodedText::of_content(bytes, context.options.encoding, || charset(media_type));
+    let sample = sample(bytes);
     let is_control = |byte: &u8| matches!(byte, 0..=8 | 0x0e..=0x19 | 0x1c..=0x1f);
-    if known.is_none() && sample.iter().filter(|byte| is_control(byte)).count() * 20 > sample.len() {
+    if evidence != Evidence::Explicit
+        && sample.iter().filter(|byte| is_control(byte)).count() * 20 > sample.len()
+    {
         return Ok(None);
     }
     let options = context.options;
@@ -50,19 +49,13 @@ pub(super) fn decode<'b>(
             options.spelled("encoding", "windows-1251")
         )
     };
-    // Many clients declare ISO-8859-1 for any text, so valid UTF-8 takes precedence over the charset.
-    let encoding = match known.or_else(|| std::str::from_utf8(bytes).is_ok().then_some(UTF_8)) {
-        Some(encoding) => encoding,
-        None => match charset(media_type).filter(|declared| *declared != UTF_8) {
-            Some(declared) => declared,
-            None if sample.iter().any(is_control) => return Ok(None),
-            None if is_western(bytes) => WINDOWS_1252,
-            None if !bytes.contains(&b'\n') || context.options.allows_opaque => return Ok(None),
-            None => {
-                return Err(ErrorLocation::Top.reject(format_args!("unknown text encoding; {}", remedy())));
-            }
-        },
-    };
+    match evidence {
+        Evidence::Explicit | Evidence::ValidUtf8 | Evidence::Declared => {}
+        _ if sample.iter().any(is_control) => return Ok(None),
+        Evidence::Western => {}
+        _ if !bytes.contains(&b'\n') || options.allows_opaque => return Ok(None),
+        _ => return Err(ErrorLocation::Top.reject(format_args!("unknown text encoding; {}", remedy()))),
+    }
     let text = encoding.decode_without_bom_handling_and_without_replacement(bytes);
     let text = text.ok_or_else(|| {
         ErrorLocation::Top.reject(format_args!("not valid {}; {}", encoding.name(), remedy()))
@@ -79,29 +72,8 @@ pub(super) fn decode<'b>(
     }))
 }
 
-/// Recognizes UTF-16 without a byte order mark: a table is mostly ASCII, so every other byte is zero.
-fn utf_16(sample: &[u8]) -> Option<&'static Encoding> {
-    let is_ascii_at = |index: usize| {
-        let is_ascii = |unit: &&[u8]| unit[1 - index] == 0 && unit[index].is_ascii_graphic();
-        sample.len() >= 16 && sample.chunks_exact(2).filter(is_ascii).count() * 3 > sample.len()
-    };
-    [UTF_16LE, UTF_16BE]
-        .into_iter()
-        .enumerate()
-        .find(|(index, _)| is_ascii_at(*index))
-        .map(|(_, found)| found)
-}
-
 fn charset(media_type: Option<&str>) -> Option<&'static Encoding> {
     let mut parameters = media_type?.split(';').filter_map(|parameter| parameter.split_once('='));
     let (_, label) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset"))?;
     Encoding::for_label_no_replacement(label.trim().trim_matches('"').as_bytes())
-}
-
-/// Returns true if the bytes beyond ASCII stand alone or in pairs, like accented letters. In other scripts they form
-/// whole words.
-fn is_western(bytes: &[u8]) -> bool {
-    bytes
-        .split(u8::is_ascii)
-        .all(|run| run.len() <= 2 && (run.len() < 2 || std::str::from_utf8(run).is_err()))
 }

@@ -23,10 +23,15 @@ const SEARCH_PARAMETERS: [Parameter; 5] = [
     LIMIT,
 ];
 
-const IMPORT_PARAMETERS: [Parameter; 5] = [
+const IMPORT_PARAMETERS: [Parameter; 6] = [
     ("protocol", "string", "The protocol of the devices that have none in the file."),
     ("label", "list", "A label for all devices, as KEY=VALUE."),
     ("column", "list", "The meaning of a column, as HEADING=FIELD."),
+    (
+        "encoding",
+        "string",
+        "The text encoding, such as windows-1251, if it is not UTF-8, UTF-16 or Windows-1252.",
+    ),
     ("rotate", "boolean", "Replaces the credentials of devices that already have others."),
     ("dry-run", "boolean", "Reports the outcome without changing anything."),
 ];

@@ -46,6 +46,7 @@ impl DevicesApi {
         options.protocol = query.one("protocol", str::parse)?;
         options.labels = query.parsed("label", values::parse)?;
         options.columns = query.parsed("column", values::parse)?;
+        options.encoding = query.one("encoding", import::parse_encoding)?;
         let mode = if query.flag("rotate")? { PutMode::ImportRotating } else { PutMode::Import };
         let is_dry_run = query.flag("dry-run")?;
         query.finish()?;

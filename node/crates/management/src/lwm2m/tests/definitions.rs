@@ -83,6 +83,18 @@ fn xml_is_read_as_editors_save_it() {
 }
 
 #[test]
+fn a_name_in_an_unknown_encoding_is_rejected() {
+    let read = |start: &str, name: &str| {
+        let object = format!("<Name>{name}</Name><ObjectID>30000</ObjectID><Resources/>");
+        let text = format!("{start}<LWM2M><Object>{object}</Object></LWM2M>");
+        ObjectDefinition::read_xml(&encoding_rs::WINDOWS_1251.encode(&text).0)
+    };
+    assert!(read("", "Клапан").unwrap_err().to_string().contains("unknown text encoding"));
+    assert_eq!(read(r#"<?xml version="1.0" encoding="windows-1251"?>"#, "Клапан").unwrap()[0].name, "Клапан");
+    assert_eq!(read("<!-- Клапан -->", "Valve").unwrap()[0].name, "Valve");
+}
+
+#[test]
 fn an_invalid_definition_gets_its_line_and_cause() {
     let again = "<Object><Name/><ObjectID>3303</ObjectID><Resources/></Object></LWM2M>";
     for (from, to, expected) in [

@@ -18,9 +18,8 @@ use banyan_model::{
     admit::{self, Admission, Target, TargetAdmission},
     announce::{self, SubtreeLookup},
     apoc::MatchDepth,
-    internal::{entity_path, is_ambiguous, possible_link},
+    internal::{Reason, entity_path, is_ambiguous, possible_link},
     onem2m::{hidden, options, policy::Circumstances},
-    onem2m_request::LACKS_OPERATION,
     tree::Tree,
     validate,
 };
@@ -133,8 +132,12 @@ pub(crate) fn judge(
     Ok(match (outcome, method) {
         // The edge decides whether an originator without any permission learns that the resource exists.
         (Err(refusal), _) if request.onem2m.is_some() => {
-            let info = if refusal.status == StatusCode::PermissionDenied { LACKS_OPERATION } else { "" };
-            Verdict::Refused(Refusal::new(StatusCode::PermissionDenied, info))
+            let reason = if refusal.status == StatusCode::PermissionDenied {
+                Reason::LacksOperation
+            } else {
+                Reason::NoPermission
+            };
+            Verdict::Refused(reason.rejection())
         }
         // An entity that may not see the resource does not learn its methods, either.
         (Err(refusal), method) if method.is_ok() || refusal.status == StatusCode::NotFound => {

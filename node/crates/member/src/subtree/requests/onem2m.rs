@@ -8,8 +8,8 @@ use crate::{
 use banyan_model::{
     Path, Refusal, Representation, RequestPrimitive,
     access::{DefaultRight, GoverningRight},
+    internal::Reason,
     onem2m::{address, claim, expiry::InheritedExpiry, policy::Circumstances, view},
-    onem2m_request::LACKS_OPERATION,
     record::NameClaim,
     tree::Tree,
 };
@@ -56,7 +56,8 @@ impl ShardHandle {
             return Ok(true);
         }
         let request = RequestPrimitive { target, ..request.clone() };
-        if self.admit(&request, deadline).await?.err().is_none_or(|refusal| refusal.info == LACKS_OPERATION) {
+        let rejection = self.admit(&request, deadline).await?.err();
+        if rejection.is_none_or(|refusal| Reason::LacksOperation.matches(&refusal.info)) {
             return Ok(true);
         }
         // A resource that is not an accessRight grants nothing here.

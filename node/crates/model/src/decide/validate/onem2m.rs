@@ -12,6 +12,7 @@ use crate::{
         extra, generic, monitor, series,
         types::number,
     },
+    reason::Reason,
     tree::Tree,
 };
 
@@ -56,7 +57,7 @@ impl Write<'_> {
             (Some(_), Body::Representation(changes)) => monitor::is_exempt(changes),
             _ => request.requesting_entity.0 == self.scl.base,
         };
-        if is_exempt { Ok(()) } else { Err(Refusal::new(StatusCode::Conflict, monitor::NEEDS_APPROVAL)) }
+        if is_exempt { Ok(()) } else { Err(Reason::NeedsApproval.rejection()) }
     }
 
     /// Validates an UPDATE, which changes only the attributes in the request.

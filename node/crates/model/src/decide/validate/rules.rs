@@ -6,7 +6,9 @@ use crate::{
     entity::is_absolute,
     group,
     onem2m::{event, generic},
-    partial, route,
+    partial,
+    reason::Reason,
+    route,
     tables::{FieldDef, struct_def},
     value::{Content, ContentForm, Struct},
 };
@@ -141,7 +143,7 @@ pub(super) fn content(
         return Err(Refusal::not_found());
     }
     let Some(Value::Content(Content { content_type, bytes, .. })) = instance.get("content") else {
-        return Err(Refusal::attribute("content", "is missing"));
+        return Err(Reason::InvalidContent.with("is missing"));
     };
     if let Some(content_type) = content_type {
         check_content_type("contentType", content_type)?;
@@ -176,8 +178,8 @@ pub fn message(policy: &Policy, content_type: &str, size: usize) -> Result<(), R
 
 fn check_size(size: u64, limit: u64, whose: &str) -> Result<(), Refusal> {
     if limit > 0 && size > limit {
-        let why = format_args!("has {size} bytes, but {whose} allows at most {limit}");
-        return Err(Refusal::attribute("content", why));
+        let why = format_args!("{size} bytes, but {whose} allows at most {limit}");
+        return Err(Reason::ContentAboveLimit.with(why));
     }
     Ok(())
 }

@@ -10,12 +10,13 @@ use crate::{
     group::MEMBERS_CONTENT,
     holds,
     key::Key,
+    reason::Reason,
     record::{Instance, Resource, instance_sequence},
     tree::Tree,
 };
 
-/// The error text that makes an edge look up a name below CSEBase again. Edges compare this text.
-pub const UNKNOWN_NAME: &str = "no resource below CSEBase has this name";
+/// The error text that makes an edge look up a name below CSEBase again.
+pub const UNKNOWN_NAME: &str = Reason::UnknownName.text();
 
 const INSTANCES: &str = "contentInstances";
 const SUBSCRIPTIONS: &str = "subscriptions";
@@ -224,8 +225,9 @@ pub fn resolve<V: TreeView>(
         return Ok(Ok(()));
     }
     let start = match onem2m.root_name.take() {
-        Some(root_name) => root(tree, &request.target, &root_name)?
-            .ok_or_else(|| Refusal::new(StatusCode::NotFound, UNKNOWN_NAME)),
+        Some(root_name) => {
+            root(tree, &request.target, &root_name)?.ok_or_else(|| Reason::UnknownName.rejection())
+        }
         None => start(tree, &request.target)?.ok_or_else(Refusal::not_found),
     };
     let mut place = match start {

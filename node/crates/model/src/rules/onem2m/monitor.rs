@@ -7,7 +7,7 @@ use super::{
     event::{EventKind, asks_for_number},
     extra, generic,
 };
-use crate::{Representation, Value};
+use crate::{Representation, Value, reason::Reason};
 
 /// The event type of a read of an empty container.
 pub const EMPTY_READ: u32 = 5;
@@ -32,7 +32,7 @@ pub const OPERATION: &str = "monitoredOperation";
 pub const ORIGINATOR: &str = "monitoredOriginator";
 
 /// The error text for an UPDATE that lacks [`IS_APPROVED`].
-pub const NEEDS_APPROVAL: &str = "a subscription with net 7 must approve each change; send a blocking oneM2M UPDATE to the resource itself";
+pub const NEEDS_APPROVAL: &str = Reason::NeedsApproval.text();
 
 /// Returns true if the reader of this view must report its read.
 pub fn reports_read(view: &Representation) -> bool {

@@ -4,7 +4,7 @@
 //! an instance that meets it advances it, so a healthy series needs no timer entry in the log. All times are milliseconds.
 
 use super::{extra, types::number};
-use crate::{Refusal, Representation, StatusCode, Timestamp, Value, readings::MeasuredSpan};
+use crate::{Refusal, Representation, StatusCode, Timestamp, Value, readings::MeasuredSpan, reason::Reason};
 use std::ops::RangeInclusive;
 
 /// True if missing data is detected.
@@ -67,7 +67,7 @@ pub(crate) fn adopt(
     span: Option<MeasuredSpan>,
 ) -> Result<MeasuredSpan, Refusal> {
     let span = span.filter(|span| *span == MeasuredSpan::at(span.first)).ok_or_else(|| {
-        Refusal::attribute("content", "a timeSeries needs exactly one timestamp in each request or message")
+        Reason::InvalidContent.with("a timeSeries needs exactly one timestamp in each request or message")
     })?;
     instance.set(extra::TYPE, Value::Long(number::TIME_SERIES_INSTANCE.into()));
     instance.set(crate::tree::GENERIC_ELEMENT, Value::Text("m2m:tsi".to_owned()));

@@ -141,3 +141,16 @@ fn content_above_a_size_limit_of_the_cluster_exceeds_a_quota() {
     assert_eq!(cause("content", "larger than maxByteSize"), RefusalCause::Quota);
     assert_eq!(cause("contentType", "must not contain control characters"), RefusalCause::Other);
 }
+
+#[test]
+fn invalid_content_is_not_reported_as_an_exceeded_quota() {
+    for (why, code) in [
+        ("a timeSeries needs exactly one timestamp in each request or message", 0x99),
+        ("has 8 bytes, but this SCL allows at most 4", 0x97),
+        ("larger than maxByteSize", 0x97),
+    ] {
+        let refusal = MessageRefusal::from(Refusal::attribute("content", why));
+        assert_eq!(written(V5, &[], |wire| wire.puback(id(7), Some(&refusal)))[4], code, "{why}");
+        assert_eq!(written(V5, &[], |wire| wire.pubrec(id(7), Some(&refusal)))[4], code, "{why}");
+    }
+}

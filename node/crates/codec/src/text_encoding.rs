@@ -1,0 +1,128 @@
+//! Detects the text encoding of readings, device files and definitions.
+
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use std::borrow::Cow;
+
+/// Number of leading bytes from which the kind of a file is judged.
+const SAMPLE_BYTES: usize = 4_096;
+/// The quotation marks, dashes, no-break space and common signs of Windows-1252.
+const PUNCTUATION: &[u8] =
+    b"\x80\x84\x85\x91\x92\x93\x94\x95\x96\x97\x99\xA0\xA1\xAB\xAE\xB0\xB2\xB3\xBB\xBF";
+
+/// Bytes with their detected encoding.
+#[derive(Clone, Copy)]
+pub struct EncodedText<'b> {
+    /// The bytes after the byte order mark.
+    pub bytes: &'b [u8],
+    /// The encoding; Windows-1252 if nothing indicates another one.
+    pub encoding: &'static Encoding,
+    /// What indicates the encoding.
+    pub evidence: Evidence,
+}
+
+/// What indicates an encoding, in order of precedence.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Evidence {
+    /// A byte order mark, the user's option, or the zero bytes of UTF-16.
+    Explicit,
+    /// The bytes are valid UTF-8. Clients and editors often declare another encoding for such text.
+    ValidUtf8,
+    /// A media type or an XML declaration.
+    Declared,
+    /// The bytes beyond ASCII stand alone or in pairs, like accented letters.
+    Western,
+    /// There are also longer runs, which are punctuation or part of a word in Latin script.
+    PossiblyWestern,
+    /// The text is probably in another script. Only its ASCII parts may be used.
+    Missing,
+}
+
+impl Evidence {
+    /// Returns true if the encoding is only assumed to be Windows-1252.
+    pub fn is_guess(self) -> bool {
+        matches!(self, Evidence::Western | Evidence::PossiblyWestern | Evidence::Missing)
+    }
+}
+
+impl<'b> EncodedText<'b> {
+    /// Detects the encoding of a file that must be text. `named` is the user's option, and `declared` returns the
+    /// encoding that the file claims to have.
+    pub fn of_file(
+        bytes: &'b [u8],
+        named: Option<&'static Encoding>,
+        declared: impl FnOnce() -> Option<&'static Encoding>,
+    ) -> EncodedText<'b> {
+        // Text has zero bytes only in UTF-16, so its first character suffices.
+        let wide = match bytes {
+            [1..=127, 0, ..] => Some(UTF_16LE),
+            [0, 1..=127, ..] => Some(UTF_16BE),
+            _ => None,
+        };
+        EncodedText::of_content(bytes, named.or(wide), declared)
+    }
+
+    /// Like [`EncodedText::of_file`], for content that may be binary.
+    pub(crate) fn of_content(
+        bytes: &'b [u8],
+        named: Option<&'static Encoding>,
+        declared: impl FnOnce() -> Option<&'static Encoding>,
+    ) -> EncodedText<'b> {
+        if let Some((encoding, length)) = Encoding::for_bom(bytes) {
+            return EncodedText { bytes: &bytes[length..], encoding, evidence: Evidence::Explicit };
+        }
+        let (encoding, evidence) = if let Some(encoding) = named.or_else(|| utf_16(sample(bytes))) {
+            (encoding, Evidence::Explicit)
+        } else if str::from_utf8(bytes).is_ok() {
+            (UTF_8, Evidence::ValidUtf8)
+        } else if let Some(encoding) = declared().filter(|declared| *declared != UTF_8) {
+            (encoding, Evidence::Declared)
+        } else if bytes.split(u8::is_ascii).all(is_accent) {
+            (WINDOWS_1252, Evidence::Western)
+        } else if bytes.split(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic()).all(is_western_word) {
+            (WINDOWS_1252, Evidence::PossiblyWestern)
+        } else {
+            (WINDOWS_1252, Evidence::Missing)
+        };
+        EncodedText { bytes, encoding, evidence }
+    }
+
+    /// Returns the text, with U+FFFD for invalid bytes.
+    pub fn decode_lossy(self) -> Cow<'b, str> {
+        self.encoding.decode_without_bom_handling(self.bytes).0
+    }
+}
+
+/// Returns the bytes from which the kind of a file is judged.
+pub(crate) fn sample(bytes: &[u8]) -> &[u8] {
+    &bytes[..bytes.len().min(SAMPLE_BYTES)]
+}
+
+/// Recognizes UTF-16 without a byte order mark: a table is mostly ASCII, so every other byte is zero.
+fn utf_16(sample: &[u8]) -> Option<&'static Encoding> {
+    let is_ascii_at = |index: usize| {
+        let is_ascii = |unit: &&[u8]| unit[1 - index] == 0 && unit[index].is_ascii_graphic();
+        sample.len() >= 16 && sample.chunks_exact(2).filter(is_ascii).count() * 3 > sample.len()
+    };
+    [UTF_16LE, UTF_16BE]
+        .into_iter()
+        .enumerate()
+        .find(|(index, _)| is_ascii_at(*index))
+        .map(|(_, found)| found)
+}
+
+/// Returns true if a run of bytes beyond ASCII is as short as those of accented letters. In other scripts such bytes
+/// form whole words.
+fn is_accent(run: &[u8]) -> bool {
+    run.len() < 2 || run.len() == 2 && str::from_utf8(run).is_err()
+}
+
+/// Returns true if each run of bytes beyond ASCII in a word consists of punctuation and a few accented letters.
+fn is_western_word(word: &[u8]) -> bool {
+    let letters_max = if word.iter().any(u8::is_ascii) { 4 } else { 1 };
+    word.split(u8::is_ascii).filter(|run| !is_accent(run)).all(|run| {
+        // Latin letters and punctuation in UTF-8 show that the file mixes two encodings.
+        let is_utf_8 = matches!(run, [0xC2..=0xC5 | 0xE2, ..]) && str::from_utf8(run).is_ok();
+        let mut letters = run.iter().filter(|byte| !PUNCTUATION.contains(byte));
+        !is_utf_8 && letters.clone().count() <= letters_max && letters.all(|byte| *byte >= 0xC0)
+    })
+}
