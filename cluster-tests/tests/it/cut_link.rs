@@ -10,8 +10,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use banyan_model::{Entity, deferred};
-use banyan_proto::v1::{ImportKeys, ProvisionedKey, keys_answer, keys_question};
-use banyan_testkit::wait::eventually;
 use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
@@ -21,14 +19,16 @@ use cluster_tests::process::Process;
 use cluster_tests::repeat::value_of;
 use cluster_tests::subscriber::contents;
 
+use crate::gateway_support::{
+    WITHIN, import_node, key_settings, register, root_key, secure_settings, share_container, start_process,
+    wait_online,
+};
 use crate::support::{cluster, expect, waiting};
 
-const WITHIN: Duration = Duration::from_secs(45);
 /// Timeout from the repair until all requests have arrived. The actual time is printed.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(240);
 const ID: &str = "gw-cut";
 const URI: &str = "http://gw-cut.example.com";
-const NODE: [u8; 16] = [0x43; 16];
 const PORT: u16 = 8080;
 /// Two applications on each side send requests to the other side, because order is kept separately for each.
 const METERS: [&str; 2] = ["meter-0", "meter-1"];
@@ -83,10 +83,10 @@ async fn run(mut place: Namespace, cut: Cut, killed: KilledProcess, lasts: Durat
         ..Config::default()
     };
     let mut nscl = cluster(config).await;
-    import_key(&nscl).await;
+    import_node(&nscl, ID, root_key()).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut gateway = Gateway::start(dir.path(), &place, &nscl);
-    gateway.wait_registered(&nscl).await;
+    wait_online(&gateway.process, ID, &nscl).await;
     prepare(&gateway, &nscl).await;
 
     place.cut(cut);
@@ -101,7 +101,7 @@ async fn run(mut place: Namespace, cut: Cut, killed: KilledProcess, lasts: Durat
                 KilledProcess::Nobody => {}
                 KilledProcess::Gateway => {
                     gateway.process.kill().expect("a child can be killed");
-                    gateway.process = Gateway::process(dir.path(), &place);
+                    gateway = Gateway::start(dir.path(), &place, &nscl);
                 }
                 KilledProcess::Leader => {
                     let entity = Entity(format!("/m2m/applications/{}", READERS[0]));
@@ -278,20 +278,6 @@ impl Sender {
     }
 }
 
-async fn import_key(nscl: &Cluster) {
-    let key = ProvisionedKey {
-        node: NODE.to_vec().into(),
-        index: 1,
-        kmr: vec![0x17; 32].into(),
-        scl_id: Some(ID.to_owned()),
-        ..ProvisionedKey::default()
-    };
-    let import = ImportKeys { keys: vec![key], source: "test".to_owned() };
-    let imported = nscl.keys(keys_question::Kind::Import(import)).await;
-    let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
-    assert_eq!(imported.refused, [""]);
-}
-
 /// Creates applications on both sides. The first application on each side has a container in which the other side's
 /// applications may create instances.
 async fn prepare(gateway: &Gateway, nscl: &Cluster) {
@@ -307,19 +293,11 @@ async fn prepare(gateway: &Gateway, nscl: &Cluster) {
     ];
     for (device, own, others, at) in sides {
         for name in own {
-            let registered =
-                device(&application(name)).create("/m2m/applications", &body::application(name, None)).await;
-            expect("register", 201, registered);
+            register(device(&application(name))).await;
         }
-        let owner = application(own[0]);
-        let mut first = device(&owner);
-        let all = body::permission("own", &["READ", "CREATE", "WRITE", "DELETE"], &[&owner]);
         let holders = others.map(|name| format!("{at}{}", application(name)));
-        let create = body::permission("others", &["CREATE"], &[&holders[0], &holders[1]]);
-        let right = body::access_right(Some("inbox"), &[all.clone(), create], &[all]);
-        expect("right", 201, first.create(&format!("{owner}/accessRights"), &right).await);
-        let container = body::container("inbox", Some(&format!("{owner}/accessRights/inbox")), None);
-        expect("container", 201, first.create(&format!("{owner}/containers"), &container).await);
+        let mut owner = device(&application(own[0]));
+        share_container(&mut owner, "inbox", &["CREATE"], &[&holders[0], &holders[1]]).await;
     }
 }
 
@@ -330,45 +308,12 @@ struct Gateway {
 
 impl Gateway {
     fn start(dir: &Path, place: &Namespace, nscl: &Cluster) -> Gateway {
-        let kmr = dir.join("kmr.hex");
-        std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
         let dia = format!("{}:{PORT}", place.lan_address());
-        let text = format!(
-            "data = \"{}\"\nlisten = \"{dia}\"\nscl_id = \"{ID}\"\npublic_uri = \"{URI}\"\nopen = true\n\
-             reach.polling = true\n\
-             [nscl]\nbase = \"http://{}/m2m\"\nscl_id = \"nscl\"\nedges = [\"{}\", \"{}\"]\n\
-             [key]\nnode_id = \"{}\"\nindex = 1\nkmr_file = \"{}\"\n",
-            dir.join("gateway").display(),
-            nscl.edges()[0],
-            nscl.mid(0).psk,
-            nscl.mid(1).psk,
-            "43".repeat(16),
-            kmr.display(),
-        );
-        std::fs::write(dir.join("gateway.toml"), &text).expect("the directory can be written");
-        Gateway { dia, process: Gateway::process(dir, place) }
-    }
-
-    /// Starts the gateway. Reusing the directory restarts the same gateway.
-    fn process(dir: &Path, place: &Namespace) -> Process {
-        let mut command: Command = place.command(&binaries::build().node);
-        command.arg("gateway").arg("--config").arg(dir.join("gateway.toml"));
-        command.env("RUST_LOG", "info,banyan::gateway=debug,banyan::delivery=debug");
-        Process::start("gateway", command, dir).expect("the process starts")
+        let settings = secure_settings(ID, dir, &dia, nscl) + &key_settings(dir);
+        Gateway { dia, process: start_process(place.command(&binaries::build().node), dir, &settings) }
     }
 
     fn device(&self, from: &str) -> Device {
         Device::new([self.dia.clone()], from).with_timeout(Duration::from_secs(12))
-    }
-
-    async fn wait_registered(&self, nscl: &Cluster) {
-        let own = format!("/m2m/scls/{ID}");
-        let mut device = nscl.device(&own);
-        let is_online = |reply: &Reply| body::element(reply.text(), "onlineStatus") == Some("ONLINE");
-        let attempt = async || match device.retrieve(&own).await {
-            Ok(reply) if reply.status == 200 && is_online(&reply) => Ok(()),
-            reply => Err(format!("not registered: {reply:?}\n{}", self.process.log())),
-        };
-        eventually(WITHIN, attempt).await;
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use banyan_proto::v1::{ImportKeys, ProvisionedKey, RevokeKeys, keys_answer, keys_question};
+use banyan_proto::v1::{ProvisionedKey, RevokeKeys, keys_question};
 use banyan_testkit::{certificates::Factory, wait::eventually};
 use cluster_tests::binaries;
 use cluster_tests::body;
@@ -16,10 +16,12 @@ use cluster_tests::metrics::Metrics;
 use cluster_tests::process::Process;
 use cluster_tests::subscriber::contents;
 
+use crate::gateway_support::{
+    NODE, WITHIN, common_settings, import_node, key_settings, register, root_key, secure_settings,
+    share_container, start_process, wait_online,
+};
 use crate::support::{alone, beside, cluster, expect};
 
-/// Timeout for a change on a busy machine, including a failover.
-const WITHIN: Duration = Duration::from_secs(45);
 /// Short enough for refreshes during the test, and long enough for a failover on a busy machine. An expired
 /// m2mPoc is recreated, but is briefly missing.
 const LIFETIME_MS: u64 = 24_000;
@@ -58,27 +60,17 @@ impl Gateway {
             Reach::Poc => format!("reach.poc = \"http://{address}\""),
             Reach::Polling => "reach.polling = true".to_owned(),
         };
-        let data = dir.join("gateway");
+        let common = common_settings(id, dir, address, nscl);
         format!(
-            "data = \"{}\"\nlisten = \"{address}\"\nscl_id = \"{id}\"\npublic_uri = \"http://{id}.example.com\"\n\
-             open = true\n{reach}\nregistration.lifetime_ms = {LIFETIME_MS}\n\
-             [nscl]\nbase = \"http://{}/m2m\"\nscl_id = \"nscl\"\nplaintext = true\n\
+            "{reach}\nregistration.lifetime_ms = {LIFETIME_MS}\n{common}plaintext = true\n\
              edges = [\"{closed_address}\", \"{}\", \"{}\"]\n",
-            data.display(),
-            edges[0],
-            edges[0],
-            edges[1],
+            edges[0], edges[1],
         )
     }
 
     /// Starts a gateway with a root key, behind NAT.
     fn start_by_key(dir: &Path, address: &str, nscl: &Cluster) -> Gateway {
-        let kmr = dir.join("kmr.hex");
-        std::fs::write(&kmr, "17".repeat(32)).expect("the directory can be written");
-        let node = "42".repeat(16);
-        let kmr = kmr.display().to_string();
-        let key = format!("[key]\nnode_id = {node:?}\nindex = 1\nkmr_file = {kmr:?}\n");
-        Gateway::start_secure(dir, address, nscl, "", &key)
+        Gateway::start_secure(dir, address, nscl, "", &key_settings(dir))
     }
 
     /// Starts a gateway with a device certificate, with which it bootstraps a root key.
@@ -95,16 +87,10 @@ impl Gateway {
     }
 
     fn start_secure(dir: &Path, address: &str, nscl: &Cluster, of_nscl: &str, by: &str) -> Gateway {
-        let data = dir.join("gateway");
         let admin = free_ports(1)[0];
+        let secure = secure_settings(ID, dir, address, nscl);
         let text = format!(
-            "data = \"{}\"\nlisten = \"{address}\"\nscl_id = \"{ID}\"\npublic_uri = \"{URI}\"\nopen = true\n\
-             reach.polling = true\nregistration.lifetime_ms = {LIFETIME_MS}\nadmin = \"127.0.0.1:{admin}\"\n\
-             [nscl]\nbase = \"http://{}/m2m\"\nscl_id = \"nscl\"\nedges = [\"{}\", \"{}\"]\n{of_nscl}{by}",
-            data.display(),
-            nscl.edges()[0],
-            nscl.mid(0).psk,
-            nscl.mid(1).psk,
+            "registration.lifetime_ms = {LIFETIME_MS}\nadmin = \"127.0.0.1:{admin}\"\n{secure}{of_nscl}{by}"
         );
         let mut gateway = Gateway::start_with(dir, address, &text);
         gateway.admin = Some(format!("127.0.0.1:{admin}"));
@@ -112,12 +98,7 @@ impl Gateway {
     }
 
     fn start_with(dir: &Path, address: &str, text: &str) -> Gateway {
-        let file = dir.join("gateway.toml");
-        std::fs::write(&file, text).expect("the directory can be written");
-        let mut command = Command::new(&binaries::build().node);
-        command.args(["gateway", "--config", &file.display().to_string()]);
-        command.env("RUST_LOG", "info,banyan::gateway=debug");
-        let process = Process::start("gateway", command, dir).expect("the process starts");
+        let process = start_process(Command::new(&binaries::build().node), dir, text);
         Gateway { dia: address.to_owned(), admin: None, process }
     }
 
@@ -148,9 +129,7 @@ async fn until(
 
 /// Waits until the gateway is registered and reachable: its scl exists at the NSCL, and the NSCL's at the gateway.
 async fn registered(gateway: &Gateway, nscl: &Cluster) {
-    let online =
-        |reply: &Reply| reply.status == 200 && body::element(reply.text(), "onlineStatus") == Some("ONLINE");
-    let scl = until(gateway, nscl.device(OWN), OWN, "it is registered", online).await;
+    let scl = wait_online(&gateway.process, ID, nscl).await;
     assert_eq!(body::element(scl.text(), "link"), Some(format!("{URI}/m2m").as_str()));
     let is_there = |reply: &Reply| reply.status == 200;
     // An scl without onlineStatus counts as online, and requests go to its link.
@@ -164,38 +143,14 @@ async fn registered(gateway: &Gateway, nscl: &Cluster) {
 
 /// Registers the meter, a device application, with a container that the reader, a network application, may read.
 async fn prepare(gateway: &Gateway, nscl: &Cluster) {
-    let mut meter = gateway.device(METER);
-    expect(
-        "register the meter",
-        201,
-        meter.create("/m2m/applications", &body::application("meter", None)).await,
-    );
+    let mut meter = register(gateway.device(METER)).await;
     let application = expect("the meter", 200, meter.retrieve(METER).await);
     assert_eq!(body::element(application.text(), "referencePoint"), Some("DIA_REFERENCE_POINT"));
     let reader = format!("http://{}{READER}", nscl.edges()[0]);
-    let own = body::permission("own", &["READ", "CREATE", "WRITE", "DELETE"], &[METER]);
-    let reads = body::permission("readers", &["READ"], &[&reader]);
-    let right = body::access_right(Some("metering"), &[own.clone(), reads], &[own]);
-    expect("right", 201, meter.create(&format!("{METER}/accessRights"), &right).await);
-    let container = body::container("data", Some(&format!("{METER}/accessRights/metering")), None);
-    expect("container", 201, meter.create(&format!("{METER}/containers"), &container).await);
+    share_container(&mut meter, "data", &["READ"], &[&reader]).await;
 
-    let mut reader = nscl.device(READER);
-    expect(
-        "register the reader",
-        201,
-        reader.create("/m2m/applications", &body::application("reader", None)).await,
-    );
-    let meter = format!("{URI}{METER}");
-    let own = body::permission("own", &["READ", "CREATE", "WRITE", "DELETE"], &[READER]);
-    let right = body::access_right(
-        Some("inbox"),
-        &[own.clone(), body::permission("meter", &["CREATE"], &[&meter])],
-        &[own],
-    );
-    expect("right", 201, reader.create(&format!("{READER}/accessRights"), &right).await);
-    let container = body::container("inbox", Some(&format!("{READER}/accessRights/inbox")), None);
-    expect("container", 201, reader.create(&format!("{READER}/containers"), &container).await);
+    let mut reader = register(nscl.device(READER)).await;
+    share_container(&mut reader, "inbox", &["CREATE"], &[&format!("{URI}{METER}")]).await;
 }
 
 /// The meter stores a value, which the reader reads through the NSCL. The meter then writes to the reader through its
@@ -320,17 +275,10 @@ async fn to_another() {
     until(&other, nscl.device(scl), way, "it is registered with a point of contact", is_there).await;
 
     let lamp = "/m2m/applications/lamp";
-    let mut owner = other.device(lamp);
-    expect("the lamp", 201, owner.create("/m2m/applications", &body::application("lamp", None)).await);
-    let own = body::permission("own", &["READ", "CREATE", "WRITE", "DELETE"], &[lamp]);
-    let meter = body::permission("meter", &["READ", "CREATE"], &[&format!("{URI}{METER}")]);
-    let right = body::access_right(Some("switch"), &[own.clone(), meter], &[own]);
-    expect("right", 201, owner.create(&format!("{lamp}/accessRights"), &right).await);
-    let container = body::container("on", Some(&format!("{lamp}/accessRights/switch")), None);
-    expect("container", 201, owner.create(&format!("{lamp}/containers"), &container).await);
+    let mut owner = register(other.device(lamp)).await;
+    share_container(&mut owner, "on", &["READ", "CREATE"], &[&format!("{URI}{METER}")]).await;
 
-    let mut meter = gateway.device(METER);
-    expect("the meter", 201, meter.create("/m2m/applications", &body::application("meter", None)).await);
+    let mut meter = register(gateway.device(METER)).await;
     // Small devices omit the port. The gateway must not treat such a Host as a remote address and forward it to the
     // NSCL.
     let portless = format!("GET {METER} HTTP/1.1\r\nHost: 127.0.0.1\r\nFrom: {METER}\r\n\r\n");
@@ -377,9 +325,6 @@ fn a_gateway_forwards_requests_for_unknown_scls_to_its_nscl() {
     beside(Duration::from_secs(300), to_another);
 }
 
-/// M2M-Node-ID of the gateway.
-const NODE: [u8; 16] = [0x42; 16];
-
 /// Returns the number of open mId sessions at the second edge.
 async fn sessions(nscl: &Cluster) -> f64 {
     let metrics = Metrics::read(&nscl.edge_admins()[1]).await.expect("the edge runs");
@@ -389,17 +334,7 @@ async fn sessions(nscl: &Cluster) -> f64 {
 
 async fn by_key() {
     let mut nscl = cluster(Config { keys: true, ..Config::default() }).await;
-    let key = ProvisionedKey {
-        node: NODE.to_vec().into(),
-        index: 1,
-        kmr: vec![0x17; 32].into(),
-        scl_id: Some(ID.to_owned()),
-        ..ProvisionedKey::default()
-    };
-    let import = ImportKeys { keys: vec![key], source: "test".to_owned() };
-    let imported = nscl.keys(keys_question::Kind::Import(import)).await;
-    let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
-    assert_eq!(imported.refused, [""]);
+    import_node(&nscl, ID, root_key()).await;
 
     let dir = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
@@ -465,15 +400,7 @@ async fn by_certificate() {
     let config = Config { keys: true, devices: Some(factory.folder()), ..Config::default() };
     let nscl = cluster(config).await;
     // Only the M2M node's name is imported; it has no key yet.
-    let key = ProvisionedKey {
-        node: NODE.to_vec().into(),
-        scl_id: Some(ID.to_owned()),
-        ..ProvisionedKey::default()
-    };
-    let import = ImportKeys { keys: vec![key], source: "test".to_owned() };
-    let imported = nscl.keys(keys_question::Kind::Import(import)).await;
-    let Some(keys_answer::Kind::Imported(imported)) = imported else { panic!("{imported:?}") };
-    assert_eq!(imported.refused, [""]);
+    import_node(&nscl, ID, ProvisionedKey::default()).await;
 
     let dir = tempfile::tempdir().expect("a temporary directory");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
