@@ -66,14 +66,25 @@ fn every_event_is_notified_in_order_across_leader_kills() {
     });
 }
 
-/// Retries a registration until the outcome is definite.
+/// Retries a registration until the outcome is definite. An attempt that times out can leave a reservation behind, which
+/// blocks the next attempts until it expires, so the timeout spans several reservations.
 async fn register_with_retries(edge: &str, id: &str, name: &str) -> Response {
+    let timeout = 3 * Duration::from_millis(claim::LAPSE_MS.unsigned_abs());
+    let start = Instant::now();
     let mut application = Application::new(edge, id);
     loop {
         let response = application.create("cse-in", 2, &ae(name)).await.expect("a response");
         if response.status < 500 && !response.text.contains("is reserved by another create") {
             return response;
         }
+        let failure = format!(
+            "registering {id} as {name}, after {:?}: {} {}",
+            start.elapsed(),
+            response.code,
+            response.text
+        );
+        assert!(start.elapsed() < timeout, "{failure}");
+        eprintln!("{failure}");
         sleep(Duration::from_millis(200)).await;
     }
 }
