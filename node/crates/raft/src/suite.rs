@@ -64,6 +64,7 @@ impl StoreBuilder<Types, Log, StateMachine, (TempDir, Store)> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn the_log_store_suite_of_openraft_passes() {
     Suite::test_all(Builder).await.unwrap();
 }

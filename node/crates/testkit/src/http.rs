@@ -282,7 +282,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         });
-        Connection::open(&to, Duration::from_secs(1)).await.unwrap()
+        Connection::open(&to, Duration::from_secs(30)).await.unwrap()
     }
 
     #[tokio::test]

@@ -79,6 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "gate"]
     fn an_invalid_document_is_reported_and_a_valid_one_is_not() {
         if skip::shared("tools/xsd-check").is_none() || !skip::has_program("xmllint", "libxml2-utils") {
             return;

@@ -234,7 +234,9 @@ mod tests {
 
     #[test]
     fn the_configured_fraction_of_traces_is_sampled() {
-        let ids = |share| (0..10_000).filter(|_| is_below(rand::random(), below(share))).count();
+        use rand::{RngExt, SeedableRng, rngs::StdRng};
+        let mut rng = StdRng::seed_from_u64(1);
+        let mut ids = |share| (0..10_000).filter(|_| is_below(rng.random(), below(share))).count();
         assert_eq!((ids(0.0), ids(1.0)), (0, 10_000));
         assert!((50..200).contains(&ids(0.01)));
     }

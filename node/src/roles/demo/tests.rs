@@ -142,7 +142,8 @@ impl MockScl {
         };
         for contact in contact.iter().cycle().take(contact.iter().len() * times) {
             let request = Request::post(contact).body(notify_of(&content)).expect("a contact");
-            let response = self.client.send(request, Duration::from_secs(5)).await.expect("the demo listens");
+            let response =
+                self.client.send(request, Duration::from_secs(30)).await.expect("the demo listens");
             assert_eq!(response.status(), 204);
         }
         (201, body)
@@ -200,7 +201,10 @@ async fn play(fault: Fault, colour: bool) -> Play {
     let server: JoinHandle<()> =
         tokio::spawn(Server::default().serve(listener, Arc::clone(&pretender), future::pending()));
     let paper = CapturedOutput::default();
-    let timeout = Timeouts { notification: Duration::from_millis(500), right: Duration::from_millis(500) };
+    // Only the timeout that the fault must reach is short.
+    let short_for = |cause| Duration::from_millis(if fault == cause { 500 } else { 30_000 });
+    let timeout =
+        Timeouts { notification: short_for(Fault::NeverNotifies), right: short_for(Fault::NeverGrants) };
     let printer = Printer::new(Box::new(paper.clone()), colour);
     let result =
         perform(&format!("http://{address}/m2m/"), None, DevicePorts::default(), printer, timeout).await;

@@ -35,7 +35,7 @@ fn check(bytes: &Bytes) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(200, 1_000), ..ProptestConfig::default() })]
 
     #[test]
     fn the_fast_path_produces_the_same_bytes(

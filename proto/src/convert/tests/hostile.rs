@@ -25,7 +25,7 @@ fn read_all(bytes: &Bytes) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(200, 1_000), ..ProptestConfig::default() })]
 
     #[test]
     fn arbitrary_bytes_never_panic_the_decoder(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {

@@ -6,7 +6,7 @@ use banyan_model::placement::{Shard, ShardMap};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(64, 300), ..ProptestConfig::default() })]
 
     #[test]
     fn commands_round_trip(command in strategy::command()) {

@@ -13,8 +13,9 @@ use futures_util::{StreamExt, future::join_all, stream};
 use std::{
     collections::BTreeSet,
     hash::{DefaultHasher, Hash, Hasher},
-    time::{Duration, Instant},
+    time::Duration,
 };
+use tokio::time::Instant;
 
 /// Sends a write with a deadline of three seconds; returns `created by node 2`, or the error.
 async fn ask(client: &Client, by: &str) -> String {
@@ -43,6 +44,7 @@ fn asked(cluster: &Cluster, by: &str) -> Vec<u64> {
 
 #[tokio::test]
 async fn the_leader_is_found_once_and_remembered() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     assert_eq!(ask(&client, "first").await, "created by node 2");
@@ -53,6 +55,7 @@ async fn the_leader_is_found_once_and_remembered() {
 
 #[tokio::test]
 async fn a_leader_at_its_limit_rejects_a_new_watch_and_stays_the_leader() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "finds the leader").await;
@@ -71,6 +74,7 @@ async fn a_leader_at_its_limit_rejects_a_new_watch_and_stays_the_leader() {
 
 #[tokio::test]
 async fn the_client_follows_a_leader_change() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "before").await;
@@ -90,6 +94,7 @@ async fn the_client_follows_a_leader_change() {
 
 #[tokio::test]
 async fn two_nodes_that_redirect_to_each_other_cause_no_tight_loop() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     cluster.state().chooser = Some(Box::new(|seen, _| Act::NotLeader(if seen.node == 1 { 2 } else { 1 })));
@@ -101,6 +106,7 @@ async fn two_nodes_that_redirect_to_each_other_cause_no_tight_loop() {
 
 #[tokio::test]
 async fn a_write_with_an_unknown_outcome_is_retried_with_the_same_id() {
+    banyan_testkit::clock::use_stepped();
     for lost in [Act::Break, Act::Unknown, Act::Strange] {
         for (first, taken) in [(done_but(lost.clone()), true), (lost.clone(), false)] {
             let cluster = Cluster::of_three().await;
@@ -116,6 +122,7 @@ async fn a_write_with_an_unknown_outcome_is_retried_with_the_same_id() {
 
 #[tokio::test]
 async fn a_frozen_leader_does_not_hold_a_request_once_another_was_elected() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "before").await;
@@ -128,6 +135,7 @@ async fn a_frozen_leader_does_not_hold_a_request_once_another_was_elected() {
 
 #[tokio::test]
 async fn requests_at_a_frozen_leader_go_to_the_next_one_soon_after_its_election() {
+    banyan_testkit::clock::use_stepped();
     const REQUESTS: usize = 50;
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
@@ -153,6 +161,7 @@ async fn requests_at_a_frozen_leader_go_to_the_next_one_soon_after_its_election(
 
 #[tokio::test]
 async fn a_slow_leader_is_waited_for() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "before").await;
@@ -165,6 +174,7 @@ async fn a_slow_leader_is_waited_for() {
 
 #[tokio::test]
 async fn an_unknown_outcome_is_never_reported_as_a_definite_failure() {
+    banyan_testkit::clock::use_stepped();
     // First reactions, later reaction, result for a write, result for a read.
     let table = [
         // No node ever accepted it: the result is certain.
@@ -186,7 +196,7 @@ async fn an_unknown_outcome_is_never_reported_as_a_definite_failure() {
             .map(|(method, expected)| check(first.clone(), then.clone(), method, expected))
     });
     // Running all cases concurrently would starve them of CPU for longer than the client waits for a node.
-    stream::iter(cases).for_each_concurrent(6, |case| case).await;
+    stream::iter(cases).for_each_concurrent(12, |case| case).await;
 }
 
 /// Every node reacts with `first` in turn and then with `then`; `expected` is the result.
@@ -237,7 +247,8 @@ fn errors_map_to_a_status_and_a_retry_after() {
 /// Many writers against nodes with random reactions. The seed reproduces a failure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_misreported_whatever_the_nodes_do() {
-    for seed in [1_u64, 2, 3] {
+    for round in 0..banyan_testkit::form::size(1, 3) {
+        let seed = banyan_testkit::form::seed().wrapping_add(round);
         let cluster = Cluster::of_three().await;
         let client = cluster.client().await;
         cluster.state().chooser = Some(Box::new(move |seen, times| {
@@ -283,6 +294,7 @@ async fn nothing_is_misreported_whatever_the_nodes_do() {
 
 #[tokio::test]
 async fn the_watermark_advances_with_the_responses() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     for name in ["a", "b", "c"] {
@@ -295,6 +307,7 @@ async fn the_watermark_advances_with_the_responses() {
 
 #[tokio::test]
 async fn memory_is_bounded_by_rejecting_requests() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     // One subtree gets half of the limit.
     let client = cluster.client_with(Config { in_flight_max: 4, ..cluster.config() }).await;
@@ -325,7 +338,7 @@ async fn memory_is_bounded_by_rejecting_requests() {
     let client = cluster.client_with(Config { in_flight_bytes_max: 1 << 20, ..cluster.config() }).await;
     let large = || {
         let raw = Body::Raw { content_type: "text/plain".to_owned(), bytes: vec![b'x'; 700 << 10].into() };
-        client.submit(banyan_model::RequestPrimitive { body: raw, ..write("large") }, within(3_000))
+        client.submit(banyan_model::RequestPrimitive { body: raw, ..write("large") }, within(30_000))
     };
     let (first, second) = tokio::join!(large(), large());
     let mut both = [said(first), said(second)];
@@ -338,6 +351,7 @@ async fn memory_is_bounded_by_rejecting_requests() {
 
 #[tokio::test]
 async fn requests_of_one_tick_share_frames() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     let client = cluster.client().await;
     ask(&client, "before").await;
@@ -355,6 +369,7 @@ async fn requests_of_one_tick_share_frames() {
 
 #[tokio::test]
 async fn newer_maps_are_followed_and_others_ignored() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     // One seed is enough, because the client discovers the other nodes.
     let config = Config { nodes: vec![cluster.addresses[0].clone()], ..cluster.config() };
@@ -395,7 +410,7 @@ async fn without_a_cluster_nothing_waits_past_its_deadline() {
     let nodes = vec![mute.local_addr().expect("bound").to_string(), "127.0.0.1:1".to_owned()];
     let client = Client::new(Config { nodes, ..Config::default() }).expect("a sound configuration");
     assert!(!client.ready());
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     let result = client.submit(write("w"), within(700)).await;
     assert!(began.elapsed() < Duration::from_millis(700));
     assert_eq!(said(result), "unavailable: no cluster map");
@@ -403,6 +418,7 @@ async fn without_a_cluster_nothing_waits_past_its_deadline() {
 
 #[tokio::test]
 async fn an_unnamed_child_of_a_root_collection_is_named_once() {
+    banyan_testkit::clock::use_stepped();
     let cluster = Cluster::of_three().await;
     cluster.publish(map(2, 7, &cluster.addresses, 4));
     let client = cluster.client().await;

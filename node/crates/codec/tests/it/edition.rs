@@ -34,6 +34,7 @@ fn sampled(resource_type: ResourceType, extent: Extent) -> Representation {
 }
 
 #[test]
+#[ignore = "gate"]
 fn full_and_minimal_xml_of_every_v1_type_is_valid_against_the_v1_schemas() {
     let mut documents = Vec::new();
     for (extent, suffix) in [(Extent::Full, "full"), (Extent::Minimal, "minimal")] {

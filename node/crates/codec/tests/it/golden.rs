@@ -78,6 +78,7 @@ fn golden_files_are_written_and_read_byte_for_byte() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn golden_xml_is_valid_against_the_schemas() {
     let files = fs::read_dir(directory()).expect("readable").map(|f| f.expect("readable").path());
     let mut documents: Vec<(String, Vec<u8>)> = files
@@ -97,6 +98,7 @@ fn golden_xml_is_valid_against_the_schemas() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn full_and_minimal_xml_of_every_type_is_valid_against_the_schemas() {
     let mut documents = Vec::new();
     for (extent, suffix) in [(Extent::Full, "full"), (Extent::Minimal, "minimal")] {

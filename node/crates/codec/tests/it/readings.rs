@@ -15,7 +15,7 @@ const FORMATS: [Format; 6] = [
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(24, 64), ..ProptestConfig::default() })]
 
     #[test]
     fn readings_round_trip(mut readings in vec(reading(), 1..20)) {

@@ -30,7 +30,7 @@ const CELLS: [&str; 14] =
     ["", "007", "1e3", "5.", "-", "-0", "on", " 1", "1.250", "1798027200", "'a", "a ", "nan", "1,2"];
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(ProptestConfig::with_cases(banyan_testkit::form::size(200, 2_000)))]
 
     #[test]
     fn a_regular_table_has_the_same_readings_for_all_parsers(table in table()) {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(100, 400), ..ProptestConfig::default() })]
 
     #[test]
     fn representations_round_trip(representation in representations()) {

@@ -9,7 +9,10 @@ use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, HashMap},
     net::{SocketAddr, UdpSocket},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU16, Ordering},
+    },
     time::{Duration, Instant},
 };
 use tokio::task::JoinHandle;
@@ -81,10 +84,12 @@ pub(crate) struct State {
 
 /// Returns a confirmable message with a new id and token. `target` is a path with an optional query.
 pub(crate) fn message(code: Code, target: &str) -> Message {
+    // Random ids could collide, and the edge would treat the second message as a retransmission.
+    static NEXT_ID: AtomicU16 = AtomicU16::new(1);
     let mut message = Message::new(code);
     message.kind = Kind::Confirmable;
-    message.id = rand::random();
-    message.token = rand::random::<[u8; 4]>().to_vec().into();
+    message.id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+    message.token = u32::from(message.id).to_be_bytes().to_vec().into();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     for (number, parts) in [(option::URI_PATH, path.split('/')), (option::URI_QUERY, query.split('&'))] {
         parts.filter(|part| !part.is_empty()).for_each(|part| message.add(number, part.to_owned()));

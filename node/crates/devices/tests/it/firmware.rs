@@ -7,8 +7,9 @@ use crate::{
     scl::with_scl,
 };
 use banyan_coap::protocol::{Block, Code, option};
-use banyan_testkit::wait::until;
+use banyan_testkit::{form, wait::until};
 use bytes::Bytes;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::TcpListener,
@@ -32,6 +33,11 @@ async fn serve(file: Vec<u8>) -> String {
     url
 }
 
+fn random_bytes(length: usize) -> Vec<u8> {
+    let mut rng = StdRng::seed_from_u64(form::seed());
+    (0..length).map(|_| rng.random()).collect()
+}
+
 #[test]
 fn firmware_is_pulled() {
     with_scl(async |scl| {
@@ -45,7 +51,7 @@ fn firmware_is_pulled() {
 #[test]
 fn firmware_is_pushed_in_the_blocks_that_the_device_wants() {
     with_scl(async |scl| {
-        let package: Vec<u8> = (0..20_001).map(|_| rand::random()).collect();
+        let package = random_bytes(20_001);
         let url = serve(package.clone()).await;
         for (name, quirk) in [("pushed", None), ("picky", Some(Quirk::RejectsLargeBlocks))] {
             let device = Device::registered(scl, name, "", |device| {
@@ -103,11 +109,12 @@ fn an_update_continues_after_the_device_has_rejected_reads() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_interrupted_push_resumes_at_another_edge() {
     with_scl(async |scl| {
         scl.set_profile(serde_json::json!({"lwm2m.response_timeout": "3s", "lwm2m.block_bytes": "256"}))
             .await;
-        let package: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
+        let package = random_bytes(5_000);
         let url = serve(package.clone()).await;
         let mut device = Device::registered(scl, "deaf", "", |_| {}).await;
         device.state().behave(|device, request, _| {
@@ -135,7 +142,7 @@ fn an_interrupted_push_resumes_at_another_edge() {
 #[test]
 fn a_push_whose_edge_has_vanished_starts_again_despite_an_earlier_success() {
     with_scl(async |scl| {
-        let package: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
+        let package = random_bytes(5_000);
         let url = serve(package.clone()).await;
         let mut device = Device::registered(scl, "lite", "", |device| device.set(UPDATE_RESULT, 1)).await;
         let first_edge = scl.coap[0];

@@ -7,6 +7,7 @@ const STREAM: &str =
 
 #[tokio::test]
 async fn a_stream_resumes_after_the_last_event_until_the_edge_stops() {
+    banyan_testkit::clock::use_stepped();
     let node = Node::without_map().await;
     node.publish_map();
     node.list(5, usize::MAX);

@@ -147,6 +147,7 @@ async fn requests_are_accepted_once_the_cluster_is_known() {
 
 #[tokio::test]
 async fn idle_connections_to_the_admin_port_leave_capacity_for_others() {
+    banyan_testkit::clock::use_stepped();
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let mut idle = Vec::new();
@@ -180,6 +181,7 @@ async fn idle_connections_to_the_admin_port_leave_capacity_for_others() {
 
 #[tokio::test]
 async fn an_early_request_waits_for_the_cluster() {
+    banyan_testkit::clock::use_stepped();
     let node = Node::without_map().await;
     let edge = start(&node).await;
     let create = format!("{CREATE}\nFrom: /m2m/applications/a");
@@ -194,6 +196,7 @@ async fn an_early_request_waits_for_the_cluster() {
 
 #[tokio::test]
 async fn a_notification_is_delivered_and_its_result_reaches_the_node() {
+    banyan_testkit::clock::use_stepped();
     let node = Node::without_map().await;
     node.publish_map();
     let edge = start(&node).await;

@@ -14,10 +14,13 @@ use banyan_proto::v1::{self, key_ref};
 use banyan_testkit::{
     certificates::{Factory, alt_names},
     schema,
-    wait::eventually,
+    wait::{TIMEOUT, eventually},
 };
-use std::{io, sync::Arc, time::Instant};
-use tokio::io::{AsyncRead, AsyncWrite};
+use std::{io, sync::Arc};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::Instant,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 const NODE: &str = "000102030405060708090a0b0c0d0e0f";
@@ -287,7 +290,7 @@ async fn an_scl_acts_for_itself_and_its_applications_and_registers_no_other() {
         let events = node.keys.lock().unwrap().audit_events.clone();
         (events.len() == 6).then_some(events).ok_or("all rejections are audited")
     };
-    let events = eventually(Duration::from_secs(5), all_events).await;
+    let events = eventually(TIMEOUT, all_events).await;
     let whats: Vec<&str> = events.iter().map(|event| event.what.as_str()).collect();
     assert_eq!(whats.iter().filter(|what| **what == "requestingEntity").count(), 5, "{whats:?}");
     assert!(events.iter().all(|event| event.result == "refused" && event.node.len() == 16));
@@ -311,6 +314,7 @@ async fn integrity_is_checked_before_a_registration_reaches_the_tree() {
 /// docs/standard/security.md 8, test 6, as far as an edge is concerned.
 #[tokio::test]
 async fn a_revoked_session_closes_immediately_even_during_a_poll() {
+    banyan_testkit::clock::use_stepped();
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
@@ -320,7 +324,7 @@ async fn a_revoked_session_closes_immediately_even_during_a_poll() {
     let poll_arrival = async || {
         node.requests().into_iter().find(|line| line.starts_with("poll")).ok_or("the poll is on its way")
     };
-    eventually(Duration::from_secs(5), poll_arrival).await;
+    eventually(TIMEOUT, poll_arrival).await;
     assert!(!poll_task.is_finished());
 
     let start = Instant::now();
@@ -344,6 +348,7 @@ async fn a_revoked_session_closes_immediately_even_during_a_poll() {
 
 #[tokio::test]
 async fn a_session_closes_at_its_maximum_age() {
+    banyan_testkit::clock::use_stepped();
     let factory = factory();
     let (_node, edge) = edge(&factory, |config| config.mid.max_session_age_s = 1).await;
     let mut gateway = connect_gateway(&factory, &edge).await;
@@ -372,6 +377,7 @@ async fn the_plain_listener_identifies_an_scl_by_its_source_address() {
 /// docs/standard/security.md 4: Kmr for the service connection, then Kmc for later channels.
 #[tokio::test]
 async fn a_gateway_connects_with_its_root_key_and_reconnects_with_its_connection_key() {
+    banyan_testkit::clock::use_accelerated(2);
     let factory = factory();
     let (node, edge) = edge(&factory, |_| {}).await;
     let id = M2mNodeId::parse(NODE).expect("an id").0.to_vec();

@@ -2,7 +2,7 @@
 
 use super::*;
 use banyan_testkit::wait::until;
-use std::time::Instant;
+use tokio::time::Instant;
 
 const CHANNEL: &str = "/applications/na/notificationChannels/nc";
 const POLL: &str =
@@ -46,6 +46,7 @@ async fn a_message_uses_the_requested_format_and_is_acknowledged_once_it_is_sent
 
 #[tokio::test]
 async fn a_poll_is_held_longer_than_a_request_and_ends_with_408() {
+    banyan_testkit::clock::use_stepped();
     let (node, edge) = edge(|config| (config.request_timeout_ms, config.poll_timeout_ms) = (100, 700)).await;
     let start = Instant::now();
     let response = ask(edge.http, POLL, "").await;
@@ -62,6 +63,7 @@ async fn a_poll_is_held_longer_than_a_request_and_ends_with_408() {
 
 #[tokio::test]
 async fn a_message_that_no_connection_received_is_not_acknowledged() {
+    banyan_testkit::clock::use_stepped();
     let (node, edge) = edge(|_| {}).await;
     let mut socket = TcpStream::connect(edge.http).await.expect("a listener");
     let head = format!("{}\r\nHost: h\r\n\r\n", POLL.replace('\n', "\r\n"));
@@ -89,6 +91,7 @@ async fn a_message_that_no_connection_received_is_not_acknowledged() {
 /// The client behaves like `nc -N`, whose connection looks like that of a client that is gone.
 #[tokio::test]
 async fn a_half_closed_poll_gets_a_message_that_arrives_soon() {
+    banyan_testkit::clock::use_stepped();
     let (node, edge) = edge(|_| {}).await;
     let poll = async || {
         let mut socket = TcpStream::connect(edge.http).await.expect("a listener");
@@ -112,6 +115,7 @@ async fn a_half_closed_poll_gets_a_message_that_arrives_soon() {
 
 #[tokio::test]
 async fn polls_have_their_own_limit_and_are_released_when_the_edge_stops() {
+    banyan_testkit::clock::use_stepped();
     let (node, edge) = edge(|config| config.limits.polls_max = 1).await;
     let address = edge.http;
     let poll = tokio::spawn(async move { ask(address, POLL, "").await });

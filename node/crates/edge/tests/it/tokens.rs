@@ -35,6 +35,7 @@ fn lookups(node: &Node) -> usize {
 
 #[tokio::test]
 async fn a_token_is_looked_up_once_and_a_revoked_one_is_evicted() {
+    banyan_testkit::clock::use_stepped();
     let node = Node::without_map().await;
     node.list(1, usize::MAX);
     let edge = start_with_tokens(&node).await;

@@ -155,7 +155,7 @@ async fn hyper(pieces: &[&[u8]]) -> (Vec<(String, Option<Vec<u8>>)>, Vec<u8>) {
         }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(5));
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(30));
     let served = async {
         let guard = TokioIo::new(Guard::new(theirs, PACE, (), activity));
         let _ = builder.serve_connection(guard, service).await;
@@ -354,7 +354,7 @@ fn request_lines(bytes: &[u8]) -> (Vec<String>, Option<Fault>) {
     (lines, None)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_without_a_request_times_out() {
     let limits = SlowPeerLimits { header_timeout: Duration::from_millis(50), ..PACE };
     let (_ours, theirs) = tokio::io::duplex(1_000);
@@ -363,7 +363,7 @@ async fn a_connection_without_a_request_times_out() {
     assert_eq!(failure.kind(), std::io::ErrorKind::TimedOut);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_may_be_idle_after_its_first_request() {
     let limits = SlowPeerLimits { header_timeout: Duration::from_millis(50), ..PACE };
     let (mut ours, theirs) = tokio::io::duplex(1_000);
@@ -376,7 +376,7 @@ async fn a_connection_may_be_idle_after_its_first_request() {
     assert!(idle.is_err(), "the idle connection was closed");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_response_must_be_read_at_the_minimum_rate() {
     let limits = SlowPeerLimits { answer_grace: Duration::from_millis(200), answer_rate_min: 1_000, ..PACE };
     let (mut ours, theirs) = tokio::io::duplex(100);

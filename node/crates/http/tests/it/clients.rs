@@ -67,6 +67,7 @@ async fn a_rejection_follows_the_responses_to_earlier_requests() {
 
 #[tokio::test]
 async fn an_incomplete_header_times_out_with_408() {
+    banyan_testkit::clock::use_stepped();
     let config = ServerConfig { header_timeout: Duration::from_millis(300), ..ServerConfig::default() };
     let server = Server { config, ..Server::default() };
     let bench = Bench::start(server, Config::new(scl()), OpenMode { scl: scl() }).await;
@@ -91,6 +92,7 @@ async fn header_names_are_title_case() {
 
 #[tokio::test]
 async fn a_tiny_body_gets_the_full_timeout() {
+    banyan_testkit::clock::use_accelerated(5);
     let config = Config { body_rate_min: 1_000, body_timeout: Duration::from_secs(20), ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
     let head = wire(&format!("{INSTANCES}\nContent-Type: text/plain\nContent-Length: 4"));

@@ -16,13 +16,13 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::Notify,
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 const POST: &str = "POST /m2m/containers/c/contentInstances HTTP/1.1\r\nHost: h\r\nFrom: a\r\nContent-Type: text/plain\r\n\
@@ -112,6 +112,7 @@ async fn waiting() -> (PollHandler, SocketAddr) {
 
 #[tokio::test]
 async fn a_poll_does_not_wait_long_for_a_client_that_may_be_gone() {
+    banyan_testkit::clock::use_stepped();
     let (handler, address) = waiting().await;
     let poll = wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a");
     let began = Instant::now();
@@ -128,6 +129,7 @@ async fn a_poll_does_not_wait_long_for_a_client_that_may_be_gone() {
 
 #[tokio::test]
 async fn a_message_is_confirmed_only_if_the_client_is_still_connected() {
+    banyan_testkit::clock::use_accelerated(2);
     for is_there in [true, false] {
         let (handler, address) = waiting().await;
         let mut socket = TcpStream::connect(address).await.unwrap();
@@ -151,6 +153,7 @@ async fn a_message_is_confirmed_only_if_the_client_is_still_connected() {
 
 #[tokio::test]
 async fn a_reset_cancels_a_poll_immediately() {
+    banyan_testkit::clock::use_stepped();
     let (handler, address) = waiting().await;
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(&wire("GET /m2m/x HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();

@@ -5,10 +5,11 @@ use banyan_codec::Limits;
 use banyan_http::{Config, Server, ServerConfig, identity::OpenMode};
 use banyan_net::PerSecond;
 use banyan_testkit::wait::until;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
+    time::Instant,
 };
 
 async fn limited() -> Bench {
@@ -79,6 +80,7 @@ async fn headers_have_a_limit() {
 
 #[tokio::test]
 async fn the_body_limit_applies_with_or_without_content_length() {
+    banyan_testkit::clock::use_stepped();
     let bench = limited().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let fits = "x".repeat(1_000);
@@ -118,6 +120,7 @@ async fn ambiguous_body_framing_or_type_is_rejected() {
 
 #[tokio::test]
 async fn a_stalled_body_times_out() {
+    banyan_testkit::clock::use_stepped();
     let bench = limited().await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
     let started = Instant::now();
@@ -127,6 +130,7 @@ async fn a_stalled_body_times_out() {
 
 #[tokio::test]
 async fn bodies_share_a_budget() {
+    banyan_testkit::clock::use_stepped();
     let bench = limited().await;
     let head = "POST /m2m/containers/c/slow HTTP/1.1\nHost: h\nFrom: a\nContent-Type: application/xml";
     let body = "x".repeat(900);
@@ -152,6 +156,7 @@ async fn bodies_share_a_budget() {
 
 #[tokio::test]
 async fn an_idle_connection_is_closed() {
+    banyan_testkit::clock::use_accelerated(4);
     let bench = limited().await;
     // No data, half a header, half an HTTP/2 preface, a keep-alive connection after its request.
     for start in [
@@ -168,6 +173,7 @@ async fn an_idle_connection_is_closed() {
 
 #[tokio::test]
 async fn a_slow_tree_does_not_count_as_an_idle_client() {
+    banyan_testkit::clock::use_stepped();
     let bench = limited().await;
     let mut socket = TcpStream::connect(bench.address).await.unwrap();
     socket.write_all(&wire("GET /m2m/groups/slow HTTP/1.1\nHost: h\nFrom: a")).await.unwrap();
@@ -211,6 +217,7 @@ async fn shutdown_lets_in_flight_requests_finish() {
 
 #[tokio::test]
 async fn shutdown_gives_a_busy_client_a_last_response() {
+    banyan_testkit::clock::use_stepped();
     let server = Server {
         config: ServerConfig { last_answers: Duration::from_secs(5), ..ServerConfig::default() },
         ..Server::default()
@@ -301,6 +308,7 @@ async fn a_rate_limited_client_gets_retry_after() {
 
 #[tokio::test]
 async fn a_body_below_the_minimum_rate_is_rejected_before_its_deadline() {
+    banyan_testkit::clock::use_accelerated(5);
     let config = Config { body_rate_min: 1_000, ..Config::new(scl()) };
     let bench = Bench::start(Server::default(), config, OpenMode { scl: scl() }).await;
     let head = "POST /m2m/containers/c/contentInstances HTTP/1.1\nHost: h\nFrom: a\nContent-Type: text/plain";
@@ -332,6 +340,7 @@ const SOUND: &str = "GET /m2m/scls HTTP/1.1\r\nHost: h\r\nFrom: a\r\n\r\n";
 
 #[tokio::test]
 async fn slow_headers_do_not_block_the_listener_and_release_their_slots() {
+    banyan_testkit::clock::use_stepped();
     let bench = guarded(ServerConfig {
         connections_max: 8,
         source_half_open_max: 4,
@@ -371,7 +380,7 @@ async fn p99(socket: &mut TcpStream) -> Duration {
 }
 
 #[tokio::test]
-#[ignore = "a measurement, of 2,000 sockets: docs/load.md"]
+#[ignore = "manual: a measurement with 2,000 sockets, see docs/load.md"]
 async fn two_thousand_slow_sockets_and_an_honest_client() {
     let bench = guarded(ServerConfig::default()).await;
     let mut honest = TcpStream::connect(bench.address).await.unwrap();
@@ -401,6 +410,7 @@ async fn two_thousand_slow_sockets_and_an_honest_client() {
 
 #[tokio::test]
 async fn connections_per_source_are_limited() {
+    banyan_testkit::clock::use_stepped();
     let bench = guarded(ServerConfig { source_connections_max: 2, ..ServerConfig::default() }).await;
     let first = keeps(&bench, SOUND).await.unwrap();
     let _second = keeps(&bench, SOUND).await.unwrap();
@@ -444,6 +454,7 @@ async fn flood(bench: &Bench, frames: impl Iterator<Item = Vec<u8>>) -> bool {
 
 #[tokio::test]
 async fn http2_floods_close_their_connection() {
+    banyan_testkit::clock::use_accelerated(4);
     let bench = guarded(ServerConfig::default()).await;
     // GET http://h/ ; all fields but the authority are in the static table.
     let headers = [0x82, 0x84, 0x86, 0x41, 1, b'h'];

@@ -172,6 +172,7 @@ async fn an_aborted_listing_never_looks_complete() {
 
 #[tokio::test]
 async fn pages_are_fetched_on_demand_and_a_stalled_reader_is_disconnected() {
+    banyan_testkit::clock::use_accelerated(4);
     // 1 GiB in pages of about 100 KB.
     let long = Long::of(10_000, 1_000);
     let config = ServerConfig { idle_timeout: Duration::from_millis(1_500), ..ServerConfig::default() };
@@ -196,7 +197,8 @@ async fn pages_are_fetched_on_demand_and_a_stalled_reader_is_disconnected() {
             // Drains the buffered data until the connection closes.
         }
     };
-    tokio::time::sleep(Duration::from_millis(8_000)).await;
+    // Longer than the idle timeout and the time for which a closing connection lingers.
+    tokio::time::sleep(Duration::from_secs(10)).await;
     let asked = long.asked();
     tokio::time::timeout(Duration::from_secs(20), broken).await.expect("the connection was closed");
     assert_eq!(long.asked(), asked, "no page is fetched for a closed connection");
@@ -204,6 +206,7 @@ async fn pages_are_fetched_on_demand_and_a_stalled_reader_is_disconnected() {
 
 #[tokio::test]
 async fn a_listing_that_takes_longer_than_a_connection_may_idle_is_not_cut_off() {
+    banyan_testkit::clock::use_stepped();
     let long = Long { pause: Duration::from_millis(150), ..Long::of(10, 20) };
     let config = ServerConfig { idle_timeout: Duration::from_millis(500), ..ServerConfig::default() };
     let address = start(&long, config).await;

@@ -2,6 +2,7 @@
 
 use banyan_http::{Client, ClientConfig, Reach, Response, SendError, Server, Service};
 use banyan_net::Peer;
+use banyan_testkit::wait::TIMEOUT;
 use bytes::Bytes;
 use http::Request;
 use http_body_util::BodyExt;
@@ -46,7 +47,8 @@ async fn start() -> (String, Arc<Echo>) {
 
 async fn post(client: &Client, uri: &str, body: &'static str) -> Result<Bytes, SendError> {
     let request = Request::post(uri).body(Bytes::from_static(body.as_bytes())).unwrap();
-    Ok(client.send(request, Duration::from_millis(500)).await?.into_body())
+    let timeout = if uri.ends_with("/silent") { Duration::from_millis(500) } else { TIMEOUT };
+    Ok(client.send(request, timeout).await?.into_body())
 }
 
 #[tokio::test]
@@ -153,7 +155,7 @@ async fn send_for_head_succeeds_regardless_of_the_body() {
     let client = Client::new(ClientConfig { answer_bytes_max: 1_000, ..ClientConfig::default() });
     let status = async |uri: String| {
         let request = Request::post(uri).body(Bytes::from_static(b"x")).unwrap();
-        client.send_for_head(request, Duration::from_secs(5)).await.map(|response| response.status().as_u16())
+        client.send_for_head(request, TIMEOUT).await.map(|response| response.status().as_u16())
     };
     assert_eq!(status(format!("{base}/large")).await.unwrap(), 200, "a body above the limit");
     for (response, closes) in [
@@ -176,7 +178,7 @@ async fn a_response_may_end_with_its_status_line() {
     let client = Client::new(ClientConfig::default());
     let status = async |response: &'static str| {
         let request = Request::post(answering(response, true).await).body(Bytes::from_static(b"x")).unwrap();
-        let response = client.send_for_head(request, Duration::from_secs(5)).await;
+        let response = client.send_for_head(request, TIMEOUT).await;
         response.map(|response| response.status().as_u16())
     };
     for whole in [
@@ -216,7 +218,7 @@ async fn headers_are_written_and_read_as_devices_expect() {
     });
     let request = Request::get(uri).header("authorization", "Digest username=\"u\"").body(Bytes::new());
     let client = Client::new(ClientConfig::default());
-    let response = client.send_for_head(request.unwrap(), Duration::from_secs(5)).await.unwrap();
+    let response = client.send_for_head(request.unwrap(), TIMEOUT).await.unwrap();
     assert_eq!(
         (response.status().as_u16(), &response.headers()["www-authenticate"]),
         (401, &"Digest realm=\"box\", nonce=\"n\"".parse::<http::HeaderValue>().unwrap())

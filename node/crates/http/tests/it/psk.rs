@@ -265,7 +265,8 @@ async fn a_failure_is_reported_only_after_a_fixed_delay() {
         }
         // The minimum of several runs, since the machine may be busy.
         let mut quickest = Duration::MAX;
-        for _ in 0..20 {
+        let deadline = Instant::now() + banyan_testkit::wait::TIMEOUT;
+        while quickest >= FAILED_AFTER && Instant::now() < deadline {
             let begun = Instant::now();
             connector.connect(bench.socket().await, IDENTITY.as_bytes(), &kmr()).await.unwrap();
             quickest = quickest.min(begun.elapsed());

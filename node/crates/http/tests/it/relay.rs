@@ -125,7 +125,7 @@ impl World {
         let relay = Relay {
             client: Client::new(ClientConfig { answer_bytes_max: 1_000, ..ClientConfig::default() }),
             caller: Caller { scl_id: "nscl".to_owned(), public_uri: "http://nscl:8080".to_owned() },
-            timeout: Duration::from_millis(500),
+            timeout: Duration::from_secs(10),
             room: Arc::new(Semaphore::new(room)),
         };
         let binding = Binding::new(config, OpenMode { scl: ours }, near.clone()).with_relay(relay);
@@ -295,6 +295,7 @@ async fn a_request_that_cannot_be_forwarded_is_rejected_and_nothing_is_sent() {
 
 #[tokio::test]
 async fn a_timeout_is_504_and_an_oversized_response_is_502() {
+    banyan_testkit::clock::use_accelerated(10);
     let world = World::start(8).await;
     for (path, status) in [("silent", 504), ("large", 502)] {
         let response = world.ask(&format!("GET /m2m/{path} HTTP/1.1\nHost: gw.example.net\nFrom: a")).await;

@@ -78,7 +78,7 @@ struct List {
     age: Duration,
     pause: Duration,
     tolerance: Option<Timestamp>,
-    began: Instant,
+    began: tokio::time::Instant,
 }
 
 impl Source for List {
@@ -478,7 +478,7 @@ impl Scene {
             age: self.age,
             pause: self.pause,
             tolerance: self.tolerance.map(Timestamp),
-            began: Instant::now(),
+            began: tokio::time::Instant::now(),
         };
         let mut later = self.later;
         let mut responses: HashMap<String, VecDeque<String>> = responses
@@ -520,7 +520,7 @@ impl Scene {
                 }
             }
         });
-        let begun = Instant::now();
+        let begun = tokio::time::Instant::now();
         while later.is_some() || state.lock().queues.values().any(|queue| !queue.is_empty()) {
             if state.lock().log.iter().any(|line| line.starts_with("acknowledge"))
                 && let Some((text, due)) = later.take()
@@ -586,14 +586,14 @@ async fn activity_of_the_subscriber_cuts_the_backoff_short() {
 }
 
 /// One application has two contacts. Successful deliveries to one must not shorten the backoff of the other.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_contact_keeps_its_backoff_while_another_contact_accepts_notifications() {
     let scene = Scene::default();
     let retry_min = Duration::from_millis(20);
     let config = Config { retry_min, retry_max: PATIENCE, ..scene.config.clone() };
     let many: String = (1..=100).map(|number| format!(" {number}")).collect();
     let scene = Scene { config, pause: Duration::from_millis(4), ..scene };
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     let log = scene.play(&format!("dead 1\nalive{many}"), "dead/1 - - - - - - 200").await;
     assert_eq!(log.iter().filter(|line| *line == "deliver dead/1").count(), 7);
     // Six backoffs, each twice the previous one, less up to a quarter for jitter.
@@ -623,7 +623,7 @@ fn patient(refused_give_up_after: Duration) -> Scene {
     Scene { config: Config { refused_give_up_after, ..scene.config.clone() }, ..scene }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_persistent_rejection_ends_the_subscription_with_a_final_notification() {
     let refusals = "404 ".repeat(100);
     let log = patient(Duration::from_millis(50)).play("s 1 2", &format!("s/1 {refusals}\ns/2 404 404")).await;
@@ -807,16 +807,16 @@ fn collecting(window: Duration) -> Scene {
 #[tokio::test]
 async fn member_notifications_are_collected_for_a_window_and_sent_together() {
     let window = Duration::from_millis(120);
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     let state = collecting(window).deliver(members(5, "http://s/all"), "s/all 503").await;
     assert!(begun.elapsed() >= window);
     assert_eq!(state.lock().log, ["deliver s/all", "deliver s/all", "acknowledge s 5"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_collection_does_not_wait() {
     let window = Duration::from_secs(1);
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     let state = collecting(window).deliver(members(70, "http://s/all"), "").await;
     let log = state.lock().log.clone();
     assert_eq!(log, ["deliver s/all", "acknowledge s 64", "deliver s/all", "acknowledge s 70"]);
@@ -936,7 +936,7 @@ async fn stored_requests_are_forwarded_sequentially_with_the_highest_category_fi
     assert_eq!(log, [tried, done("c").to_vec(), done("a").to_vec(), done("b").to_vec()].concat());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unreachable_scl_does_not_delay_another_scl() {
     let requests = [("a", "http://away", 3, 400), ("b", "http://here", 3, HOUR_MS)];
     let log = stored(&requests, &[StatusCode::NotAcceptable]).play("", "").await;
@@ -945,7 +945,7 @@ async fn an_unreachable_scl_does_not_delay_another_scl() {
     assert_eq!(log[4], "answered a Ok", "at the deadline it is sent regardless of the policies");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn at_the_deadline_there_is_one_attempt_and_then_gateway_timeout() {
     let failing = [StatusCode::BadGateway; 2];
     let log = stored(&[("a", "http://gw", 0, 0)], &failing).play("", "").await;
@@ -961,7 +961,7 @@ async fn at_the_deadline_there_is_one_attempt_and_then_gateway_timeout() {
     assert_eq!(onward["http://gw/a"].len(), 1, "all attempts are the same request");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_overdue_request_does_not_wait_for_its_turn() {
     let requests = [("a", "http://gw", 7, 600), ("b", "http://gw", 0, 200)];
     let log = stored(&requests, &[StatusCode::NotAcceptable]).play("", "").await;
@@ -973,7 +973,7 @@ async fn an_overdue_request_does_not_wait_for_its_turn() {
 #[tokio::test]
 async fn the_minimum_time_between_notifications_is_respected() {
     let pause = Duration::from_millis(80);
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     Scene { pause, ..Scene::default() }.play("s 1 2 3", "").await;
     assert!(begun.elapsed() >= pause * 2, "{:?}", begun.elapsed());
 }
@@ -1089,7 +1089,7 @@ fn a_result_is_classified_by_its_outcome_or_else_by_its_http_status() {
 
 #[tokio::test]
 async fn delay_tolerance_holds_back_notifications_except_the_final_one() {
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     let scene = Scene { tolerance: Some(200), ..Scene::default() };
     scene.play("s 1", "").await;
     assert!(begun.elapsed() >= Duration::from_millis(200), "{:?}", begun.elapsed());
@@ -1112,7 +1112,7 @@ async fn delay_tolerance_holds_back_notifications_except_the_final_one() {
 async fn an_earlier_due_time_overrides_the_minimum_time_between_notifications() {
     let hour = Duration::from_secs(3600);
     let by = Due { soon: false, by: Some(Timestamp(200)) };
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     let told = Scene { pause: hour, later: Some(("s 2", by)), ..Scene::default() }.play("s 1", "").await;
     assert_eq!(told, ["deliver s/1", "acknowledge s 1", "deliver s/2", "acknowledge s 2"]);
     assert!((200..PATIENCE.as_millis()).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());

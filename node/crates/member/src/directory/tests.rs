@@ -15,6 +15,7 @@ use banyan_testkit::wait::{eventually, until_some};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::BTreeSet,
     path::Path,
@@ -590,6 +591,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn shards_move_to_joining_nodes_and_off_drained_nodes() {
     let mut cluster = Cluster::founded().await;
     let refused = cluster.drain(1, true).await;
@@ -673,7 +675,7 @@ async fn concurrent_changes_are_all_applied() {
     use v1::place_question::Kind;
     let cluster = Cluster::founded().await;
     let prefer = |node| cluster.ask(Kind::Prefer(v1::ReplicaOf { shard: 1, node }));
-    for _ in 0..20 {
+    for _ in 0..banyan_testkit::form::size(5, 20) {
         prefer(2).await.unwrap();
         let before = cluster.all_agree().await.state.epoch;
         let (first, second) = tokio::join!(prefer(1), prefer(3));
@@ -725,6 +727,7 @@ async fn impossible_placements_are_rejected_with_a_remedy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn features_wait_for_all_members_and_then_exclude_older_releases() {
     let older = || Release { version: "0.0.9".to_owned(), features: Vec::new() };
     let founders = ["a:1", "b:1", "c:1"];
@@ -838,6 +841,7 @@ async fn identical_settings_form_one_cluster_and_an_initial_member_without_its_d
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn initial_members_that_lost_their_disks_initialize_nothing_while_a_member_survives() {
     let mut cluster = Cluster::of_five().await;
     let before = cluster.all_agree().await.state.cluster;
@@ -861,8 +865,10 @@ async fn initial_members_that_lost_their_disks_initialize_nothing_while_a_member
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn disk_loss_during_initialization_never_creates_a_second_cluster() {
     let addresses = ["a:1", "b:1", "c:1"];
+    let mut rng = StdRng::seed_from_u64(banyan_testkit::form::seed());
     let mut founded = 0;
     let rounds = banyan_testkit::form::size(4, 8);
     for round in 0..rounds {
@@ -870,18 +876,18 @@ async fn disk_loss_during_initialization_never_creates_a_second_cluster() {
         cluster.net.all.lock().extend(addresses.map(str::to_owned));
         for (id, address) in (1..).zip(addresses) {
             cluster.start(id, same_for_all(address)).await;
-            tokio::time::sleep(Duration::from_millis(rand::random_range(0..40))).await;
+            tokio::time::sleep(Duration::from_millis(rng.random_range(0..40))).await;
         }
         // Lose nodes one after the other, each at a random moment: before it has met the others, during initialization,
         // or just after.
         let losses = round % 4;
         for loss in 0..losses {
-            let at = rand::random_range(0..3);
+            let at = rng.random_range(0..3);
             let lost = cluster.nodes.iter().find(|(_, node)| node.directory.info().address == addresses[at]);
             let lost = *lost.unwrap().0;
             cluster.lose(lost).await;
             cluster.start(10 + loss, same_for_all(addresses[at])).await;
-            tokio::time::sleep(Duration::from_millis(rand::random_range(0..300))).await;
+            tokio::time::sleep(Duration::from_millis(rng.random_range(0..300))).await;
         }
         if losses == 0 {
             // Nothing prevents initialization, and the test detects a cluster.
@@ -900,6 +906,7 @@ async fn disk_loss_during_initialization_never_creates_a_second_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_leaving_member_is_removed_once_it_is_gone_and_may_rejoin_as_a_new_node() {
     let mut cluster = Cluster::of_five().await;
     let leave = async |cluster: &Cluster, nodes: &[u64]| {
@@ -1128,6 +1135,7 @@ async fn recovery_rejects_reachable_members_and_groups_that_have_a_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_split_completes_despite_full_cluster_restarts() {
     let mut cluster = Cluster::founded().await;
     let before = cluster.all_agree().await;

@@ -278,15 +278,18 @@ async fn a_token_authenticates_its_entity_until_it_is_revoked_or_expires() {
     let begin = bench.closures(0).await.number;
     assert_eq!(bench.resolve_token(1).await, None);
     assert_eq!(bench.create_token(1, "dashboard", 0).await.expires_ms, 0);
-    let short = bench.create_token(2, "short", 300).await;
+    let short = bench.create_token(2, "short", 2_000).await;
     assert!(short.expires_ms > short.created_ms && short.created_by == "ctl", "{short:?}");
     let entity = "/m2m/applications/na".to_owned();
     assert_eq!(
         bench.resolve_token(1).await,
         Some(v1::Token { entity, expires_ms: 0, label: "dashboard".to_owned() })
     );
-    assert!(bench.resolve_token(2).await.is_some_and(|token| token.expires_ms == short.expires_ms));
-    tokio::time::sleep(Duration::from_millis(350)).await;
+    match bench.resolve_token(2).await {
+        Some(token) => assert_eq!(token.expires_ms, short.expires_ms),
+        None => assert!(crate::clock::now().0 >= short.expires_ms, "the token expired early"),
+    }
+    banyan_testkit::wait::until("the token expires", || crate::clock::now().0 > short.expires_ms).await;
     assert_eq!(bench.resolve_token(2).await, None, "before it is swept");
 
     let list = |after: &[u8]| Question::ListTokens(v1::ListTokens { after: after.to_vec().into(), limit: 1 });

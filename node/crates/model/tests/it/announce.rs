@@ -497,7 +497,7 @@ fn compare(shard: &Shard, others: &RemoteScls) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(512))]
+    #![proptest_config(ProptestConfig::with_cases(banyan_testkit::form::size(128, 512)))]
 
     #[test]
     fn announcements_converge_despite_random_failures(events in prop::collection::vec(event(), 1..25)) {

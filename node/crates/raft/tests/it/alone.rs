@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use banyan_model::placement::NodeId;
 use banyan_raft::SurvivorError;
+use parking_lot::Mutex;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::cluster::{Cluster, propose, until};
 use crate::toy::Command;
@@ -94,6 +96,7 @@ async fn a_surviving_leader_keeps_its_uncommitted_entries() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exactly_one_of_two_concurrent_recoveries_succeeds() {
     let ids = [11, 22, 33, 44, 55].map(NodeId);
+    let rng = Mutex::new(StdRng::seed_from_u64(1));
     let mut wins = Vec::new();
     for round in 0..2 {
         let mut cluster = Cluster::of(&ids, |_| {}).await;
@@ -110,8 +113,9 @@ async fn exactly_one_of_two_concurrent_recoveries_succeeds() {
         let won = until("one recovery to succeed", || async {
             let at_a = [left[1]].into();
             let at_b = [left[0]].into();
+            let delay = Duration::from_micros(rng.lock().random_range(0..20_000));
             let later = async {
-                tokio::time::sleep(Duration::from_micros(rand::random_range(0..20_000))).await;
+                tokio::time::sleep(delay).await;
                 b.become_sole_member(&gone, &at_b).await
             };
             let (one, other) = tokio::join!(a.become_sole_member(&gone, &at_a), later);

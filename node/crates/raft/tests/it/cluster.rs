@@ -29,8 +29,10 @@ pub(crate) const NODES: [NodeId; 3] = [NodeId(11), NodeId(22), NodeId(33)];
 const EMPTY_FRAME_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for any condition that a test waits for.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The shortest election timeout of [`no_elections`].
+pub(crate) const UNREACHED_ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The shortest election timeout of [`long_timeouts`].
-pub(crate) const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
+const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Short enough that the appends in flight are acknowledged before they time out.
 const SLOW_APPEND_DELAY: Duration = Duration::from_millis(40);
@@ -39,6 +41,12 @@ const SLOW_APPEND_DELAY: Duration = Duration::from_millis(40);
 const INSTALL_DELAY: Duration = Duration::from_secs(2);
 
 /// Sets timeouts that a busy machine does not reach, for tests in which no election may be caused by a timeout.
+pub(crate) fn no_elections(config: &mut Config) {
+    config.election_timeout_min = UNREACHED_ELECTION_TIMEOUT;
+    config.election_timeout_max = UNREACHED_ELECTION_TIMEOUT + Duration::from_secs(1);
+}
+
+/// Sets long timeouts for tests that start groups concurrently, where a split vote must still be resolved soon.
 pub(crate) fn long_timeouts(config: &mut Config) {
     config.heartbeat = Duration::from_secs(1);
     config.election_timeout_min = LONG_ELECTION_TIMEOUT;
@@ -68,7 +76,8 @@ pub(crate) struct Tap {
     pub(crate) signs_of_life_only: AtomicU64,
     /// A node that responds, but takes [`SLOW_APPEND_DELAY`] for each append.
     pub(crate) slow: AtomicU64,
-    /// If true, a node neither receives nor responds for [`INSTALL_DELAY`] at the end of a snapshot transfer.
+    /// If true, a node neither receives nor responds at the end of a snapshot transfer: for [`INSTALL_DELAY`], and then
+    /// until this is false.
     pub(crate) installs_slowly: AtomicBool,
 }
 
@@ -103,10 +112,21 @@ impl Cluster {
             cluster.add(*id).await;
         }
         cluster.link_all();
-        for node in cluster.nodes.values() {
+        let mut settings = Config::default();
+        config(&mut settings);
+        // A split vote would cost a long election timeout, so only one node campaigns in that case.
+        let candidates = if settings.election_timeout_max >= LONG_ELECTION_TIMEOUT { 1 } else { ids.len() };
+        for node in cluster.nodes.values().take(candidates) {
             node.group.found(ids.iter().copied().collect()).await.unwrap();
         }
-        cluster.leader().await;
+        until("all nodes to follow the leader", || async {
+            let leader = cluster.leader().await;
+            let mut statuses = cluster.nodes.values().map(|node| node.group.status());
+            statuses
+                .all(|status| status.leader == Some(leader) && status.voters.len() == ids.len())
+                .then_some(())
+        })
+        .await;
         cluster
     }
 
@@ -288,11 +308,15 @@ fn pump(
                 if let Some(Body::Snapshot(chunk)) = &message.body
                     && !chunk.data.is_empty()
                 {
+                    let is_slow = tap.installs_slowly.load(Ordering::Relaxed);
                     if tap.chunk(chunk.offset) == tap.cut_at.load(Ordering::Relaxed) {
                         return;
                     }
-                    if chunk.done && tap.installs_slowly.load(Ordering::Relaxed) {
+                    if chunk.done && is_slow {
                         tokio::time::sleep(INSTALL_DELAY).await;
+                        while tap.installs_slowly.load(Ordering::Relaxed) {
+                            tokio::time::sleep(Duration::from_millis(5)).await;
+                        }
                     }
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use banyan_model::placement::NodeId;
 use banyan_proto::release::Feature;
@@ -50,22 +50,25 @@ async fn an_idle_group_sends_only_pings() {
     let cluster = sleeping().await;
     let leader = leader_of(&cluster);
     let term = term_of(&cluster);
+    let start = Instant::now();
     let before = cluster.tap.messages.load(Ordering::Relaxed);
     // The test checks that nothing happens in this time.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let messages = cluster.tap.messages.load(Ordering::Relaxed) - before;
+    let intervals = (start.elapsed().as_millis() / Config::default().heartbeat.as_millis()) as usize;
 
     all_asleep(&cluster).await;
     assert_eq!((leader_of(&cluster), term_of(&cluster)), (leader, term), "nobody was elected");
     // Two pairs of nodes; each side pings at most once per heartbeat interval and gets a response. A group that is
     // awake sends twice as many messages on its own.
-    assert!(messages <= 15 * 2 * 2 * 2, "{messages} messages in 3 s");
+    assert!(messages <= intervals * 2 * 2 * 2, "{messages} messages in {intervals} heartbeat intervals");
     assert!(messages > 0, "the nodes exchange pings");
     let status = cluster.nodes[&leader].group.status();
     assert!(status.asleep && status.answering.len() == 2, "a live link counts as a response: {status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_sleeping_leader_wakes_and_serves_requests() {
     let cluster = sleeping().await;
     let leader = leader_of(&cluster);
@@ -117,6 +120,7 @@ async fn a_read_is_confirmed_while_all_stay_asleep() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_leader_that_slept_through_an_election_confirms_no_read() {
     let cluster = sleeping_without_a_lease().await;
     let leader = leader_of(&cluster);

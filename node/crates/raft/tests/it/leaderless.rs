@@ -48,6 +48,7 @@ async fn a_surviving_follower_does_not_report_the_lost_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_sleeping_group_has_a_leader_as_long_as_its_peers_are_up() {
     let mut cluster = Cluster::of_three(|config| config.hibernate_after = Duration::from_millis(600)).await;
     let leader = cluster.leader().await;

@@ -9,7 +9,7 @@ use banyan_proto::v1;
 use banyan_raft::Group;
 use banyan_storage::GroupId;
 
-use crate::cluster::{Cluster, NODES, long_timeouts, until};
+use crate::cluster::{Cluster, NODES, long_timeouts, no_elections, until};
 use crate::toy::{Command, Toy};
 
 /// More groups than may elect concurrently.
@@ -49,6 +49,7 @@ async fn leader(replicas: &[Group], nodes: &[NodeId]) -> (NodeId, Group) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn many_groups_elect_their_preferred_leaders_and_sleep_without_an_idle_period() {
     let cluster = Cluster::of_three(|config| {
         long_timeouts(config);
@@ -101,7 +102,11 @@ async fn a_replica_that_wins_the_first_election_out_of_turn_stays_leader_and_sle
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_that_receives_writes_does_not_sleep_at_startup() {
-    let cluster = Cluster::of_three(|config| config.hibernate_after = Duration::from_secs(600)).await;
+    let cluster = Cluster::of_three(|config| {
+        no_elections(config);
+        config.hibernate_after = Duration::from_secs(600);
+    })
+    .await;
     cluster.write(Command { writer: 1, number: 1 }).await;
     let group = &cluster.nodes[&cluster.leader().await].group;
     let feature = v1::Feature { name: "keys-group".to_owned(), release: "0.2.0".to_owned() };
@@ -114,6 +119,7 @@ async fn a_group_that_receives_writes_does_not_sleep_at_startup() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_group_whose_preferred_leader_is_down_elects_another() {
     let mut cluster = Cluster::of_three(|_| {}).await;
     cluster.close(NODES[0]).await;

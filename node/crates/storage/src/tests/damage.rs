@@ -131,7 +131,7 @@ fn changed_bytes_are_never_served_silently() {
     let count: u64 = std::env::var("BANYAN_FLIPS")
         .ok()
         .and_then(|n| n.parse().ok())
-        .unwrap_or(banyan_testkit::form::size(15, 60));
+        .unwrap_or(banyan_testkit::form::size(3, 60));
     for closes in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let origin = dir.path().join("origin");

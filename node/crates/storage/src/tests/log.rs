@@ -128,7 +128,7 @@ fn check(first: u64, steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(4, 32), failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn the_log_is_a_list_that_is_cut_at_both_ends(
         first in 0..3_u64,

@@ -13,7 +13,6 @@ use super::*;
 use crate::{Batch, GroupState, LogBounds};
 
 const GROUPS: u64 = 3;
-const CUTS: u64 = 400;
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -290,8 +289,7 @@ fn open(dir: &Path, disk: &SimulatedDisk, rng: &mut StdRng) -> Store {
 
 #[test]
 fn no_power_cut_loses_acknowledged_data() {
-    let seed = std::env::var("BANYAN_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    eprintln!("BANYAN_SEED={seed}");
+    let seed = banyan_testkit::form::seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let disk = SimulatedDisk::new(seed);
@@ -307,7 +305,8 @@ fn no_power_cut_loses_acknowledged_data() {
         })
         .collect();
     let mut acknowledged = 0;
-    for _ in 0..CUTS {
+    let cuts = banyan_testkit::form::size(80, 400);
+    for _ in 0..cuts {
         let store = open(dir.path(), &disk, &mut rng);
         // If the power has been cut already, the store reports it soon.
         if !disk.is_dead() {
@@ -324,7 +323,7 @@ fn no_power_cut_loses_acknowledged_data() {
         acknowledged += groups.iter().map(|group| group.logged.load(Ordering::Acquire)).sum::<usize>();
         disk.reboot();
     }
-    assert!(acknowledged > 1_000, "{acknowledged} steps were acknowledged");
+    assert!(acknowledged > cuts * 5 / 2, "{acknowledged} steps were acknowledged");
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn an_export_has_the_state_at_its_end_despite_concurrent_writes() {
     let state = store.state(GroupId(1));
     (0..400).for_each(|round| commit(&state, round, 3_000));
     let stop = AtomicBool::new(false);
-    for attempt in 0..3 {
+    for attempt in 0..banyan_testkit::form::size(2, 3) {
         let file = store.snapshot_dir().join(format!("copy-{attempt}"));
         let (exported, at_end) = std::thread::scope(|scope| {
             let writer = scope.spawn(|| {

@@ -102,7 +102,7 @@ fn check(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: banyan_testkit::form::size(4, 48), failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn overlay_and_file_together_are_one_ordered_map(steps in proptest::collection::vec(step(), 1..40)) {
         check(steps);
@@ -195,7 +195,7 @@ fn a_scan_is_consistent_while_large_values_are_replaced() {
     };
     commit(0);
     std::thread::scope(|scope| {
-        let writer = scope.spawn(|| (1..60).for_each(commit));
+        let writer = scope.spawn(|| (1..banyan_testkit::form::size(15, 60)).for_each(commit));
         while !writer.is_finished() {
             // All values must be from the same round, because a view shows one moment.
             let rows = rows(&state.view(), &(vec![0], vec![8]), false, usize::MAX);

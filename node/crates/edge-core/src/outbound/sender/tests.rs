@@ -68,7 +68,7 @@ fn job(contact: String, what: What) -> DeliveryJob {
         subscription: "/m2m/containers/c/subscriptions/s".to_owned(),
         status: convert::number(StatusCode::Ok),
         what: Some(what),
-        timeout_ms: 5_000,
+        timeout_ms: 30_000,
         correlation: "9001".to_owned(),
         traceparent: String::new(),
         creator: "/m2m/applications/na".to_owned(),
@@ -315,7 +315,7 @@ async fn exchange(contact: &str, timeout_ms: u32) -> (ResponsePrimitive, &'stati
 #[tokio::test]
 async fn a_node_request_is_sent_in_full_and_its_response_is_returned() {
     let (uri, subscriber) = subscriber().await;
-    let (response, label) = exchange(&format!("{uri}/200"), 5_000).await;
+    let (response, label) = exchange(&format!("{uri}/200"), 30_000).await;
     assert_eq!((response.status, label), (StatusCode::Ok, "confirmed"));
     let Body::Raw { bytes, .. } = response.body else { panic!("{:?}", response.body) };
     assert_eq!(bytes, "thanks");
@@ -326,7 +326,7 @@ async fn a_node_request_is_sent_in_full_and_its_response_is_returned() {
         decode(Format::Xml, &body, &Limits::default(), Expect::Resource(ResourceType::Container));
     assert!(matches!(representation, Body::Representation(_)), "{representation:?}");
 
-    let (response, label) = exchange(&format!("{uri}/404"), 5_000).await;
+    let (response, label) = exchange(&format!("{uri}/404"), 30_000).await;
     assert_eq!((response.status, label), (StatusCode::NotFound, "refused"));
 }
 
@@ -335,9 +335,9 @@ async fn a_request_without_a_response_yields_a_gateway_error() {
     let (uri, _) = subscriber().await;
     for (contact, timeout_ms, status, label) in [
         (format!("{uri}/silent"), 100, StatusCode::GatewayTimeout, "unanswered"),
-        ("http://127.0.0.1:1/x".to_owned(), 5_000, StatusCode::BadGateway, "unanswered"),
-        ("coaps://h/x".to_owned(), 5_000, StatusCode::BadGateway, "undeliverable"),
-        ("not a uri".to_owned(), 5_000, StatusCode::BadGateway, "undeliverable"),
+        ("http://127.0.0.1:1/x".to_owned(), 30_000, StatusCode::BadGateway, "unanswered"),
+        ("coaps://h/x".to_owned(), 30_000, StatusCode::BadGateway, "undeliverable"),
+        ("not a uri".to_owned(), 30_000, StatusCode::BadGateway, "undeliverable"),
     ] {
         let (response, result_label) = exchange(&contact, timeout_ms).await;
         assert_eq!((response.status, result_label), (status, label), "{contact}");

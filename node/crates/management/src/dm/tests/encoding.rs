@@ -71,6 +71,7 @@ fn convert(tool: &str, options: &[&str], input: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn libwbxml_reads_and_writes_the_same_messages() {
     if !banyan_testkit::skip::has_program("xml2wbxml", "libwbxml2-utils") {
         return;

@@ -406,7 +406,7 @@ async fn a_404_from_a_proxy_does_not_end_an_announcement() {
     assert_eq!(asked, vec![deleted; 3], "it is still there after the first 404");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_persistent_404_eventually_counts_as_final() {
     let shard = Arc::new(Shard::new(Duration::ZERO, &[]));
     *shard.proxied.lock() = usize::MAX;

@@ -11,11 +11,11 @@ use banyan_model::{
 };
 use banyan_raft::Leadership;
 use parking_lot::Mutex;
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{broadcast, watch},
+    time::Instant,
 };
-use tokio::sync::{broadcast, watch};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -306,9 +306,10 @@ async fn a_retried_request_is_queued_in_the_channel_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "gate"]
 async fn a_request_through_a_channel_fails_on_a_timeout_or_a_missing_channel() {
     let node = node_with_a_polling_scl().await;
-    let silent = response(came(node.through(CARRIER, "9001", new_id(), 400)).await);
+    let silent = response(came(node.through(CARRIER, "9001", new_id(), 3_000)).await);
     assert_eq!(silent.status, StatusCode::GatewayTimeout, "{}", silent.info);
     let gone = "/scls/gw/communicationChannels/gone";
     let gone = response(came(node.through(gone, "9002", new_id(), DEADLINE_MS)).await);

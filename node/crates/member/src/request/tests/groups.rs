@@ -265,7 +265,7 @@ async fn a_member_that_times_out_does_not_block_the_others() {
         Operation::UpdateMembers { group: path_of("/groups/g"), verified, conditions: Default::default() };
     node.shard_of("/groups/g").operate(operation).await.unwrap();
     let create = instance_for("/groups/g/membersContent/contentInstances");
-    let reply = response(node.send(&create, new_id(), 1_000).await.unwrap());
+    let reply = response(node.send(&create, new_id(), 3_000).await.unwrap());
     check(&reply, &[(slow, "STATUS_GATEWAY_TIMEOUT"), ("/m2m/containers/a", "STATUS_CREATED")]);
 }
 

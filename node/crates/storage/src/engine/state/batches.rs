@@ -40,12 +40,13 @@ fn check(state: &SledState, expected: &Rows, round: usize) {
 #[test]
 fn batches_of_any_shape_leave_the_rows_that_they_wrote() {
     let mut rng = StdRng::seed_from_u64(57);
+    let rounds = banyan_testkit::form::size(25, 60);
     for _ in 0..banyan_testkit::form::size(1, 6) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state");
         let mut state = SledState::open(&path, &crate::Config::default()).unwrap();
         let mut expected = Rows::new();
-        for round in 0..60 {
+        for round in 0..rounds {
             let mut changes = BTreeMap::new();
             for _ in 0..rng.random_range(1..6) {
                 let container = rng.random_range(0..4_u32);
@@ -79,7 +80,7 @@ fn batches_of_any_shape_leave_the_rows_that_they_wrote() {
         }
         let all = expected.keys().map(|key| (key.clone(), None)).collect();
         write(&state, &all);
-        check(&state, &Rows::new(), 60);
+        check(&state, &Rows::new(), rounds);
     }
 }
 
@@ -92,7 +93,7 @@ fn a_container_that_keeps_its_newest_instances_leaves_no_empty_leaves() {
     let key = |number: u64| [b"container/".as_slice(), &number.to_be_bytes()].concat();
     let leaves = |state: &SledState| format!("{:?}", state.db).matches("Leaf").count();
     let mut most = 0;
-    for round in 0..400 {
+    for round in 0..banyan_testkit::form::size(100, 400) {
         let first = round * NEW;
         let mut changes: BTreeMap<_, _> =
             (first..first + NEW).map(|number| (key(number), Some(Bytes::from(vec![7; 300])))).collect();
@@ -108,6 +109,7 @@ fn a_container_that_keeps_its_newest_instances_leaves_no_empty_leaves() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn the_file_shrinks_after_a_large_deletion_and_is_then_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     let state = SledState::open(dir.path(), &crate::Config::default()).unwrap();

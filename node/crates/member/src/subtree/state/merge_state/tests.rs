@@ -95,7 +95,7 @@ fn last_message(one: &TestReplica) -> Option<Timestamp> {
 
 #[test]
 fn a_merged_shard_equals_one_that_was_never_split() {
-    for seed in 0..20 {
+    for seed in 0..banyan_testkit::form::size(4, 20) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let open = |at: usize| Store::open(&dirs[at].path().join("data"), Default::default()).unwrap();

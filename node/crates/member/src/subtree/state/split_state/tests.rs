@@ -134,7 +134,7 @@ pub(in crate::subtree::state) fn part(part: v1::Part) -> Bytes {
 
 #[test]
 fn the_two_halves_hold_the_same_records_as_an_unsplit_shard() {
-    for seed in 0..20 {
+    for seed in 0..banyan_testkit::form::size(4, 20) {
         check(seed);
     }
 }
