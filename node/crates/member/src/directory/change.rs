@@ -63,10 +63,16 @@ impl Directory {
                 self.all_are_up(&view, merge.shard)?;
                 self.all_are_up(&view, merge.into)?;
             }
-            if propose(group, command).await.map_err(ChangeRefused::Unknown)? {
-                return Ok(());
+            match propose(group, command).await {
+                Ok(true) => return Ok(()),
+                // Another change was committed first, so the check was based on an outdated state.
+                Ok(false) => {}
+                // Nothing was appended, so even a split can be repeated at the next leader.
+                Err(ProposeError::NotLeader { leader }) => {
+                    return Err(ChangeRefused::NotLeader { leader: self.address_of_other(leader) });
+                }
+                Err(error) => return Err(ChangeRefused::Unknown(error)),
             }
-            // Another change was committed first, so the check was based on an outdated state.
         }
         Err(refused("the change repeatedly conflicted with concurrent metadata changes: try again"))
     }

@@ -1176,3 +1176,35 @@ async fn a_split_completes_despite_full_cluster_restarts() {
         assert!(status.purged_index.is_some(), "its log starts after the initial entry");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_during_a_leadership_transfer_is_redirected() {
+    use v1::place_question::Kind;
+
+    let mut cluster = Cluster::founded().await;
+    let view = cluster.all_agree().await;
+    let shard = &view.map.shards.shards[0];
+    let pin = Kind::Prefer(v1::ReplicaOf { shard: shard.id.0, node: shard.replicas[0].0 });
+    let leader = until_some("a leader of the metadata group", || {
+        cluster.nodes.values().find(|node| node.directory.group().unwrap().leadership().borrow().ready)
+    })
+    .await;
+    let first_failure = async {
+        loop {
+            for kind in [pin.clone(), Kind::Release(shard.id.0)] {
+                if let Err(error) = leader.directory.change(v1::PlaceQuestion { kind: Some(kind) }).await {
+                    return error;
+                }
+            }
+        }
+    };
+    // The target does not exist, so the node remains the leader while it rejects proposals.
+    let transfer = leader.groups.hand_over(GroupId(GROUP), NodeId(99), TIMEOUT);
+    let error = tokio::select! {
+        biased;
+        _ = transfer => panic!("the transfer ended before a change was rejected"),
+        error = first_failure => error,
+    };
+    assert!(matches!(error, ChangeRefused::NotLeader { .. }), "{error:?}");
+    cluster.stop_all().await;
+}
