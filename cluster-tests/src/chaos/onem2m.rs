@@ -100,6 +100,17 @@ impl Client {
         .await
     }
 
+    /// Stops the detection of missing data, which writes a log entry every `pei` and so keeps the replicas changing.
+    async fn stop_detection(&mut self) {
+        let address = format!("{}/series", self.id);
+        until_success(&format!("UPDATE of {address}"), async || {
+            let update = Some((0, json!({ "m2m:ts": { "mdd": false } })));
+            let response = self.send("PUT", &address, "Content-Type: application/json\r\n", update).await;
+            response.map(drop).map_err(|answer| format!("{answer:?}"))
+        })
+        .await;
+    }
+
     /// Returns the contents of the instances of a resource, oldest first.
     async fn contents(&mut self, name: &str, [parent, child]: [&str; 2]) -> Vec<String> {
         let mut contents = Vec::new();
@@ -161,6 +172,7 @@ impl OneM2m {
             self.writer.await.expect("the client does not panic");
         self.gateway.await.expect("the gateway does not panic");
         run.report.count("oneM2M series, scheduled and counted write", tally);
+        self.client.stop_detection().await;
         let stored = self.client.contents("series", ["m2m:ts", "m2m:tsi"]).await;
         if run.judge("time series", instances::check(&[series], &stored)).is_some() {
             run.report.count_checked("timeSeries instances stored exactly once and in order", stored.len());
