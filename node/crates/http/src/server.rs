@@ -16,6 +16,7 @@ use banyan_net::{
     channel::{Channel, Plain, Stream},
     session::Session,
 };
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Version, header};
 use hyper::body::Incoming;
 use hyper_util::{
@@ -28,6 +29,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
+use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 /// Handles HTTP requests.
@@ -39,6 +41,17 @@ pub trait Service: Send + Sync + 'static {
 impl<S: Service> Service for Arc<S> {
     fn call(&self, request: Request<Incoming>, peer: &Peer) -> impl Future<Output = Response> + Send {
         S::call(self, request, peer)
+    }
+}
+
+/// A [`Service`] as a trait object.
+trait DynService: Send + Sync {
+    fn call_boxed<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> BoxFuture<'a, Response>;
+}
+
+impl<S: Service> DynService for S {
+    fn call_boxed<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> BoxFuture<'a, Response> {
+        Box::pin(self.call(request, peer))
     }
 }
 
@@ -142,6 +155,26 @@ const LINGER: Duration = Duration::from_secs(5);
 impl Server {
     /// Serves until `stop` resolves, then finishes the requests in flight and returns.
     pub async fn serve<S: Service>(self, listener: TcpListener, service: S, stop: impl Future<Output = ()>) {
+        // `stop` need not be `Send`, so it cannot become a part of the boxed future.
+        let token = CancellationToken::new();
+        let stop = async {
+            stop.await;
+            token.cancel();
+        };
+        tokio::join!(stop, self.serve_boxed(listener, Arc::new(service), token.clone()));
+    }
+
+    /// Nothing below this function is generic, so hyper's server is compiled once for all services (decision 48).
+    fn serve_boxed(
+        self,
+        listener: TcpListener,
+        service: Arc<dyn DynService>,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.accept(listener, service, stop))
+    }
+
+    async fn accept(self, listener: TcpListener, service: Arc<dyn DynService>, stop: CancellationToken) {
         let acceptor = self.acceptor();
         let (stopping, stopped) = watch::channel(false);
         let shared = Arc::new(ServerState { builder: self.builder(), server: self, service, stopped });
@@ -152,7 +185,7 @@ impl Server {
             let shared = Arc::clone(&shared);
             async move { connection(&shared, new).await }
         };
-        acceptor.serve(listener, stop, tell_connections, run).await;
+        acceptor.serve(listener, stop.cancelled(), tell_connections, run).await;
     }
 
     fn acceptor(&self) -> Acceptor {
@@ -193,14 +226,14 @@ impl Server {
     }
 }
 
-struct ServerState<S> {
+struct ServerState {
     server: Server,
     builder: auto::Builder<TokioExecutor>,
-    service: S,
+    service: Arc<dyn DynService>,
     stopped: watch::Receiver<bool>,
 }
 
-async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection) {
+async fn connection(shared: &Arc<ServerState>, new: NewConnection) {
     let NewConnection { mut socket, address, half_open } = new;
     if shared.server.config.answer_rate_min > 0 {
         limit_retransmission(&socket);
@@ -233,8 +266,8 @@ async fn connection<S: Service>(shared: &Arc<ServerState<S>>, new: NewConnection
 }
 
 /// Serves one connection until the peer closes it, it times out, or the server stops.
-async fn exchange<S: Service>(
-    shared: &Arc<ServerState<S>>,
+async fn exchange(
+    shared: &Arc<ServerState>,
     stream: Guard<Box<dyn Stream>, HalfOpen>,
     activity: Arc<Activity>,
     peer: Peer,
@@ -252,7 +285,7 @@ async fn exchange<S: Service>(
             async move {
                 // HTTP/2 announces the close with a GOAWAY frame instead.
                 let can_announce_end = request.version() < Version::HTTP_2;
-                let mut response = activity.scope(shared.service.call(request, &peer)).await;
+                let mut response = activity.scope(shared.service.call_boxed(request, &peer)).await;
                 open_request.end_handling();
                 if can_announce_end && (open_request.is_last() || *shared.stopped.borrow()) {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -309,7 +342,7 @@ async fn serve_upgraded(Upgrade { pending, serve }: Upgrade) {
 }
 
 /// Resolves when the server has stopped and busy clients have had time for a last response.
-async fn stop_after_last_answers<S>(shared: &ServerState<S>) {
+async fn stop_after_last_answers(shared: &ServerState) {
     // A dropped sender also means that the server has stopped.
     let _ = shared.stopped.clone().wait_for(|stopped| *stopped).await;
     sleep(shared.server.config.last_answers).await;

@@ -36,6 +36,7 @@ use bytes::Bytes;
 use condition::NodeMonitor;
 use futures_util::future::BoxFuture;
 use std::{
+    convert::Infallible,
     error::Error,
     io,
     net::SocketAddr,
@@ -256,11 +257,15 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start_on(
+    pub fn start_on(
         config: ValidConfig,
         store: Store,
         listener: TcpListener,
-    ) -> Result<Node, StartError> {
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(Node::assemble(config, store, listener))
+    }
+
+    async fn assemble(config: ValidConfig, store: Store, listener: TcpListener) -> Result<Node, StartError> {
         let ValidConfig { tls, .. } = config;
         let operator_listener = match config.admin {
             Some(address) => Some(listen(address).await?),
@@ -468,13 +473,32 @@ impl Node {
     ///
     /// # Errors
     /// [`RunError`]: the node cannot continue; the process should exit.
-    pub async fn run(mut self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+    pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+        // `shutdown` need not be `Send`, so it cannot become a part of the boxed future (decision 48).
+        let (request, requested) = oneshot::channel();
+        let mut serving = self.serve_boxed(requested);
+        tokio::select! {
+            ended = &mut serving => return ended,
+            () = shutdown => drop(request),
+        }
+        serving.await
+    }
+
+    fn serve_boxed(
+        self,
+        shutdown: oneshot::Receiver<Infallible>,
+    ) -> BoxFuture<'static, Result<(), RunError>> {
+        Box::pin(self.serve(shutdown))
+    }
+
+    /// Serves until the sender of `shutdown` is dropped.
+    async fn serve(mut self, shutdown: oneshot::Receiver<Infallible>) -> Result<(), RunError> {
         let directory = self.directory.clone();
         let groups = Arc::clone(&self.groups);
         let wait = self.majority_wait;
         let neighbours = rpc::Remote { tls: self.tls.clone() };
         let stop_request = async move {
-            shutdown.await;
+            let Err(_) = shutdown.await;
             stay_while_needed(&directory, &groups, &neighbours, wait).await;
         };
         tokio::select! {

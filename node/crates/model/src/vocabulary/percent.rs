@@ -18,4 +18,3 @@ pub fn percent_decode(text: &str, plus_is_space: bool) -> Option<String> {
     }
     String::from_utf8(out).ok()
 }
-
