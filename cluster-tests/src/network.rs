@@ -177,6 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "gate"]
     fn the_wan_is_reachable_until_it_is_cut_and_again_after_repair() {
         let mut place = match Namespace::new() {
             Ok(place) => place,

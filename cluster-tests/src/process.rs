@@ -55,6 +55,11 @@ impl Process {
         fault::send(self.id(), signal)
     }
 
+    /// Returns true while SIGSTOP has stopped the process.
+    pub fn is_frozen(&self) -> bool {
+        std::fs::read_to_string(format!("/proc/{}/stat", self.id())).is_ok_and(|stat| stat.contains(") T "))
+    }
+
     /// Kills the process with SIGKILL and waits until it has exited.
     ///
     /// # Errors
@@ -151,9 +156,8 @@ mod tests {
         assert_eq!(process.log(), "ready\n");
         assert!(resident_bytes(process.id()).unwrap() > 0);
         process.signal(Signal::Stop).unwrap();
-        let state = || std::fs::read_to_string(format!("/proc/{}/stat", process.id())).unwrap();
-        while !state().contains(") T ") {
-            assert!(Instant::now() < until, "stopped: {}", state());
+        while !process.is_frozen() {
+            assert!(Instant::now() < until, "the process has not stopped");
             std::thread::sleep(POLL);
         }
         process.signal(Signal::Continue).unwrap();

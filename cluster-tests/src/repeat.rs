@@ -13,18 +13,12 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Returns the seed in the variable `BANYAN_SEED`, or a new one.
-    ///
-    /// # Panics
-    /// `BANYAN_SEED` is not a number.
+    /// Returns the [seed of this run](form::seed) for a test.
     pub fn of(test: &'static str) -> Seed {
-        let value = match std::env::var("BANYAN_SEED") {
-            Ok(text) => text.parse().expect("BANYAN_SEED is a number"),
-            Err(_) => rand::random(),
-        };
+        let value = form::seed();
         let long = if form::is_long() { format!("{}=1 ", form::LONG) } else { String::new() };
         let command = format!(
-            "{long}BANYAN_SEED={value} cargo test -p cluster-tests --test it -- --exact {test} --nocapture"
+            "{long}BANYAN_SEED={value} cargo test -p cluster-tests --test it -- --exact {test} --include-ignored --nocapture"
         );
         Seed { command, value }
     }

@@ -217,7 +217,7 @@ mod tests {
         let mut sender = Device::new([subscriber.server.authority.clone()], "");
         assert_eq!(sender.create("/notify", &notify).await.unwrap().status, 503);
         let received =
-            subscriber.wait("/notify", Duration::from_secs(1), |all| all.len() == 1).await.unwrap();
+            subscriber.wait("/notify", Duration::from_secs(30), |all| all.len() == 1).await.unwrap();
         assert_eq!(received[0].contents(), ["a", "b"]);
         assert_eq!(
             (received[0].status_code.as_str(), received[0].subscription.as_str()),

@@ -7,7 +7,8 @@ from conftest import DEPLOY, ROOT, run
 
 SCRIPTS = [
     ".ci/fix",
-    ".ci/if-changed",
+    ".ci/rust-tests",
+    ".ci/suites",
     ".ci/lint",
     ".ci/run",
     ".ci/verify",

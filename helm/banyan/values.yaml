@@ -555,7 +555,7 @@ backup:
   enabled: false
   # @schema {enum: [pod, job]}
   # -- How the backup directory is named. `pod`: after the job's pod, so a retry starts a completely new backup. `job`: after the
-  # job, as in release 0.1.0, so the name is known before the pod starts and retries continue in the same directory.
+  # job, so the name is known before the pod starts and retries continue in the same directory.
   folder: pod
   # @schema {pattern: "^(s3://[^/]+(/.*)?)?$"}
   # -- Backup location, `s3://bucket/prefix`.

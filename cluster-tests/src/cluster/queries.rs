@@ -15,13 +15,13 @@ use super::Cluster;
 use crate::device::Device;
 use crate::invariant::replicas::Replica;
 use crate::metrics::Metrics;
-use crate::process::POLL;
+use crate::process::{POLL, Process};
 
 impl Cluster {
     /// Returns the status of a node and its groups.
     ///
     /// # Errors
-    /// The node does not respond within 2 s.
+    /// The node does not respond in time.
     pub async fn status(&self, index: usize) -> Result<NodeStatus, tonic::Status> {
         Ok(self.admin(index).await?.status(StatusRequest::default()).await?.into_inner())
     }
@@ -224,10 +224,14 @@ impl Cluster {
 
     async fn admin(&self, index: usize) -> Result<AdminClient<Channel>, tonic::Status> {
         let unavailable = |e: tonic::transport::Error| tonic::Status::unavailable(e.to_string());
-        let endpoint = Endpoint::from_shared(format!("http://{}", self.nodes[index].address))
+        let node = &self.nodes[index];
+        // Callers go on to the next node if a fault has silenced this one. Any other node is merely slow.
+        let may_be_silent = node.place.is_some() || node.process.as_ref().is_some_and(Process::is_frozen);
+        let timeout = Duration::from_secs(if may_be_silent { 2 } else { 10 });
+        let endpoint = Endpoint::from_shared(format!("http://{}", node.address))
             .map_err(unavailable)?
-            .connect_timeout(Duration::from_secs(1))
-            .timeout(Duration::from_secs(2));
+            .connect_timeout(timeout / 2)
+            .timeout(timeout);
         Ok(AdminClient::new(endpoint.connect().await.map_err(unavailable)?))
     }
 }

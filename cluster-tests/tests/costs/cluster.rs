@@ -103,6 +103,7 @@ fn client(edge: &str, requests: impl AsyncFnOnce(&mut Device)) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_create_in_a_cluster_allocates_no_more_than_before() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let edge = format!("127.0.0.1:{}", free_ports(1)[0]);

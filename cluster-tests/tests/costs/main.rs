@@ -3,7 +3,7 @@
 //! change that makes a request more expensive fails here even when timings are noisy.
 //!
 //! Raise a limit only for a good reason. If a count falls, lower its limit. To print the counts, run
-//! `cargo test -p cluster-tests --test costs -- --nocapture`
+//! `cargo test -p cluster-tests --test costs -- --include-ignored --nocapture`
 
 mod cluster;
 mod directory;

@@ -47,6 +47,7 @@ fn named(element: &str, attributes: &str, search: &str, scls: &[&str]) -> String
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_announced_application_is_created_updated_and_deleted_at_the_other_scl() {
     alone(Duration::from_secs(180), || async {
         let mut a = Scl::start("scl-a");

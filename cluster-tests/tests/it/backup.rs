@@ -1,7 +1,7 @@
 //! A backup is taken while the cluster serves requests. A new cluster of a different size is restored from it, even
 //! though its initial members are killed while they load the data.
 //!
-//! `BANYAN_RESTORE_KILLS` sets the number of kills (4).
+//! `BANYAN_RESTORE_KILLS` sets the number of kills (1, or 4 in the long form).
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ use cluster_tests::repeat::{Seed, value_of};
 use cluster_tests::subscriber::Subscriber;
 use rand::RngExt;
 
-use crate::support::{alone, application, beside, cluster, expect};
+use crate::support::{application, beside, cluster, expect};
 
 const WRITERS: u64 = 4;
 const OWNER: &str = "/m2m/applications/owner";
@@ -141,10 +141,11 @@ async fn check_restored(
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_backup_taken_during_writes_restores_clusters_of_other_sizes() {
     let seed = Seed::of("backup::a_backup_taken_during_writes_restores_clusters_of_other_sizes");
-    let kills = value_of("BANYAN_RESTORE_KILLS", 4);
-    alone(Duration::from_secs(300 + 10 * kills), || async {
+    let kills = value_of("BANYAN_RESTORE_KILLS", banyan_testkit::form::size(1, 4));
+    beside(Duration::from_secs(300 + 10 * kills), || async {
         let mut rng = seed.rng(u64::MAX);
         let dir = tempfile::tempdir().expect("the temporary directory can be written");
         let backup = dir.path().join("backup");
@@ -308,6 +309,7 @@ fn an_invalid_restore_is_rejected_before_anything_is_written() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_object_store_backup_is_atomic_and_restores_a_cluster() {
     beside(Duration::from_secs(120), || async {
         let bucket = Bucket::start().await;

@@ -34,6 +34,7 @@ fn assert_start_fails(cluster: &mut Cluster, what: &str, words: &[&str]) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_unusable_data_directory_stops_the_node_with_a_reason() {
     beside(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config { edges: 1, ..Config::default() }).await;

@@ -260,7 +260,7 @@ fn bad_input_is_rejected_with_a_reason() {
 
 /// Bytes that are not HTTP must not stop the edge.
 async fn not_http(cluster: &Cluster) {
-    let mut device = cluster.device("").with_timeout(Duration::from_secs(5));
+    let mut device = cluster.device("").with_timeout(Duration::from_secs(30));
     match device.raw(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 not http\r\n\r\n", false).await {
         Ok(reply) => assert_eq!(reply.status, 400),
         Err(cluster_tests::http::Error::Closed | cluster_tests::http::Error::Broken(_)) => {}

@@ -14,15 +14,16 @@ use cluster_tests::invariant::instances;
 use cluster_tests::oracle::{Answer, Write, Writer, stored_within};
 use cluster_tests::repeat::{Seed, value_of};
 
-use crate::support::{alone, application, cluster};
+use crate::support::{application, busy, cluster};
 
 const WRITERS: u64 = 16;
 
 #[test]
+#[ignore = "gate"]
 fn a_follower_behind_the_purged_log_catches_up_by_snapshot_under_writes() {
     let seed = Seed::of("catch_up::a_follower_behind_the_purged_log_catches_up_by_snapshot_under_writes");
     let missed = value_of("BANYAN_CATCH_UP_WRITES", 3_000);
-    alone(Duration::from_secs(150 + missed / 100), || async {
+    busy(Duration::from_secs(150 + missed / 100), || async {
         let mut cluster = cluster(Config {
             shards: 1,
             snapshot_after_entries: Some((missed / 10).max(100)),

@@ -14,12 +14,14 @@ use cluster_tests::repeat::{Seed, value_of};
 use crate::support::alone;
 
 #[test]
+#[ignore = "extended: chaos"]
 fn guarantees_hold_under_process_faults() {
     let seed = Seed::of("chaos::guarantees_hold_under_process_faults");
     chaos(&seed, Fault::PROCESS_FAULTS.into());
 }
 
 #[test]
+#[ignore = "extended: chaos"]
 fn guarantees_hold_under_network_faults() {
     let seed = Seed::of("chaos::guarantees_hold_under_network_faults");
     let others = [Fault::KillLeader, Fault::DrainNode];
@@ -28,6 +30,7 @@ fn guarantees_hold_under_network_faults() {
 
 /// A short run draws only a few faults, so the faults that affect subscribers most get their own run.
 #[test]
+#[ignore = "extended: chaos"]
 fn subscribers_miss_nothing_while_shards_change_and_edges_fail() {
     let seed = Seed::of("chaos::subscribers_miss_nothing_while_shards_change_and_edges_fail");
     chaos(
@@ -44,6 +47,7 @@ fn subscribers_miss_nothing_while_shards_change_and_edges_fail() {
 }
 
 #[test]
+#[ignore = "extended: chaos"]
 fn the_checker_of_every_protocol_detects_a_corrupting_relay() {
     let seed = Seed::of("chaos::the_checker_of_every_protocol_detects_a_corrupting_relay");
     alone(Duration::from_secs(240), || async {

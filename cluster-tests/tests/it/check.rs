@@ -19,6 +19,7 @@ fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "gate"]
 fn check_acts_as_an_application_and_cleans_up() {
     beside(LIMIT, || async {
         for tokens in [true, false] {

@@ -39,11 +39,13 @@ const CASE_WITHIN: Duration = Duration::from_secs(40);
 const SUITE_WITHIN: Duration = Duration::from_secs(600);
 
 #[test]
+#[ignore = "extended: conformance"]
 fn one_process_conforms() {
     alone(SUITE_WITHIN, || run_in_one_process("dev", None));
 }
 
 #[test]
+#[ignore = "extended: conformance"]
 fn one_process_conforms_over_coap() {
     alone(SUITE_WITHIN, || run_in_one_process("CoAP", Some(format!("127.0.0.1:{}", free_ports(1)[0]))));
 }
@@ -67,6 +69,7 @@ async fn run_in_one_process(name: &'static str, coap: Option<String>) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn three_nodes_behind_two_edges_conform() {
     alone(SUITE_WITHIN, || async {
         let cluster = cluster(Config { log: "warn".to_owned(), ..Config::default() }).await;

@@ -46,21 +46,25 @@ enum KilledProcess {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn requests_sent_while_the_link_is_down_arrive_once_and_in_order() {
     cut_link(Cut::Down, KilledProcess::Nobody);
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn requests_sent_while_packets_are_dropped_arrive_once_and_in_order() {
     cut_link(Cut::Silent, KilledProcess::Nobody);
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn requests_sent_while_the_link_is_down_survive_a_gateway_crash() {
     cut_link(Cut::Down, KilledProcess::Gateway);
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn requests_sent_while_packets_are_dropped_survive_a_leader_crash() {
     cut_link(Cut::Silent, KilledProcess::Leader);
 }

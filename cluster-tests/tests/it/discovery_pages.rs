@@ -7,7 +7,7 @@ use cluster_tests::cluster::{Cluster, Config};
 use serde_json::{Value, json};
 
 use crate::fleet::{meter, ok, send};
-use crate::support::{beside, cluster};
+use crate::support::{beside, cluster, waiting};
 
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -30,8 +30,9 @@ async fn page(cluster: &Cluster, from: &str, path: &str) -> (Vec<String>, Option
 }
 
 #[test]
+#[ignore = "gate"]
 fn pages_have_each_match_once_although_shards_are_split_and_merged_between_them() {
-    beside(LIMIT, || async {
+    waiting(LIMIT, || async {
         let cluster = cluster(Config { shards: 2, ..Config::single() }).await;
         let mut expected = Vec::new();
         for number in 0..45 {

@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::fleet::{meter, ok};
-use crate::support::{alone, beside, cluster};
+use crate::support::{beside, busy, cluster};
 
 /// A container and a value.
 type Row = (String, u64);
@@ -92,9 +92,10 @@ fn parquet_rows(directory: &Path) -> Vec<Row> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_export_equals_what_was_acknowledged_despite_kills_splits_and_merges() {
     let rounds = value_of("BANYAN_EXPORT_ROUNDS", 1);
-    alone(Duration::from_secs(120 + 120 * rounds), || async {
+    busy(Duration::from_secs(120 + 120 * rounds), || async {
         let mut cluster = cluster(Config { shards: 3, ..Config::default() }).await;
         let stop = Arc::new(AtomicBool::new(false));
         let mut writers = JoinSet::new();

@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use crate::support::{beside, cluster};
+use crate::support::{beside, cluster, waiting};
 
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -143,8 +143,9 @@ fn a_query_selects_the_containers_that_the_caller_may_read() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn fleet_rows_equal_those_of_the_single_containers() {
-    beside(LIMIT, || async {
+    waiting(LIMIT, || async {
         const QUARTER_HOUR: i64 = 900_000;
         let cluster = cluster(Config { shards: 3, ..Config::single() }).await;
         let mut random = StdRng::seed_from_u64(54);
@@ -360,6 +361,7 @@ fn a_live_stream_follows_many_containers_and_resumes_at_its_last_id() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_missing_shard_is_an_error_and_never_a_smaller_sum() {
     beside(LIMIT, || async {
         let mut cluster = cluster(Config { edges: 1, ..Config::default() }).await;

@@ -247,11 +247,13 @@ async fn life(reach: Reach) {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_directly_reachable_gateway_registers_survives_failures_and_deregisters() {
     beside(Duration::from_secs(300), || life(Reach::Poc));
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_gateway_behind_nat_registers_survives_failures_and_deregisters() {
     beside(Duration::from_secs(300), || life(Reach::Polling));
 }
@@ -380,6 +382,7 @@ async fn by_key() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_gateway_authenticates_with_its_root_key_and_is_disconnected_on_revocation() {
     alone(Duration::from_secs(300), by_key);
 }
@@ -430,11 +433,13 @@ async fn by_certificate() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_gateway_bootstraps_a_root_key_with_its_certificate_and_again_after_revocation() {
     beside(Duration::from_secs(300), by_certificate);
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_gateway_is_managed_from_its_nscl() {
     beside(Duration::from_secs(120), || async {
         let nscl = cluster(Config::default()).await;

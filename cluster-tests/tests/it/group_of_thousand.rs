@@ -17,6 +17,7 @@ const OWNER: &str = "/m2m/applications/owner";
 const GONE: &str = "http://127.0.0.1:9/gone/applications/pump";
 
 #[test]
+#[ignore = "gate"]
 fn a_thousand_members_and_an_unreachable_one_yield_one_response() {
     alone(Duration::from_secs(420), || async {
         let cluster = cluster(Config { shards: 16, ..Config::default() }).await;

@@ -1,6 +1,6 @@
 //! All processes are killed simultaneously during writes. After a restart, every acknowledged instance exists.
 //!
-//! `BANYAN_KILL_ALL_ROUNDS` sets the number of rounds (2).
+//! `BANYAN_KILL_ALL_ROUNDS` sets the number of rounds (1, or 2 in the long form).
 
 use std::time::Duration;
 
@@ -10,15 +10,16 @@ use cluster_tests::oracle::{Write, Writer, Writers, stored_within};
 use cluster_tests::repeat::{Seed, value_of};
 use rand::RngExt;
 
-use crate::support::{alone, application, cluster};
+use crate::support::{application, busy, cluster};
 
 const WRITERS: u64 = 8;
 
 #[test]
+#[ignore = "gate"]
 fn killing_all_processes_loses_no_acknowledged_write() {
     let seed = Seed::of("kill_all::killing_all_processes_loses_no_acknowledged_write");
-    let rounds = value_of("BANYAN_KILL_ALL_ROUNDS", 2);
-    alone(Duration::from_secs(60 + 60 * rounds), || async {
+    let rounds = value_of("BANYAN_KILL_ALL_ROUNDS", banyan_testkit::form::size(1, 2));
+    busy(Duration::from_secs(60 + 60 * rounds), || async {
         let mut cluster = cluster(Config::default()).await;
         let (device, collection) = application(&cluster, "measured").await;
         let mut rng = seed.rng(u64::MAX);

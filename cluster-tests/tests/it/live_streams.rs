@@ -15,7 +15,7 @@ use http::{Request, StatusCode};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{alone, application, cluster};
+use crate::support::{application, busy, cluster};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// An edge that sends nothing for this long is considered dead. Edges send a keepalive comment after 15 s.
@@ -127,8 +127,9 @@ async fn printed(tail: &Process, last: u64) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_live_stream_has_every_value_once_while_edges_and_leaders_are_killed() {
-    alone(Duration::from_secs(180), || async {
+    busy(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config::default()).await;
         let (mut device, instances) = application(&cluster, "meter").await;
         let path = instances.replace("contentInstances", "readings");

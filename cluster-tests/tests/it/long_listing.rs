@@ -8,14 +8,15 @@ use banyan_testkit::schema;
 use cluster_tests::body;
 use cluster_tests::cluster::Config;
 
-use crate::support::{alone, cluster, create_all, expect};
+use crate::support::{busy, cluster, create_all, expect};
 
 const MEMBERS: usize = 2_500;
 const OWNER: &str = "/m2m/applications/owner";
 
 #[test]
+#[ignore = "extended: large-clusters"]
 fn a_long_collection_is_listed_completely() {
-    alone(Duration::from_secs(420), || async {
+    busy(Duration::from_secs(420), || async {
         let cluster =
             cluster(Config { shards: 8, nodes: banyan_testkit::form::size(1, 3), ..Config::default() }).await;
         let mut owner = cluster.device(OWNER);

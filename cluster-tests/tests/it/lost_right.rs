@@ -15,7 +15,7 @@ use cluster_tests::subscriber::Subscriber;
 use http::{Request, StatusCode};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{alone, cluster, expect};
+use crate::support::{beside, cluster, expect};
 
 const WITHIN: Duration = Duration::from_secs(20);
 const REPLICAS: usize = 3;
@@ -130,8 +130,9 @@ async fn revoke(owner: &mut Device, uri: &str) -> Instant {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_revoked_permission_terminates_a_subscription_in_a_sleeping_shard() {
-    alone(Duration::from_secs(180), || async {
+    beside(Duration::from_secs(180), || async {
         let config = Config { shards: 8, hibernate_after_ms: Some(600), ..Config::default() };
         let mut cluster = cluster(config).await;
         let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
@@ -188,8 +189,9 @@ async fn wait_asleep(cluster: &Cluster) {
 /// The leaders that serve the subscription and the stream have no local replica of the accessRight, so they learn of
 /// the change only from the message to dependent shards.
 #[test]
+#[ignore = "gate"]
 fn a_revoked_permission_reaches_nodes_without_a_replica_of_the_access_right() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let config =
             Config { nodes: 5, edges: 1, shards: 10, hibernate_after_ms: Some(600), ..Config::default() };
         let cluster = cluster(config).await;

@@ -1,9 +1,12 @@
 //! The cluster tests: real processes on the loopback interface, with injected faults. All tests are in one binary and
-//! share the machine: tests that keep all cores busy run alone, the others run in parallel.
+//! share the machine: tests of a time limit run alone, the others run in parallel.
 //!
-//! Tests are short by default. Environment variables select the long variants; `docs/testing.md` lists them. A failure
+//! `#[ignore]` names the tier of a longer test, and environment variables select the long variants (docs/testing.md).
+//! A failure
 //! prints its seed, the command that reproduces it, the tail of every log and the location of the data.
 
+mod gateway_support;
+mod shard_workload;
 mod support;
 
 mod harness;
@@ -26,6 +29,7 @@ mod fleet;
 mod flow;
 mod gateway;
 mod group_of_thousand;
+mod guards;
 mod influx_writes;
 mod kill_all;
 mod kill_leader;

@@ -11,7 +11,7 @@ use cluster_tests::invariant::instances;
 use cluster_tests::oracle::{Answer, Write, Writer, Writers, longest_gap, stored_within};
 use cluster_tests::repeat::Seed;
 
-use crate::support::{alone, application, beside, cluster};
+use crate::support::{application, beside, busy, cluster};
 
 /// Response timeout for a device. The edge retries the request internally in the meantime.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -96,9 +96,10 @@ fn groups(status: &NodeStatus) -> BTreeSet<u64> {
 }
 
 #[test]
+#[ignore = "extended: large-clusters"]
 fn nodes_join_and_leave_under_load_and_no_request_fails() {
     let seed = Seed::of("membership::nodes_join_and_leave_under_load_and_no_request_fails");
-    alone(Duration::from_secs(300), || async {
+    busy(Duration::from_secs(300), || async {
         // A short log, so that new replicas start with a snapshot.
         let config = Config {
             spares: 2,
@@ -193,9 +194,10 @@ fn nodes_join_and_leave_under_load_and_no_request_fails() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_rolling_restart_fails_no_request() {
     let seed = Seed::of("membership::a_rolling_restart_fails_no_request");
-    alone(Duration::from_secs(180), || async {
+    beside(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { leader_return_ms: 1_000, ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 6).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -221,9 +223,10 @@ fn a_rolling_restart_fails_no_request() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
     let seed = Seed::of("membership::the_replicas_of_a_lost_node_are_recreated_elsewhere");
-    beside(Duration::from_secs(180), || async {
+    busy(Duration::from_secs(180), || async {
         let config = Config { spares: 1, node_gone_after_ms: Some(3_000), ..Config::default() };
         let mut cluster = cluster(config).await;
         let lost_node = number(&cluster, 0).await;
@@ -256,6 +259,7 @@ fn the_replicas_of_a_lost_node_are_recreated_elsewhere() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn leadership_can_be_transferred_and_returns_after_a_restart() {
     beside(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config { leader_return_ms: 1_000, ..Config::default() }).await;

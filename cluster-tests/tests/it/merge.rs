@@ -2,7 +2,7 @@
 //! acknowledged instance is lost or duplicated, notifications arrive in order, and everything survives a restart of all
 //! processes. A node that joins later has the same data as the others.
 //!
-//! `BANYAN_MERGES` sets the number of merges (3; every third one without faults).
+//! `BANYAN_MERGES` sets the number of merges (2, or 3 in the long form; every third one without faults).
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,14 @@ use cluster_tests::repeat::{Seed, value_of};
 use rand::RngExt;
 
 use crate::shard_workload::{ShardWorkload, settled};
-use crate::support::{alone, cluster};
+use crate::support::{alone_if_long, cluster};
 
 #[test]
+#[ignore = "gate"]
 fn a_shard_merge_only_delays_requests() {
     let seed = Seed::of("merge::a_shard_merge_only_delays_requests");
-    let merges = value_of("BANYAN_MERGES", 3);
-    alone(Duration::from_secs(120 + 60 * merges), || async {
+    let merges = value_of("BANYAN_MERGES", banyan_testkit::form::size(2, 3));
+    alone_if_long(Duration::from_secs(120 + 60 * merges), || async {
         let config = Config { shards: merges + 1, spares: 1, ..Config::default() };
         let mut cluster = cluster(config).await;
         let mut workload = ShardWorkload::start(&cluster, "merge", &seed).await;

@@ -1,7 +1,7 @@
 //! Devices publish over MQTT through both edges while their shard leader is killed repeatedly. No acknowledged message
 //! is lost or duplicated, and neither is any message with QoS 0, which most devices use.
 //!
-//! `BANYAN_MQTT_KILLS` sets the number of kills (3), `BANYAN_MQTT_CLIENTS` the number of devices (50).
+//! `BANYAN_MQTT_KILLS` sets the number of kills (1, or 3 in the long form), `BANYAN_MQTT_CLIENTS` the number of devices (50).
 //!
 //! Clients with persistent sessions also exchange messages while leaders and an edge are killed, and every acknowledged
 //! message arrives. `BANYAN_MQTT_SECONDS` sets the duration (20; 600 in the long variant), `BANYAN_MQTT_PEERS` the
@@ -43,7 +43,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Barrier, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{alone, cluster};
+use crate::support::{beside, busy, cluster};
 
 const TOPIC: &str = "measured/data";
 const COLLECTION: &str = "/m2m/applications/measured/containers/data/contentInstances";
@@ -53,10 +53,11 @@ const REST: Duration = Duration::from_millis(200);
 const GAP_MAX: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "gate"]
 fn killed_leaders_lose_no_message() {
-    let kills = value_of("BANYAN_MQTT_KILLS", 3);
+    let kills = value_of("BANYAN_MQTT_KILLS", banyan_testkit::form::size(1, 3));
     let clients = value_of("BANYAN_MQTT_CLIENTS", 50);
-    alone(Duration::from_secs(120 + 20 * kills), || async {
+    busy(Duration::from_secs(120 + 20 * kills), || async {
         let mut cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
         let stop = Arc::new(AtomicBool::new(false));
         let device = |number: u64| {
@@ -134,10 +135,11 @@ struct Exchange {
 }
 
 #[test]
+#[ignore = "gate"]
 fn persistent_sessions_lose_no_message_when_leaders_and_an_edge_are_killed() {
     let seconds = value_of("BANYAN_MQTT_SECONDS", 20);
     let peers = value_of("BANYAN_MQTT_PEERS", 50);
-    alone(Duration::from_secs(240 + 2 * seconds), || async {
+    beside(Duration::from_secs(240 + 2 * seconds), || async {
         let mut cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
         let (stop, stopped) = watch::channel(false);
         let addresses = [cluster.mqtt(0).to_owned(), cluster.mqtt(1).to_owned()];
@@ -252,8 +254,9 @@ async fn talk(
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_wildcard_session_that_disconnects_before_acknowledging_misses_nothing() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { mqtt: true, ..Config::default() }).await;
         let address = cluster.mqtt(0);
         // The applications are spread over all shards.
@@ -292,7 +295,7 @@ fn a_wildcard_session_that_disconnects_before_acknowledging_misses_nothing() {
 
 #[test]
 fn a_resumed_session_gets_nothing_from_before_its_subscription() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { mqtt: true, disks: true, ..Config::default() }).await;
         let address = cluster.mqtt(0);
         let mut publisher = Publisher::connect(address, "publisher").await.expect("an edge");

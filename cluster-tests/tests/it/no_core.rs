@@ -23,6 +23,7 @@ fn limits_of_core(pid: u32) -> Option<(String, String)> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_aborted_process_leaves_no_core() {
     beside(Duration::from_secs(120), || async {
         let binaries = binaries::build();

@@ -9,14 +9,15 @@ use cluster_tests::device::Device;
 use cluster_tests::metrics::Metrics;
 use cluster_tests::process::POLL;
 
-use crate::support::{alone, application, cluster, expect};
+use crate::support::{application, beside, cluster, expect};
 
 /// Upper bound for the edge's deadline for one request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
+#[ignore = "gate"]
 fn without_a_quorum_the_response_is_503_with_retry_after() {
-    alone(Duration::from_secs(150), || async {
+    beside(Duration::from_secs(150), || async {
         let mut cluster = cluster(Config { edges: 1, ..Config::default() }).await;
         let (mut device, instances) = application(&cluster, "lonely").await;
         expect("a write", 201, device.create(&instances, &body::content_instance(None, "before")).await);
@@ -52,8 +53,9 @@ fn without_a_quorum_the_response_is_503_with_retry_after() {
 /// `/readyz`, the metrics and `banyan ctl` agree that nothing can be served, even for shards that were sleeping when
 /// the quorum was lost.
 #[test]
+#[ignore = "gate"]
 fn the_remaining_node_reports_everywhere_that_there_is_no_leader() {
-    alone(Duration::from_secs(150), || async {
+    beside(Duration::from_secs(150), || async {
         let config = Config { edges: 1, hibernate_after_ms: Some(600), ..Config::default() };
         let mut cluster = cluster(config).await;
         cluster.wait_asleep(Duration::from_secs(20)).await;

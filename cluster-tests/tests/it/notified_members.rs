@@ -6,13 +6,13 @@ use cluster_tests::body;
 use cluster_tests::cluster::Config;
 use cluster_tests::subscriber::Subscriber;
 
-use crate::support::{alone, cluster, expect};
+use crate::support::{beside, cluster, expect};
 
 const SCL: &str = "/m2m";
 
 #[test]
 fn a_long_collection_is_notified_with_its_new_members() {
-    alone(Duration::from_secs(90), || async {
+    beside(Duration::from_secs(90), || async {
         let cluster = cluster(Config { request: "members_max = 3\n", ..Config::default() }).await;
         let mut scl = cluster.device(SCL);
         for name in ["a", "b", "c", "d"] {

@@ -11,13 +11,14 @@ use cluster_tests::repeat::{Seed, value_of};
 use cluster_tests::subscriber::Subscriber;
 use rand::RngExt;
 
-use crate::support::{alone, application, cluster, expect};
+use crate::support::{application, beside, cluster, expect};
 
 #[test]
+#[ignore = "gate"]
 fn every_change_is_notified_in_order_across_leader_kills() {
     let seed = Seed::of("notify_across_kill::every_change_is_notified_in_order_across_leader_kills");
-    let kills = value_of("BANYAN_NOTIFY_KILLS", 3);
-    alone(Duration::from_secs(90 + 30 * kills), || async {
+    let kills = value_of("BANYAN_NOTIFY_KILLS", banyan_testkit::form::size(1, 3));
+    beside(Duration::from_secs(90 + 30 * kills), || async {
         let mut cluster = cluster(Config::default()).await;
         let subscriber = Subscriber::start().await;
         // Slow enough that there is always a delivery in flight during a kill.

@@ -12,7 +12,7 @@ use cluster_tests::cluster::{Cluster, Config};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{alone, application, beside, cluster, expect};
+use crate::support::{application, beside, busy, cluster, expect};
 
 const WRITERS: usize = 6;
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -52,8 +52,9 @@ async fn read(observer: &mut Observer, seen: &mut Seen, counts: &HashMap<Path, u
 }
 
 #[test]
+#[ignore = "gate"]
 fn watches_get_everything_while_leaders_are_killed_and_shards_are_split() {
-    alone(Duration::from_secs(240), || async {
+    busy(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { shards: 1, ..Config::default() }).await;
         let client = client_of(&cluster);
         let mut containers = Vec::new();
@@ -137,8 +138,9 @@ fn everything(since: Option<Position>) -> Observation {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_watch_on_all_shards_gets_each_instance_once_across_merges_and_splits() {
-    alone(Duration::from_secs(240), || async {
+    beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config::default()).await;
         let client = client_of(&cluster);
         let mut containers = Vec::new();
@@ -193,6 +195,7 @@ fn a_watch_on_all_shards_gets_each_instance_once_across_merges_and_splits() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn the_position_of_a_new_watch_covers_every_shard_while_retained_instances_wait() {
     beside(Duration::from_secs(120), || async {
         let cluster = cluster(Config { edges: 1, ..Config::default() }).await;

@@ -14,7 +14,7 @@ use cluster_tests::fault::Signal;
 use cluster_tests::process::Process;
 use tempfile::TempDir;
 
-use crate::support::{beside, expect};
+use crate::support::{beside, expect, waiting};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -96,8 +96,9 @@ async fn ask(user: &User, edge: &str, request: &str, body: &str) -> cluster_test
 }
 
 #[test]
+#[ignore = "gate"]
 fn one_machine_keeps_its_data() {
-    beside(LIMIT, || async {
+    waiting(LIMIT, || async {
         let user = User::new();
         let guide = user.prints(&["init", "home"]);
         assert!(guide.contains("banyan node --config home/node.toml\n"), "{guide}");
@@ -145,6 +146,7 @@ fn one_machine_keeps_its_data() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn three_initial_members_start_from_their_generated_directories() {
     beside(LIMIT, || async {
         let user = User::new();

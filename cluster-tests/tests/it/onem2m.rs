@@ -20,11 +20,11 @@ use std::time::Duration;
 use cluster_tests::cluster::Config;
 use futures_util::future::join_all;
 
-use crate::support::{beside, cluster};
+use crate::support::{busy, cluster};
 
 #[test]
 fn every_onem2m_transcript_passes() {
-    beside(Duration::from_secs(240), || async {
+    busy(Duration::from_secs(240), || async {
         let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");
         let files = std::fs::read_dir(dir).expect("the directory is there");

@@ -12,15 +12,16 @@ use cluster_tests::oracle::{Answer, Writer};
 use cluster_tests::repeat::{Seed, value_of};
 use cluster_tests::subscriber;
 
-use crate::support::{alone, application, cluster, expect};
+use crate::support::{application, busy, cluster, expect};
 
 const READERS: usize = 4;
 
 #[test]
+#[ignore = "gate"]
 fn a_resumed_leader_serves_no_stale_read() {
     let seed = Seed::of("pause_leader::a_resumed_leader_serves_no_stale_read");
-    let pauses = value_of("BANYAN_PAUSES", 3);
-    alone(Duration::from_secs(60 + 30 * pauses), || async {
+    let pauses = value_of("BANYAN_PAUSES", banyan_testkit::form::size(1, 3));
+    busy(Duration::from_secs(60 + 30 * pauses), || async {
         let mut cluster = cluster(Config::default()).await;
         let (device, collection) = application(&cluster, "measured").await;
         let writer_device = cluster.device(device.from()).with_timeout(Duration::from_secs(20));

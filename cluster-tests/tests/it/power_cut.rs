@@ -26,6 +26,7 @@ use crate::support::beside;
 const IMAGE_BYTES: u64 = 320 << 20;
 
 #[test]
+#[ignore = "extended: disks"]
 fn a_power_cut_loses_nothing_that_was_acknowledged() {
     let cuts = value_of("BANYAN_POWER_CUTS", 5);
     beside(Duration::from_secs(120 + 15 * cuts), || async {

@@ -15,6 +15,7 @@ const AWAY: Duration = Duration::from_secs(10);
 const LINES_MAX: usize = 12;
 
 #[test]
+#[ignore = "gate"]
 fn a_lost_peer_is_logged_once_and_a_shutdown_logs_no_error() {
     waiting(Duration::from_secs(120), || async {
         let mut cluster = cluster(Config::default()).await;

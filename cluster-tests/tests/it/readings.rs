@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::support::{alone, application, cluster};
+use crate::support::{application, busy, cluster};
 
 const METERS: u64 = 4;
 const KILLS: usize = 3;
@@ -89,8 +89,9 @@ impl Readings {
 }
 
 #[test]
+#[ignore = "gate"]
 fn batches_are_stored_once_while_leaders_are_killed() {
-    alone(Duration::from_secs(180), || async {
+    busy(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config::default()).await;
         let (device, collection) = application(&cluster, "meters").await;
         let nodes = cluster.node_rpcs();

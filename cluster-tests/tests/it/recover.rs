@@ -40,6 +40,7 @@ async fn expect_refusal(cluster: &Cluster, words: &[&str], node: usize, why: &st
 }
 
 #[test]
+#[ignore = "gate"]
 fn one_of_three_nodes_recovers_and_the_lost_two_cannot_return() {
     beside(Duration::from_secs(180), || async {
         let config = Config { keys: true, spares: 1, hibernate_after_ms: Some(0), ..Config::default() };

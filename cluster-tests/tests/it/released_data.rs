@@ -6,7 +6,7 @@
 //! backup and the resulting representations:
 //!
 //! ```sh
-//! PROGRAMS=<directory> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data
+//! PROGRAMS=<directory> BANYAN_GOLDEN=release cargo test -p cluster-tests --test it released_data -- --ignored
 //! ```
 //!
 //! With the binaries of 0.3.0, `BANYAN_GOLDEN=onem2m` archives the resources in `released_data/onem2m` instead.
@@ -234,6 +234,7 @@ async fn check_backup(shown: &Path) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn data_from_every_release_is_read_unchanged() {
     beside(LIMIT, || async {
         if let Some(dir) = std::env::var_os("PROGRAMS").map(PathBuf::from) {

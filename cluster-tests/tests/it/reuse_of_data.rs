@@ -33,6 +33,7 @@ fn right(id: Option<&str>, with_reader: bool) -> String {
 }
 
 #[test]
+#[ignore = "gate"]
 fn access_is_granted_and_revoked_within_the_lease() {
     alone(Duration::from_secs(180), || async {
         let cluster = cluster(Config { shards: 8, ..Config::default() }).await;

@@ -76,6 +76,7 @@ fn uses_kmc(what: &str, peer: &mut peer::Peer, scl: &str) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
     if !peer::are_installed() {
         return;
@@ -116,6 +117,7 @@ fn third_party_clients_agree_on_kmc_with_every_cipher_suite() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_wrong_key_and_an_unknown_identity_look_the_same() {
     if !peer::are_installed() {
         return;
@@ -195,6 +197,7 @@ fn median(times: &mut [Duration]) -> Duration {
 }
 
 #[test]
+#[ignore = "gate"]
 fn revoking_a_key_closes_its_sessions_at_every_edge() {
     if !peer::are_installed() {
         return;

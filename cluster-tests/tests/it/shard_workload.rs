@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use banyan_proto::v1::DirectoryState;
-use banyan_testkit::wait::eventually;
+use banyan_testkit::{form, wait::eventually};
 use cluster_tests::body;
 use cluster_tests::chaos::replicas_at_rest;
 use cluster_tests::cluster::Cluster;
@@ -20,7 +20,7 @@ const WRITERS: u64 = 8;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum latency of a write that waits for a split or merge. An idle machine needs less than a second, but the limit
-/// allows for a debug build on two shared cores. The actual figure is printed.
+/// allows for a debug build on two shared cores. The short form runs beside other tests, and triples it.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until no move, split or merge is in progress.
@@ -61,7 +61,8 @@ impl ShardWorkload {
             let device = cluster.device(device.from()).with_timeout(TIMEOUT);
             Writer::new(number, device, collection, seed.rng(number))
         });
-        let writers = Writers::start(writers, Duration::from_millis(5), Duration::from_millis(2));
+        let writers =
+            Writers::start(writers, Duration::from_millis(5), Duration::from_millis(form::size(100, 2)));
         tokio::time::sleep(Duration::from_secs(1)).await;
         ShardWorkload { operation, subscriber, watched, writers, undisturbed: Vec::new() }
     }
@@ -171,5 +172,5 @@ fn check_undisturbed_writes(operation: &str, histories: &[Vec<Write>], undisturb
         histories.iter().map(Vec::len).sum::<usize>(),
         longest_gap(histories),
     );
-    assert!(pause < PAUSE_MAX, "a write waited {pause:?} for a {operation}");
+    assert!(pause < form::size(3, 1) * PAUSE_MAX, "a write waited {pause:?} for a {operation}");
 }

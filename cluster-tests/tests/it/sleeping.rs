@@ -9,14 +9,15 @@ use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::metrics::Metrics;
 
-use crate::support::{alone, application, cluster, create_all, expect};
+use crate::support::{application, beside, cluster, create_all, expect};
 
 const SHARDS: u64 = 4;
 const WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "gate"]
 fn clients_do_not_notice_that_a_shard_sleeps() {
-    alone(Duration::from_secs(150), || async {
+    beside(Duration::from_secs(150), || async {
         // Periodic checks without subscriptions must not keep shards awake.
         let config = Config {
             shards: SHARDS,
@@ -60,8 +61,9 @@ fn clients_do_not_notice_that_a_shard_sleeps() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn discoveries_and_lists_wake_only_the_shard_of_scl_base() {
-    alone(Duration::from_secs(150), || async {
+    beside(Duration::from_secs(150), || async {
         const MANY_SHARDS: u64 = 24;
         const APPLICATIONS: usize = 40;
         let config = Config { shards: MANY_SHARDS, hibernate_after_ms: Some(2_000), ..Config::default() };

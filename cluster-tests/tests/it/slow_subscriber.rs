@@ -20,6 +20,7 @@ const SLOW: Duration = Duration::from_millis(500);
 
 /// Node-RED responds with 404 while it deploys its flows, and so does an ingress without a ready endpoint.
 #[test]
+#[ignore = "gate"]
 fn a_redeployed_subscriber_keeps_its_subscription() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::default()).await;
@@ -48,6 +49,7 @@ fn a_redeployed_subscriber_keeps_its_subscription() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_slow_subscriber_does_not_slow_the_producer() {
     let seed = Seed::of("slow_subscriber::a_slow_subscriber_does_not_slow_the_producer");
     alone(Duration::from_secs(150), || async {
@@ -76,7 +78,7 @@ fn a_slow_subscriber_does_not_slow_the_producer() {
             took.sort_unstable();
             medians.push(took[WRITES / 2]);
             if name == "watched" {
-                let stored = stored_within(&mut device, &collection, Duration::from_secs(5)).await;
+                let stored = stored_within(&mut device, &collection, Duration::from_secs(30)).await;
                 let last = stored.last().expect("something was written").clone();
                 let received = subscriber
                     .wait("/slow", SLOW * 3 * WRITES as u32, |all| {

@@ -2,7 +2,7 @@
 //! acknowledged instance is lost or duplicated, notifications arrive in order, and everything survives a restart of all
 //! processes. A node that joins later has the same data as the others.
 //!
-//! `BANYAN_SPLITS` sets the number of splits (2; every second one without faults).
+//! `BANYAN_SPLITS` sets the number of splits (1, or 2 in the long form; every second one without faults).
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use cluster_tests::repeat::{Seed, value_of};
 use rand::RngExt;
 
 use crate::shard_workload::{ShardWorkload, settled};
-use crate::support::{alone, beside, cluster};
+use crate::support::{alone_if_long, beside, cluster};
 
 /// Timeout for the cluster to notice a killed node.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,8 +28,8 @@ fn holds(shard: &ShardInfo, collection: &str) -> bool {
 #[test]
 fn a_shard_split_only_delays_requests() {
     let seed = Seed::of("split::a_shard_split_only_delays_requests");
-    let splits = value_of("BANYAN_SPLITS", 2);
-    alone(Duration::from_secs(120 + 60 * splits), || async {
+    let splits = value_of("BANYAN_SPLITS", banyan_testkit::form::size(1, 2));
+    alone_if_long(Duration::from_secs(120 + 60 * splits), || async {
         let mut cluster = cluster(Config { shards: 1, spares: 1, ..Config::default() }).await;
         let mut workload = ShardWorkload::start(&cluster, "split", &seed).await;
         let collections = workload.collections();

@@ -8,7 +8,7 @@ use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::repeat::Seed;
 
 use crate::membership::{Load, has_no_moves, number, replicas, wait_for_metadata};
-use crate::support::{beside, cluster};
+use crate::support::{busy, cluster};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -23,10 +23,11 @@ async fn leave(cluster: &Cluster, from: usize) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "extended: large-clusters"]
 fn nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data() {
     let seed =
         Seed::of("stateful_set::nodes_leave_and_return_and_an_initial_member_rejoins_without_its_data");
-    beside(Duration::from_secs(300), || async {
+    busy(Duration::from_secs(300), || async {
         let config = Config {
             spares: 2,
             numbered: true,

@@ -17,6 +17,7 @@ use crate::support::{alone, application, beside, cluster, expect};
 const GAP_MAX: Duration = Duration::from_millis(1_000);
 
 #[test]
+#[ignore = "gate"]
 fn a_node_transfers_its_leaderships_before_it_shuts_down() {
     let seed = Seed::of("stop_leader::a_node_transfers_its_leaderships_before_it_shuts_down");
     alone(Duration::from_secs(120), || async {
@@ -69,6 +70,7 @@ fn a_node_needed_for_the_quorum_delays_shutdown_until_another_returns() {
 
 /// Simulates a rolling update that replaces several nodes concurrently.
 #[test]
+#[ignore = "gate"]
 fn nodes_that_get_sigterm_together_stop_one_after_the_other() {
     const WAIT: Duration = Duration::from_secs(60);
     let seed = Seed::of("stop_leader::nodes_that_get_sigterm_together_stop_one_after_the_other");

@@ -15,7 +15,7 @@ use cluster_tests::repeat::Seed;
 use cluster_tests::small_disk::SmallDisk;
 use tokio::time::sleep;
 
-use crate::support::{alone, application, beside, cluster, waiting};
+use crate::support::{alone, application, beside, busy, cluster, waiting};
 
 /// Response timeout for a device. The edge retries the request internally in the meantime.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -72,6 +72,7 @@ fn ends(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_node_whose_disk_fails_exits_and_the_others_continue() {
     let seed = Seed::of("storage_faults::a_node_whose_disk_fails_exits_and_the_others_continue");
     beside(Duration::from_secs(120), || async {
@@ -113,6 +114,7 @@ fn a_node_whose_disk_fails_exits_and_the_others_continue() {
 /// A write causes one sync of the log and, a second later, several syncs of the state, which sled runs in its own
 /// threads.
 #[test]
+#[ignore = "extended: disks"]
 fn the_node_exits_whichever_sync_fails() {
     const UNTIL_IDLE: Duration = Duration::from_millis(1_500);
     waiting(Duration::from_secs(180), || async {
@@ -139,6 +141,7 @@ fn the_node_exits_whichever_sync_fails() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_write_that_no_disk_stored_is_not_acknowledged() {
     let seed = Seed::of("storage_faults::a_write_that_no_disk_stored_is_not_acknowledged");
     beside(Duration::from_secs(120), || async {
@@ -173,6 +176,7 @@ fn a_write_that_no_disk_stored_is_not_acknowledged() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn slow_syncs_only_increase_latency() {
     let seed = Seed::of("storage_faults::slow_syncs_only_increase_latency");
     alone(Duration::from_secs(120), || async {
@@ -214,6 +218,7 @@ fn slow_syncs_only_increase_latency() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_node_with_a_hung_disk_reports_it_and_leads_nothing() {
     let seed = Seed::of("storage_faults::a_node_with_a_hung_disk_reports_it_and_leads_nothing");
     beside(Duration::from_secs(120), || async {
@@ -234,9 +239,10 @@ fn a_node_with_a_hung_disk_reports_it_and_leads_nothing() {
 }
 
 #[test]
+#[ignore = "extended: disks"]
 fn a_node_with_a_full_disk_transfers_its_leaderships_and_recovers() {
     let seed = Seed::of("storage_faults::a_node_with_a_full_disk_transfers_its_leaderships_and_recovers");
-    alone(Duration::from_secs(120), || async {
+    busy(Duration::from_secs(120), || async {
         let config = Config { storage: "free_bytes_min = 16777216", ..Config::default() };
         let mut cluster = Cluster::prepare(binaries::build(), config);
         let small = match SmallDisk::new(&cluster.data(0), 96 << 20) {
@@ -267,6 +273,7 @@ fn a_node_with_a_full_disk_transfers_its_leaderships_and_recovers() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_node_with_a_corrupt_data_directory_is_replaced_at_its_address() {
     let seed = Seed::of("storage_faults::a_node_with_a_corrupt_data_directory_is_replaced_at_its_address");
     beside(Duration::from_secs(150), || async {
@@ -364,7 +371,7 @@ async fn terms(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[ignore = "extended: disks"]
 fn a_node_exits_on_sigterm_even_if_its_disk_hangs() {
     let seed = Seed::of("storage_faults::a_node_exits_on_sigterm_even_if_its_disk_hangs");
     beside(Duration::from_secs(180), || async {

@@ -6,43 +6,83 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use banyan_testkit::{schema, wait::eventually};
+use banyan_testkit::{form, schema, wait::eventually};
 use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::{Device, Reply};
 use cluster_tests::process::Process;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
 /// Number of shares of the machine. Tests run in parallel while shares are available. Each test waits in its own
 /// thread, which `build.rs` provides.
-const SHARES: u32 = 6;
+const SHARES: u32 = 12;
+const BUSY: u32 = 4;
 static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
 /// Delay between attempts to acquire shares.
-const SHARES_RETRY_DELAY: Duration = Duration::from_millis(50);
+const SHARES_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Timeout for a newly started process to listen.
 const LISTENER_WAIT: Duration = Duration::from_secs(30);
+const SET_UP_WAIT: Duration = Duration::from_secs(60);
 
 /// Runs a test with the whole machine to itself, on two threads. The timeout `limit` turns a hang in the product into a
-/// failure with logs instead of an endless run. Use it for tests that keep all cores busy or measure time.
+/// failure with logs instead of an endless run. Use it only to assert a time limit below 10 s, or if the test saturates
+/// two cores throughout.
 pub(crate) fn alone<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
-    run(SHARES, limit, test);
+    run(SHARES, acquire, limit, test);
 }
 
-/// Like [`alone`], but takes a third of the machine, so that two other such tests can run concurrently.
+/// Like [`alone`] in the long form, which asserts a time limit, and like [`busy`] in the short form.
+pub(crate) fn alone_if_long<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
+    run(form::size(BUSY, SHARES), acquire, limit, test);
+}
+
+/// Like [`alone`], for a test that uses more than half a core, for example because it writes continuously.
+pub(crate) fn busy<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
+    run(BUSY, acquire, limit, test);
+}
+
+/// Like [`busy`], for the longest tests. They start before the others, two at a time, so that they do not finish last.
+pub(crate) fn early<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
+    static TURNS: Semaphore = Semaphore::const_new(2);
+    let queue = async |shares| (TURNS.acquire().await, MACHINE.acquire_many(shares).await);
+    run(BUSY, queue, limit, test);
+}
+
+/// Like [`alone`], for an ordinary test, which uses about a third of a core.
 pub(crate) fn beside<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
-    run(SHARES / 3, limit, test);
+    run(2, acquire, limit, test);
 }
 
-/// Like [`alone`], but takes one share, for a test that mostly waits.
+/// Like [`alone`], for a test that mostly waits. Such tests start first, because a single share is free soonest.
 pub(crate) fn waiting<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
-    run(1, limit, test);
+    run(1, acquire, limit, test);
 }
 
-fn run<F: Future<Output = ()>>(shares: u32, limit: Duration, test: impl FnOnce() -> F) {
+fn run<F: Future<Output = ()>, Permit>(
+    shares: u32,
+    acquire: impl AsyncFnOnce(u32) -> Permit,
+    limit: Duration,
+    test: impl FnOnce() -> F,
+) {
+    // One type of future, so that the runtime is not compiled again for each test.
+    block_on(Box::pin(async {
+        let _shares = acquire(shares).await;
+        run_within(shares, limit, Box::pin(test())).await;
+    }));
+}
+
+async fn run_within(shares: u32, limit: Duration, test: LocalBoxFuture<'_, ()>) {
+    let start = Instant::now();
+    // On timeout, the test's future is dropped, and with it the cluster, which kills its processes.
+    assert!(tokio::time::timeout(limit, test).await.is_ok(), "the test took longer than {limit:?}");
+    record_time(shares, start.elapsed());
+}
+
+fn block_on(test: LocalBoxFuture<'_, ()>) {
     // Build before the timeout starts, because it applies to the product and not to the compiler.
     binaries::build();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -50,13 +90,7 @@ fn run<F: Future<Output = ()>>(shares: u32, limit: Duration, test: impl FnOnce()
         .enable_all()
         .build()
         .expect("a runtime");
-    runtime.block_on(async {
-        let _shares = acquire(shares).await;
-        let start = Instant::now();
-        // On timeout, the test's future is dropped, and with it the cluster, which kills its processes.
-        assert!(tokio::time::timeout(limit, test()).await.is_ok(), "the test took longer than {limit:?}");
-        record_time(shares, start.elapsed());
-    });
+    runtime.block_on(test);
 }
 
 /// Appends the test's duration (excluding the wait for shares), share count and name to `target/tmp/test-times.tsv`.
@@ -113,10 +147,19 @@ pub(crate) fn expect(what: &str, status: u16, reply: Result<Reply, cluster_tests
 pub(crate) async fn application(cluster: &Cluster, name: &str) -> (Device, String) {
     let path = format!("/m2m/applications/{name}");
     let mut device = cluster.device(&path);
-    expect("register", 201, device.create("/m2m/applications", &body::application(name, None)).await);
+    expect("register", 201, set_up(&mut device, "/m2m/applications", &body::application(name, None)).await);
     let containers = format!("{path}/containers");
-    expect("container", 201, device.create(&containers, &body::container("data", None, None)).await);
+    expect("container", 201, set_up(&mut device, &containers, &body::container("data", None, None)).await);
     (device, format!("{containers}/data/contentInstances"))
+}
+
+/// Creates a resource for a test's set-up. A busy machine may cause a 503, which means that nothing was executed.
+async fn set_up(device: &mut Device, path: &str, xml: &str) -> Result<Reply, cluster_tests::http::Error> {
+    eventually(SET_UP_WAIT, async || match device.create(path, xml).await {
+        Ok(reply) if reply.status == 503 => Err(format!("POST {path}: {}", reply.text())),
+        result => Ok(result),
+    })
+    .await
 }
 
 /// Creates a member of a collection from each body, sixteen at a time.
@@ -131,7 +174,7 @@ pub(crate) async fn create_all(
     let creators = (0..16).map(|_| async {
         let mut device = cluster.device(issuer);
         while let Some(body) = next() {
-            expect("a member", 201, device.create(collection, &body).await);
+            expect("a member", 201, set_up(&mut device, collection, &body).await);
         }
     });
     join_all(creators).await;

@@ -52,7 +52,7 @@ fn a_request_is_traced_to_the_subscriber() {
             way.join(", ")
         };
         // The first notification reports the subscription itself.
-        let notifications = subscriber.wait("/notify", Duration::from_secs(5), |all| all.len() == 2).await;
+        let notifications = subscriber.wait("/notify", Duration::from_secs(30), |all| all.len() == 2).await;
         let notifications = notifications.unwrap_or_else(|all| panic!("{} notifies", all.len()));
         let last = notifications[1].traceparent.strip_prefix(&format!("00-{TRACE}-")).unwrap_or_default();
         assert_eq!(

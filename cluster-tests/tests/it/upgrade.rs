@@ -36,7 +36,7 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
     let seed = Seed::of(
         "upgrade::a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is_enabled",
     );
-    alone(Duration::from_secs(240), || async {
+    beside(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { features_after_ms: Some(1), ..Config::default() }).await;
         let load = Load::start(&cluster, &seed, 4).await;
 
@@ -87,7 +87,7 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
 }
 
 #[test]
-#[ignore = "needs the binaries of the previous release in the directory BANYAN_PREVIOUS_PROGRAMS"]
+#[ignore = "manual: needs the binaries of the previous release in the directory BANYAN_PREVIOUS_PROGRAMS"]
 fn the_previous_release_is_upgraded_under_load_and_rolled_back() {
     let seed = Seed::of("upgrade::the_previous_release_is_upgraded_under_load_and_rolled_back");
     let directory = std::env::var_os("BANYAN_PREVIOUS_PROGRAMS").expect("BANYAN_PREVIOUS_PROGRAMS is set");

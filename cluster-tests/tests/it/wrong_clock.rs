@@ -56,6 +56,7 @@ async fn offsets(cluster: &Cluster) -> Vec<(String, f64)> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_member_whose_clock_is_a_day_ahead_is_reported() {
     beside(Duration::from_secs(180), || async {
         let cluster = cluster(Config { edges: 0, spares: 1, ..Config::default() }).await;

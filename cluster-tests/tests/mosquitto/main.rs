@@ -33,6 +33,7 @@ use crate::search::assert_agreement;
 use crate::servers::{Product, Server};
 
 #[test]
+#[ignore = "extended: mosquitto"]
 fn banyan_behaves_like_mosquitto() {
     with_mosquitto(async |reference| {
         let candidate = &match Server::running("BANYAN_MQTT_EDGES", Product::Banyan) {
@@ -46,12 +47,11 @@ fn banyan_behaves_like_mosquitto() {
 
 /// A failure of this test is a race in the scenarios or in their synchronization.
 #[test]
-#[ignore = "checks the test instead of the product"]
+#[ignore = "manual: checks the test instead of the product"]
 fn mosquitto_agrees_with_itself() {
     with_mosquitto(async |reference| {
         let Some(candidate) = &Server::mosquitto().await else { return };
-        assert_agreement(Pair { reference, candidate, patience: TIMEOUT }, "--ignored agrees_with_itself")
-            .await;
+        assert_agreement(Pair { reference, candidate, patience: TIMEOUT }, "agrees_with_itself").await;
     });
 }
 

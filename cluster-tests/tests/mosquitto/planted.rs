@@ -19,6 +19,7 @@ const SCENARIOS_MAX: u64 = 1000;
 const PATIENCE: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "extended: mosquitto"]
 fn dropped_properties_are_found() {
     assert_found("dropped_properties", "mqtt-drops-properties", |difference| {
         let property_count =
@@ -29,6 +30,7 @@ fn dropped_properties_are_found() {
 }
 
 #[test]
+#[ignore = "extended: mosquitto"]
 fn a_cleared_retained_message_is_found() {
     assert_found("a_cleared_retained", "mqtt-clears-retained", |difference| {
         let is_retained = |delivery: &&Delivery| delivery.message.retain;
@@ -42,6 +44,7 @@ fn a_cleared_retained_message_is_found() {
 }
 
 #[test]
+#[ignore = "extended: mosquitto"]
 fn replayed_messages_are_found() {
     assert_found("replayed_messages", "mqtt-replays-acknowledged", |difference| {
         let steps = difference.scenario.steps.iter();

@@ -14,11 +14,12 @@ use crate::shrink::shrink;
 
 const SCENARIOS_DEFAULT: u64 = 200;
 
-/// Returns the seed in `BANYAN_SEED`, or a new one, with the command that repeats a test with it.
+/// Returns the seed of this run, with the command that repeats a test with it.
 pub(crate) fn seed(test: &str) -> Seed {
-    let value = value_of("BANYAN_SEED", rand::random());
-    let command =
-        format!("BANYAN_SEED={value} cargo test -p cluster-tests --test mosquitto -- {test} --nocapture");
+    let value = banyan_testkit::form::seed();
+    let command = format!(
+        "BANYAN_SEED={value} cargo test -p cluster-tests --test mosquitto -- {test} --ignored --nocapture"
+    );
     Seed::new(value, command)
 }
 

@@ -25,6 +25,7 @@ fn objects(root: &Path, directory: &str) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn an_interrupted_restore_has_the_tokens_and_values_of_its_time_and_issues_new_names() {
     beside(4 * LIMIT, || async {
         let dir = tempfile::tempdir().unwrap();
@@ -129,6 +130,7 @@ fn a_damaged_object_is_named_with_the_latest_time_that_can_be_restored() {
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn idle_shards_stay_asleep_and_restarts_need_no_new_snapshot() {
     beside(3 * LIMIT, || async {
         let dir = tempfile::tempdir().unwrap();
@@ -162,6 +164,7 @@ fn idle_shards_stay_asleep_and_restarts_need_no_new_snapshot() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_node_that_takes_over_a_shard_continues_its_archived_log() {
     beside(3 * LIMIT, || async {
         let dir = tempfile::tempdir().unwrap();

@@ -121,6 +121,7 @@ fn a_deleted_application_comes_back_while_its_neighbor_keeps_writing() {
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn a_restore_continues_at_the_next_leader_while_the_application_writes() {
     beside(4 * LIMIT, || async {
         let dir = tempfile::tempdir().unwrap();

@@ -24,11 +24,13 @@ fn disaster(name: &'static str, condition: Condition) {
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn a_destroyed_cluster_is_restored() {
     disaster("continuous_backup::store::a_destroyed_cluster_is_restored", Condition::Healthy);
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn a_store_that_fails_a_third_of_its_requests_is_enough() {
     disaster(
         "continuous_backup::store::a_store_that_fails_a_third_of_its_requests_is_enough",
@@ -47,6 +49,7 @@ async fn purged(cluster: &Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn an_unavailable_store_blocks_no_write_and_shipping_recovers() {
     beside(4 * LIMIT, || async {
         let Some(s3) = S3::start().await else { return };
@@ -97,6 +100,7 @@ fn an_unavailable_store_blocks_no_write_and_shipping_recovers() {
 }
 
 #[test]
+#[ignore = "extended: backup"]
 fn a_pruned_archive_restores_its_oldest_time() {
     beside(3 * LIMIT, || async {
         let Some(s3) = S3::start().await else { return };

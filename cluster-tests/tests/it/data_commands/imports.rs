@@ -72,6 +72,7 @@ fn assert_same_series(what: &str, stored: &Series, expected: &Series) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn every_sample_file_gives_the_result_of_its_class() {
     let Some(directory) = skip::shared("meter-files") else { return };
     beside(LIMIT, || async {
@@ -139,6 +140,7 @@ fn counter(rows: i64) -> String {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_large_file_is_imported_in_parts_and_only_once() {
     beside(LIMIT, || async {
         let trial = Trial::start().await;

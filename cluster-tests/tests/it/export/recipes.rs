@@ -35,6 +35,7 @@ fn output(command: &mut Command) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn postgresql_has_each_reading_once_with_its_corrections_and_deletions() {
     let Some(Ok(version)) = fs::read_dir("/usr/lib/postgresql").ok().and_then(|mut versions| versions.next())
     else {
@@ -102,6 +103,7 @@ fn postgresql_has_each_reading_once_with_its_corrections_and_deletions() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn victoriametrics_has_the_numbers_at_their_times() {
     if !skip::has_program("victoria-metrics", "victoria-metrics") || !skip::has_program("jq", "jq") {
         return;

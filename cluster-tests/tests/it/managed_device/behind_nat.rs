@@ -99,6 +99,7 @@ async fn agent(listener: TcpListener, user: &str, accepted: tokio::sync::mpsc::S
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_device_with_its_own_credentials_is_woken_with_the_configured_ones() {
     waiting(Duration::from_secs(180), || async {
         let (cluster, mut edge, mut application) = start_for_device("a").await;

@@ -15,14 +15,15 @@ use cluster_tests::repeat::value_of;
 use futures_util::future::join_all;
 
 use super::{Edge, TIMEOUT, registered, sessions, until_all_exist};
-use crate::support::{alone, cluster, create_all, expect, waiting};
+use crate::support::{beside, cluster, create_all, expect, waiting};
 
 const CAMPAIGNS: &str = "/m2m/scls/mgmtObjs";
 
 #[test]
+#[ignore = "gate"]
 fn a_campaign_stops_itself_when_too_many_devices_fail() {
     let count = usize::try_from(value_of("BANYAN_BOXES", 100)).expect("a small number");
-    alone(Duration::from_secs(120 + count as u64 / 2), || async {
+    beside(Duration::from_secs(120 + count as u64 / 2), || async {
         let cluster = cluster(Config::single()).await;
         let users: Vec<String> = (0..count).map(|number| format!("box-{number}")).collect();
         let names: Vec<&str> = users.iter().map(String::as_str).collect();
@@ -74,6 +75,7 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_campaign_cancels_commands_that_a_device_has_not_fetched() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;

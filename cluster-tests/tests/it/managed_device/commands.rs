@@ -81,6 +81,7 @@ fn an_application_reads_restarts_updates_and_configures_a_device() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_device_that_cannot_be_woken_gets_a_change_in_its_next_session() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_for_device("a").await;

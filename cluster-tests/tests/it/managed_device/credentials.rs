@@ -140,6 +140,7 @@ fn deleting_a_device_revokes_its_password() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn logins_count_against_the_rate_limits() {
     waiting(Duration::from_secs(180), || async {
         let cluster = cluster(Config::single()).await;

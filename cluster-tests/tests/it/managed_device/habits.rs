@@ -44,6 +44,7 @@ fn devices() -> Vec<(&'static str, Quirks, &'static str)> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn devices_with_every_quirk_get_their_firmware_once() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config::single()).await;

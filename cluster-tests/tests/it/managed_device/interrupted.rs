@@ -10,13 +10,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
 use super::{ended, execute, fault_code, sessions, start_for_device, start_replicated};
-use crate::support::alone;
+use crate::support::beside;
 
 const DOWNLOAD: &str = "/m2m/scls/a/mgmtObjs/download";
 
 #[test]
 fn a_download_survives_a_leader_crash_before_the_device_reports() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (mut cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
         sessions(&device, "1 BOOT").await.expect("a session");
@@ -43,7 +43,7 @@ fn a_download_survives_a_leader_crash_before_the_device_reports() {
 
 #[test]
 fn a_download_survives_an_edge_crash_while_the_device_responds() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (_cluster, mut edge, mut application) = start_for_device("a").await;
         let relay = Relay::start(&edge.devices, "<cwmp:Download>").await;
         let device =

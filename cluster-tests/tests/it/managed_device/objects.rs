@@ -10,14 +10,15 @@ use cluster_tests::device::Device;
 use cluster_tests::file_server::FileServer;
 
 use super::{TIMEOUT, ended, execute, fault_code, sessions, start_for_device, start_replicated};
-use crate::support::{alone, expect, waiting};
+use crate::support::{beside, expect, waiting};
 
 const MGMT_OBJS: &str = "/m2m/scls/a/mgmtObjs";
 const SERVER: &str = "Device.ManagementServer.";
 
 #[test]
+#[ignore = "gate"]
 fn an_application_adds_and_deletes_an_object_of_a_device() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
         tokio::select! {
@@ -57,8 +58,9 @@ fn an_application_adds_and_deletes_an_object_of_a_device() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_object_keeps_its_parameters_and_shows_their_new_values() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_replicated("a").await;
         let device = CwmpBox::new(edge.device("a"));
         tokio::select! {
@@ -129,7 +131,7 @@ fn a_missing_or_aliased_object_reports_a_fault() {
 
 #[test]
 fn the_actions_of_etsi_types_reach_a_device() {
-    alone(Duration::from_secs(120), || async {
+    beside(Duration::from_secs(120), || async {
         let (_cluster, edge, mut application) = start_replicated("a").await;
         let enabled = ("Device.WiFi.Radio.{i}.Enable".to_owned(), Parameter::writable(Kind::Boolean, "1"));
         let first = ("Device.WiFi.Radio.1.Enable".to_owned(), Parameter::writable(Kind::Boolean, "1"));

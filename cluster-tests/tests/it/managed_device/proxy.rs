@@ -55,6 +55,7 @@ impl Proxy {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_device_behind_a_proxy_gets_only_its_own_commands() {
     waiting(Duration::from_secs(180), || async {
         let cluster = cluster(Config::single()).await;
@@ -85,6 +86,7 @@ fn a_device_behind_a_proxy_gets_only_its_own_commands() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_session_behind_a_proxy_cannot_be_hijacked() {
     waiting(Duration::from_secs(120), || async {
         let (_cluster, edge, _) = start_for_device("b").await;

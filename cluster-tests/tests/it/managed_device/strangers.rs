@@ -47,6 +47,7 @@ fn another_operators_gateway_cannot_manage_a_device() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_device_authenticates_with_its_certificate() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
@@ -105,6 +106,7 @@ async fn post(address: &str, factory: &Factory, name: &str, headers: &str, body:
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_device_is_added_without_restarting_the_edge() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;
@@ -124,6 +126,7 @@ fn a_device_is_added_without_restarting_the_edge() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_device_that_cannot_authenticate_is_logged_and_listed() {
     waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config::single()).await;

@@ -25,6 +25,7 @@ fn devices() -> Vec<(&'static str, Quirks)> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn devices_with_every_quirk_are_woken_for_a_command() {
     beside(Duration::from_secs(180), || async {
         let cluster = cluster(Config::single()).await;

@@ -14,14 +14,14 @@ use futures_util::future::join_all;
 use super::client::{NOT_AUTHORIZED, QOS_1};
 use super::connect::Connect;
 use super::setup::{LIMIT, OPERATOR, container, credentials, request, run_cases, start, two_edges};
-use crate::support::beside;
+use crate::support::waiting;
 
 /// The return code of MQTT 3.1.1 for a wrong user name or password.
 pub(super) const BAD_LOGIN: u8 = 4;
 
 #[test]
 fn clients_have_only_the_access_of_their_credentials() {
-    beside(LIMIT, || async {
+    waiting(LIMIT, || async {
         let users = credentials(&["alice", "bob", "deleted", "owner", "guest"]);
         let mut cluster = start(Config { tokens: true, ..two_edges() }, &users).await;
         run_cases!(

@@ -13,6 +13,7 @@ const DEFAULT: usize = 0;
 const LIMITED: usize = 1;
 
 #[test]
+#[ignore = "gate"]
 fn subscribers_get_their_messages_within_their_limits() {
     beside(LIMIT, || async {
         let cluster = start_with_edges(two_edges(), &["", "subscriptions_max = 2\nin_flight_max = 2"]).await;

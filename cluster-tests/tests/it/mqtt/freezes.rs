@@ -9,14 +9,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::client::{PUBREC, QOS_1, QOS_2, QUIET};
 use super::connect::Connect;
 use super::setup::{LIMIT, start, stored, two_edges};
-use crate::support::{beside, waiting};
+use crate::support::waiting;
 
 /// Longer than the timeout of a request from the edge to the node.
 const FREEZE: Duration = Duration::from_secs(12);
 
 #[test]
+#[ignore = "gate"]
 fn a_frozen_edge_cannot_store_a_message_of_a_replaced_connection() {
-    beside(LIMIT, || async {
+    waiting(LIMIT, || async {
         let mut cluster = start(two_edges(), "").await;
         // The topics are in several shards, so some are not in the shard of their client's session.
         let mut devices = Vec::new();
@@ -55,6 +56,7 @@ fn a_frozen_edge_cannot_store_a_message_of_a_replaced_connection() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_message_for_a_frozen_node_is_acknowledged_late_and_stored_once() {
     waiting(LIMIT, || async {
         let mut cluster = start(Config::single(), "").await;

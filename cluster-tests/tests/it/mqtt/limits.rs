@@ -122,6 +122,7 @@ async fn failed_logins_count_against_the_rate_limit_of_their_source(cluster: &Cl
 }
 
 #[test]
+#[ignore = "gate"]
 fn the_subscriptions_of_one_tenant_do_not_exhaust_the_watches_of_a_node() {
     beside(LIMIT, || async {
         const FILTERS: usize = 100;

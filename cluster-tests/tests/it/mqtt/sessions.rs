@@ -86,6 +86,7 @@ async fn deleting_its_container_ends_a_connected_session(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn each_change_of_a_large_session_is_small_and_survives_its_edge() {
     beside(LIMIT, || async {
         let mut cluster = start(Config { shards: 1, ..two_edges() }, "").await;

@@ -12,6 +12,7 @@ use super::setup::{LIMIT, OPERATOR, credentials, start};
 use crate::support::waiting;
 
 #[test]
+#[ignore = "gate"]
 fn an_edge_reports_its_messages_in_metrics_and_below_sys() {
     waiting(LIMIT, || async {
         let cluster = start(Config { tokens: true, ..Config::single() }, &credentials(&["home"])).await;

@@ -24,6 +24,7 @@ const FEATURE: &str = "mqtt-broker";
 const NODE: &str = "127.31.0.1:7000";
 
 #[test]
+#[ignore = "gate"]
 fn sessions_and_retained_messages_of_0_3_0_work_before_and_after_the_upgrade() {
     // The test `released_data` uses the same address.
     alone(LIMIT, || async {

@@ -18,7 +18,7 @@ use super::client::{Client, KEEP_ALIVE_TIMEOUT, QUIET, SHUTTING_DOWN, TAKEN_OVER
 use super::connect::Connect;
 use super::sessions::SESSIONS;
 use super::setup::{LIMIT, run_cases, start, stored, two_edges};
-use crate::support::{beside, expect, waiting};
+use crate::support::{alone, beside, expect, waiting};
 
 /// A clean session that has `Offline` as its will, on the topic that is also its client ID.
 fn device(topic: &str) -> Connect {
@@ -33,8 +33,9 @@ async fn go_online(connect: &Connect, topic: &str, address: &str) -> Client {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_new_connection_takes_over_at_any_edge() {
-    beside(LIMIT, || async {
+    alone(LIMIT, || async {
         let cluster = start(two_edges(), "").await;
         run_cases!(
             &cluster,
@@ -170,6 +171,7 @@ fn devices_that_leave_a_stopping_edge_and_reconnect_immediately_stay_online() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn the_will_of_every_client_of_a_killed_edge_is_published_once() {
     const APPLICATIONS: u64 = 8;
     let count = value_of("BANYAN_MQTT_WILLS", 200);

@@ -7,13 +7,14 @@ use cluster_tests::onem2m::Application;
 use cluster_tests::subscriber::Subscriber;
 use serde_json::json;
 
-use crate::support::{beside, cluster};
+use crate::support::{cluster, waiting};
 
 const JSON: &str = "Content-Type: application/json\r\n";
 
 #[test]
+#[ignore = "gate"]
 fn an_update_that_is_not_approved_changes_nothing() {
-    beside(Duration::from_secs(120), || async {
+    waiting(Duration::from_secs(120), || async {
         let cluster = cluster(Config { onem2m: true, ..Config::single() }).await;
         let approver = Subscriber::start().await;
         let [mut owner, mut operator] =

@@ -115,6 +115,7 @@ fn mqtt_requests_get_responses_and_are_not_stored() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_mqtt_client_at_another_edge_is_verified_and_approves_updates() {
     beside(LIMIT, || async {
         let cluster = cluster(config()).await;
@@ -272,6 +273,7 @@ fn mqtt_notifications_wait_for_their_receiver_across_edges_and_a_leader_kill() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn with_qos_0_a_notification_is_repeated_until_the_receiver_responds() {
     beside(LIMIT, || async {
         let cluster = cluster(Config { edges: 1, ..config() }).await;

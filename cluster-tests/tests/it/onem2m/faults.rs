@@ -26,6 +26,7 @@ fn ae(name: &str) -> Json {
 }
 
 #[test]
+#[ignore = "gate"]
 fn every_event_is_notified_in_order_across_leader_kills() {
     beside(Duration::from_secs(180), || async {
         let mut cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
@@ -90,6 +91,7 @@ async fn register_with_retries(edge: &str, id: &str, name: &str) -> Response {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_name_has_one_holder_and_an_orphaned_reservation_expires() {
     waiting(Duration::from_secs(240), || async {
         let mut cluster = cluster(Config { onem2m: true, ..Config::default() }).await;

@@ -76,6 +76,7 @@ async fn responses(client: &mut Application, address: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_resource_of_another_application_looks_like_a_missing_one() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config { edges: 1, ..Config::default() }).await;

@@ -127,6 +127,7 @@ async fn check(edge: &str, contact: &str, (of, parents, children): Case, grant: 
 }
 
 #[test]
+#[ignore = "gate"]
 fn each_operation_needs_exactly_its_bits_on_every_type() {
     beside(Duration::from_secs(240), || async {
         let cluster = cluster(Config { onem2m: true, edges: 1, ..Config::default() }).await;

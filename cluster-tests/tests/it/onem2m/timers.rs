@@ -207,6 +207,7 @@ fn config() -> Config {
 }
 
 #[test]
+#[ignore = "gate"]
 fn every_timer_survives_the_loss_of_its_leader() {
     waiting(Duration::from_secs(300), || async {
         let mut cluster = cluster(config()).await;
@@ -226,6 +227,7 @@ fn every_timer_survives_the_loss_of_its_leader() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn every_timer_survives_a_split() {
     waiting(Duration::from_secs(300), || async {
         let mut cluster = cluster(config()).await;

@@ -61,6 +61,7 @@ pub(super) async fn check_namesakes(site: &Installation) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_grant_to_a_gateways_application_admits_no_other_of_the_same_name() {
     beside(LIMIT, || async {
         let site = Installation::start().await;
@@ -71,6 +72,7 @@ fn a_grant_to_a_gateways_application_admits_no_other_of_the_same_name() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_gateway_works_without_authorities_and_after_they_are_added() {
     beside(LIMIT, || async {
         let (mut site, authorities) = without_authorities(Options::default()).await;
@@ -114,6 +116,7 @@ fn a_gateway_works_without_authorities_and_after_they_are_added() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn notifications_cross_mid_with_no_more_permissions_than_the_subscriber_has() {
     beside(LIMIT, || async {
         let site = Installation::start().await;

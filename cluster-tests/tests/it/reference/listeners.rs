@@ -29,6 +29,7 @@ const CLUSTER_DATA: &str = "/nscl/applications/billing/containers/data";
 const TEN: &str = "2020-01-05T10:00:00Z";
 
 #[test]
+#[ignore = "gate"]
 fn the_settings_of_an_edge_take_effect_at_a_gateway() {
     if !has_program("mosquitto_pub", "mosquitto-clients") {
         return;
@@ -85,6 +86,7 @@ fn the_settings_of_an_edge_take_effect_at_a_gateway() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn the_cluster_serves_the_readings_of_a_gateway() {
     beside(LIMIT, || async {
         let site = Installation::start().await;
@@ -145,6 +147,7 @@ fn the_cluster_serves_the_readings_of_a_gateway() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
     /// The method, the address below the container, the body, and the final status.
     const REQUESTS: [(&str, &str, &str, u16); 6] = [
@@ -199,6 +202,7 @@ fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_stored_file_of_several_batches_is_imported_in_both_directions() {
     const ROWS: usize = 12_000;
     beside(LIMIT, || async {
@@ -229,6 +233,7 @@ fn a_stored_file_of_several_batches_is_imported_in_both_directions() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_stored_command_reaches_the_server_of_a_gateways_application() {
     beside(LIMIT, || async {
         let site = Installation::start().await;
@@ -259,6 +264,7 @@ fn a_stored_command_reaches_the_server_of_a_gateways_application() {
 }
 
 #[test]
+#[ignore = "extended: previous-release"]
 fn a_peer_of_release_0_4_0_misreads_no_request() {
     let Some(released) = binaries::released("0.4.0") else { return };
     beside(LIMIT, || async {

@@ -41,6 +41,7 @@ fn a_stop_marks_the_gateway_offline_and_deletes_nothing() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn the_end_of_the_lease_deletes_nothing_and_keeps_stored_requests() {
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -66,6 +67,7 @@ fn the_end_of_the_lease_deletes_nothing_and_keeps_stored_requests() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn forwarding_outlasts_the_retry_period() {
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -85,6 +87,7 @@ fn forwarding_outlasts_the_retry_period() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn subscriptions_at_the_cluster_outlast_a_week_without_the_gateway() {
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -114,6 +117,7 @@ fn subscriptions_at_the_cluster_outlast_a_week_without_the_gateway() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn the_error_in_a_final_notification_is_not_a_reading() {
     beside(LIMIT, || async {
         let site = Installation::start().await;
@@ -151,6 +155,7 @@ async fn configure_scl(site: &Installation, holders: &[&str]) {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_refresh_keeps_the_attributes_that_the_operator_has_set() {
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -166,6 +171,7 @@ fn a_refresh_keeps_the_attributes_that_the_operator_has_set() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn an_application_that_may_read_the_scl_gets_its_position() {
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -195,6 +201,7 @@ fn an_application_that_may_read_the_scl_gets_its_position() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_gateway_whose_clock_is_behind_registers_and_reports_the_skew() {
     beside(LIMIT, || async {
         let mut site = Installation::init(Options::default()).await;
@@ -212,6 +219,7 @@ fn a_gateway_whose_clock_is_behind_registers_and_reports_the_skew() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn each_removal_of_an_scl_is_logged_and_audited_with_its_contents() {
     beside(LIMIT, || async {
         let mut site = Installation::start().await;
@@ -245,6 +253,7 @@ fn each_removal_of_an_scl_is_logged_and_audited_with_its_contents() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn scls_that_expire_between_other_resources_are_all_audited() {
     const SCLS: i64 = 60;
     beside(LIMIT, || async {

@@ -40,6 +40,7 @@ async fn replace_hardware(site: &mut Installation, revocation: &str) {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_site_is_added_replaced_and_deleted() {
     beside(LIMIT, || async {
         let mut site = Installation::start_with(Options { bootstrap: true, ..Options::default() }).await;
@@ -84,6 +85,7 @@ fn a_site_is_added_replaced_and_deleted() {
 }
 
 #[test]
+#[ignore = "extended: gateways"]
 fn a_repeated_command_completes_a_failed_enrollment() {
     beside(LIMIT, || async {
         let mut site = Installation::init(Options::default()).await;

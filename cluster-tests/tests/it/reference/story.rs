@@ -15,7 +15,7 @@ use cluster_tests::reference::{
 use cluster_tests::subscriber::{Notification, contents};
 use serde_json::json;
 
-use crate::support::beside;
+use crate::support::busy;
 
 const LIMIT: Duration = Duration::from_secs(600);
 const WEEK_S: i64 = 7 * 24 * 3600;
@@ -28,13 +28,14 @@ const ORDERS: &str = "applications/valve/containers/orders";
 const ALARMS: &str = "applications/billing/containers/alarms";
 
 #[test]
+#[ignore = "gate"]
 fn nothing_is_lost_across_restarts_and_a_week_offline() {
     if !has_program("mosquitto_pub", "mosquitto-clients")
         || !has_program("coap-client-openssl", "libcoap3-bin")
     {
         return;
     }
-    beside(LIMIT, || async {
+    busy(LIMIT, || async {
         let mut story = Story::start().await;
         story.send_from_site().await;
         story.send_order().await;

@@ -11,6 +11,7 @@ use super::identity::{add_namesake, check_namesakes, without_authorities};
 use crate::support::beside;
 
 #[test]
+#[ignore = "extended: previous-release"]
 fn a_site_of_release_0_4_0_works_with_the_new_cluster_and_is_upgraded_without_loss() {
     let Some(released) = binaries::released("0.4.0") else { return };
     beside(Duration::from_secs(400), || async {

@@ -18,11 +18,12 @@ use super::{
     LIMIT, TIMEOUT, column, config, connect, ctl, import, import_command, log_entries, numbered, tr069,
     try_ctl, until_listed, until_preset,
 };
-use crate::support::{alone, cluster};
+use crate::support::{beside, busy, cluster};
 
 #[test]
+#[ignore = "extended: large-clusters"]
 fn an_import_and_blocks_survive_kills() {
-    alone(LIMIT, || async {
+    beside(LIMIT, || async {
         let mut cluster = cluster(config(3)).await;
         let names = numbered("plug", 10_000);
         let command = import_command(&cluster, "mqtt", &names);
@@ -52,7 +53,7 @@ fn an_import_and_blocks_survive_kills() {
             };
             let block = format!("device block {name}");
             let mut blocking = spawn_ctl(&cluster, &block, (victim + 1) % 3);
-            sleep(Duration::from_millis(rand::random_range(0..100))).await;
+            sleep(Duration::from_millis((banyan_testkit::form::seed() >> round) % 100)).await;
             cluster.kill_edge(1);
             restart(&mut cluster, victim).await;
             if !blocking.wait().await.unwrap().success() {
@@ -70,9 +71,10 @@ fn an_import_and_blocks_survive_kills() {
 }
 
 #[test]
+#[ignore = "extended: large-clusters"]
 fn a_preset_and_a_campaign_survive_kills() {
     const COUNT: usize = 40;
-    alone(LIMIT, || async {
+    busy(LIMIT, || async {
         let mut cluster = cluster(config(3)).await;
         let names = numbered("box", COUNT);
         import(&cluster, "tr069", &names).await;

@@ -82,6 +82,21 @@ fn rejected_lines_are_named_and_the_others_are_stored() {
 }
 
 #[test]
+fn a_file_in_another_encoding_is_imported_only_if_the_encoding_is_named() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let file = cluster.folder().join("factory.csv");
+        std::fs::write(&file, b"name,password,city\na,hunter2,\xCC\xEE\xF1\xEA\xE2\xE0\n").unwrap();
+        let command = format!("device import {} --protocol mqtt", file.display());
+        let error = try_ctl(&cluster, &command).await.unwrap_err();
+        assert!(error.contains("--encoding"), "{error}");
+        ctl(&cluster, &format!("{command} --encoding windows-1251")).await;
+        let device = ctl(&cluster, "device show a").await.to_string();
+        assert!(device.contains("Москва"), "{device}");
+    });
+}
+
+#[test]
 fn a_tr069_device_receives_its_new_password_again_after_a_factory_reset() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;

@@ -9,6 +9,7 @@ use super::{LIMIT, config, connect, ctl, import, log_entries, tr069, until_liste
 use crate::support::{beside, cluster};
 
 #[test]
+#[ignore = "gate"]
 fn presence_is_correct_after_a_leader_and_an_edge_are_killed() {
     beside(LIMIT, || async {
         let mut cluster = cluster(config(3)).await;
@@ -30,6 +31,7 @@ fn presence_is_correct_after_a_leader_and_an_edge_are_killed() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn sessions_without_news_write_no_log_entries() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;

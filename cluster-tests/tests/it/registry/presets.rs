@@ -51,6 +51,7 @@ fn a_tr069_device_has_its_values_after_its_first_contact_a_local_change_and_a_re
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_mqtt_device_is_in_sync_while_it_reports_the_desired_values() {
     beside(LIMIT, || async {
         let cluster = cluster(config(1)).await;

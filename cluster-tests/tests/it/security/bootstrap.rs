@@ -32,6 +32,7 @@ async fn listed(cluster: &Cluster) -> Vec<ListedNode> {
 }
 
 #[test]
+#[ignore = "gate"]
 fn the_key_that_openssl_exports_at_bootstrap_opens_a_service_connection() {
     if !peer::are_installed() {
         return;
@@ -68,6 +69,7 @@ fn the_key_that_openssl_exports_at_bootstrap_opens_a_service_connection() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_rejected_bootstrap_leaves_no_key_on_either_side() {
     if !peer::are_installed() {
         return;

@@ -35,6 +35,7 @@ const BY_CERTIFICATE: [(&str, &str); 6] = [
 type OfferedSuites = BTreeSet<(String, String)>;
 
 #[test]
+#[ignore = "gate"]
 fn listeners_offer_only_the_documented_suites() {
     if !peer::are_installed() || !has_program("sslscan", "sslscan") {
         return;
@@ -94,6 +95,7 @@ fn only_the_certificate_of_a_node_may_use_the_backup_service() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn nodes_offer_mutual_tls_and_nothing_else() {
     if !peer::are_installed() || !has_program("sslscan", "sslscan") {
         return;

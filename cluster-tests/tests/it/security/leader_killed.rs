@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use super::cluster_with_keys;
 use super::handshake;
 use super::provisioned::{Node, Psk, import};
-use crate::support::alone;
+use crate::support::busy;
 
 const LIMIT: Duration = Duration::from_secs(240);
 const HANDSHAKES: usize = 1_000;
@@ -21,8 +21,9 @@ const KILL_AFTER: usize = 200;
 const RETRY_WITHIN: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "extended: large-clusters"]
 fn the_key_group_leader_dies_during_a_thousand_handshakes() {
-    alone(LIMIT, || async {
+    busy(LIMIT, || async {
         let mut cluster = cluster_with_keys().await;
         // Use a separate M2M node for each handshake, because an edge caches keys.
         let nodes: Vec<Node> = (0..HANDSHAKES).map(|number| Node::new(&format!("gw-{number}"))).collect();

@@ -104,6 +104,7 @@ async fn look_in_metrics(cluster: &Cluster, secrets: &[Secret]) {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_key_appears_in_no_log_metric_or_file() {
     if !peer::are_installed() {
         return;

@@ -16,7 +16,7 @@ use tokio::io::{AsyncWriteExt, copy, copy_bidirectional, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::support::{beside, cluster};
+use crate::support::{beside, cluster, waiting};
 
 const LIMIT: Duration = Duration::from_secs(240);
 const WITHIN: Duration = Duration::from_secs(60);
@@ -168,8 +168,9 @@ fn a_load_balancer_without_backends_is_unreachable_and_costs_no_key() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn an_edge_without_a_cluster_map_rejects_no_key() {
-    beside(LIMIT, || async {
+    waiting(LIMIT, || async {
         let mut site = Site::start(None).await;
         site.expect_first_keys().await;
         site.nscl.kill_all();
@@ -187,6 +188,7 @@ fn an_edge_without_a_cluster_map_rejects_no_key() {
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_wrong_or_jumping_clock_at_the_gateway_expires_no_key() {
     const DAY_S: i64 = 86_400;
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -21,6 +21,7 @@ const REGISTER: &str = "POST /m2m/scls HTTP/1.1\nContent-Type: application/xml";
 const CLOSED_WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "gate"]
 fn impersonating_the_scl_of_another_node_is_denied_and_audited() {
     if !peer::are_installed() {
         return;

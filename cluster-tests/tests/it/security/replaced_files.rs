@@ -23,6 +23,7 @@ const REVOKED: u64 = 5;
 const ROUNDS: u64 = 5;
 
 #[test]
+#[ignore = "gate"]
 fn replaced_files_apply_to_the_next_handshake_without_rejecting_valid_clients() {
     if !peer::are_installed() {
         return;

@@ -33,6 +33,7 @@ async fn ask(edge: &str, token: &str, method: &str, path: &str, from: &str, body
 }
 
 #[test]
+#[ignore = "gate"]
 fn a_token_authenticates_its_application_until_it_is_revoked() {
     alone(LIMIT, || async {
         let cluster = cluster(Config { tokens: true, ..Config::default() }).await;
