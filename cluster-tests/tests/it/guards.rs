@@ -1,5 +1,5 @@
 //! The guard matrix: checks every guard on every listener, with every method of writing, reading or subscribing
-//! (guards/README.md).
+//! (cluster-tests/tests/it/guards/README.md).
 
 mod columns;
 mod matrix;

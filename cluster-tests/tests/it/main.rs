@@ -1,9 +1,8 @@
 //! The cluster tests: real processes on the loopback interface, with injected faults. All tests are in one binary and
-//! share the machine: tests of a time limit run alone, the others run in parallel.
+//! share the machine: tests that assert a duration run alone, and the others run in parallel.
 //!
 //! `#[ignore]` names the tier of a longer test, and environment variables select the long variants (docs/testing.md).
-//! A failure
-//! prints its seed, the command that reproduces it, the tail of every log and the location of the data.
+//! A failure prints its seed, the command that reproduces it, the tail of every log and the location of the data.
 
 mod gateway_support;
 mod shard_workload;

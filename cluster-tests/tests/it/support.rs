@@ -29,13 +29,13 @@ const LISTENER_WAIT: Duration = Duration::from_secs(30);
 const SET_UP_WAIT: Duration = Duration::from_secs(60);
 
 /// Runs a test with the whole machine to itself, on two threads. The timeout `limit` turns a hang in the product into a
-/// failure with logs instead of an endless run. Use it only to assert a time limit below 10 s, or if the test saturates
+/// failure with logs instead of an endless run. Use it only to assert a duration below 10 s, or if the test saturates
 /// two cores throughout.
 pub(crate) fn alone<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
     run(SHARES, acquire, limit, test);
 }
 
-/// Like [`alone`] in the long form, which asserts a time limit, and like [`busy`] in the short form.
+/// Like [`alone`] in the long form, which asserts a duration, and like [`busy`] in the short form.
 pub(crate) fn alone_if_long<F: Future<Output = ()>>(limit: Duration, test: impl FnOnce() -> F) {
     run(form::size(BUSY, SHARES), acquire, limit, test);
 }

@@ -100,7 +100,7 @@ fn version(state: &SledState, key: &[u8]) -> u64 {
 }
 
 #[test]
-#[ignore = "gate"]
+#[ignore = "extended: disks"]
 fn a_power_cut_between_two_syncs_leaves_no_old_values() {
     let Some(mounted) = MountedImage::new() else { return };
     let state = mounted.open("now");
@@ -127,7 +127,7 @@ fn a_power_cut_between_two_syncs_leaves_no_old_values() {
 const ROUNDS: u32 = 15;
 
 #[test]
-#[ignore = "gate"]
+#[ignore = "extended: disks"]
 fn many_writes_to_a_slow_disk_do_not_hang() {
     let Some(mounted) = MountedImage::new() else { return };
     let (state, mut writer, (end, ended)) = (mounted.open("now"), Writer::new(), channel());
