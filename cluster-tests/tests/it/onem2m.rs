@@ -27,11 +27,15 @@ fn every_onem2m_transcript_passes() {
     busy(Duration::from_secs(240), || async {
         let cluster = cluster(Config { onem2m: true, ..Config::default() }).await;
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/onem2m/cases");
-        let files = std::fs::read_dir(dir).expect("the directory is there");
+        let files = std::fs::read_dir(&dir).expect("the directory is there");
         let files: Vec<_> = files.map(|file| file.expect("readable").path()).collect();
         assert!(!files.is_empty());
         let edges = cluster.edges();
-        let faults = join_all(files.iter().map(|file| transcript::play(file, &edges))).await.concat();
+        // This transcript subscribes to CSEBase, so it would be notified of what the others create there.
+        let first = dir.join("subscriptions.txt");
+        let mut faults = transcript::play(&first, &edges).await;
+        let others = files.iter().filter(|file| **file != first);
+        faults.extend(join_all(others.map(|file| transcript::play(file, &edges))).await.concat());
         assert!(faults.is_empty(), "{} steps failed:\n{}", faults.len(), faults.join("\n"));
     });
 }
