@@ -174,6 +174,8 @@ fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
                 .await
                 .expect(400);
             store(client, "GET", &format!("{container}/readings?limit=1"), "query", "").await.expect(400);
+            let fleet = container.replace("containers/data", "readings");
+            store(client, "GET", &fleet, "fleet", "").await.expect(400);
         }
         let accepted = start..=clock::now_ms();
         site.gateway.stop(Signal::Kill).await;

@@ -5,13 +5,15 @@
 //! field, and use it only to create channels. Unlike the target, the field may differ when a client repeats its request.
 
 use super::{
-    criteria, deletion,
+    criteria, deletion, fleet,
     readings::{container_of, is_container, now},
     target,
     upload::Parameters,
 };
 use crate::names::ACCEPTED;
-use banyan_model::{Method, Path, Refusal, RequestPrimitive, Timestamp, Uri};
+use banyan_model::{
+    Method, Path, Refusal, RequestPrimitive, ResourceType, Timestamp, Uri, readings::READINGS,
+};
 use banyan_net::percent;
 use http::HeaderMap;
 
@@ -31,7 +33,7 @@ pub(crate) fn keep(
     // Relative times such as `until=1h` count from the acceptance, so they are made absolute.
     let times = match request.method {
         // A stored response has no link to its next page, so it would look complete.
-        Method::Retrieve if has_readings => {
+        Method::Retrieve if has_readings || fleet::is_requested(&below_base(&path), query) => {
             let why = "cannot be queried in a stored request; omit X-etsi-correlationID and X-etsi-trpdt";
             return Err(Refusal::attribute("readings", why));
         }
@@ -89,10 +91,36 @@ pub(crate) fn remote_path(uri: &str) -> Path {
     Path::parse(Uri::parse(uri).map_or(uri, |uri| uri.path)).unwrap_or_default()
 }
 
+/// Removes the sclBase, which may have any number of segments, from a [`remote_path`].
+fn below_base(path: &Path) -> Path {
+    let is_below = |name: &str| name == READINGS || ResourceType::SclBase.def().child(name).is_some();
+    Path::from_segments(path.segments().iter().skip(1).skip_while(|name| !is_below(name)).cloned().collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use banyan_model::{Entity, saf};
+
+    #[test]
+    fn a_query_of_readings_is_rejected_before_it_is_stored() {
+        for (below, is_query) in [
+            ("readings", true),
+            ("applications/a/readings", true),
+            ("scls/s/groups/g/readings", true),
+            ("containers/c/readings", true),
+            ("containers/readings", false),
+            ("applications/readings", false),
+            ("applications/a/served/readings", false),
+        ] {
+            for base in ["/gw", "http://gw.example/etsi/m2m"] {
+                let uri = format!("{base}/{below}");
+                let mut request =
+                    RequestPrimitive::new(Method::Retrieve, saf::outward(&uri), Entity("/m2m".to_owned()));
+                assert_eq!(keep(&mut request, &uri, "", &HeaderMap::new()).is_err(), is_query, "{uri}");
+            }
+        }
+    }
 
     #[test]
     fn parameters_are_kept_and_relative_times_become_absolute() {
