@@ -23,12 +23,12 @@ impl Operator {
     }
 
     /// Sends `METHOD PATH`, asserts the status, and returns the body if it is JSON.
-    async fn send(&mut self, request: &str, body: &str, status: u16) -> Value {
+    async fn send(&mut self, request: &str, body: impl AsRef<[u8]>, status: u16) -> Value {
         let (method, path) = request.split_once(' ').expect("a method and a path");
         let json = "application/json";
         let headers =
             [("authorization", self.authorization.as_str()), ("content-type", json), ("accept", json)];
-        let reply = self.client.request(method, &format!("/m2m/{path}"), &headers, body.as_bytes()).await;
+        let reply = self.client.request(method, &format!("/m2m/{path}"), &headers, body.as_ref()).await;
         serde_json::from_slice(&expect(request, status, reply).body).unwrap_or_default()
     }
 }
@@ -85,5 +85,19 @@ fn an_ordering_system_manages_devices_with_a_token() {
         assert!(all.contains("token create") && !all.contains("hunter2") && !all.contains("bny_"), "{all}");
         let of_device = ctl(&cluster, "audit --device b").await;
         assert_eq!(column(&of_device["records"], "action"), ["device delete", "device import"]);
+    });
+}
+
+#[test]
+fn an_import_in_another_encoding_needs_the_parameter() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config(1)).await;
+        let mut ada = Operator::new(&cluster, "ada").await;
+        let file = b"name,password,city\na,first,\xCC\xEE\xF1\xEA\xE2\xE0\n";
+        let error = ada.send("POST devices?protocol=mqtt", file, 400).await;
+        assert!(error.to_string().contains("?encoding="), "{error}");
+        ada.send("POST devices?protocol=mqtt&encoding=russian", file, 400).await;
+        ada.send("POST devices?protocol=mqtt&encoding=windows-1251", file, 200).await;
+        assert_eq!(ada.send("GET devices/a", "", 200).await["labels"]["city"], "Москва");
     });
 }

@@ -8,6 +8,8 @@ const SAMPLE_BYTES: usize = 4_096;
 /// The quotation marks, dashes, no-break space and common signs of Windows-1252.
 const PUNCTUATION: &[u8] =
     b"\x80\x84\x85\x91\x92\x93\x94\x95\x96\x97\x99\xA0\xA1\xAB\xAE\xB0\xB2\xB3\xBB\xBF";
+/// Letters of Windows-1250 that Windows-1252 reads as signs, or does not define.
+const CENTRAL_EUROPEAN: &[u8] = b"\x8D\x8F\x9D\xA3\xA5\xAF\xB3\xB9\xBC\xBE";
 
 /// Bytes with their detected encoding.
 #[derive(Clone, Copy)]
@@ -58,7 +60,11 @@ impl<'b> EncodedText<'b> {
             [0, 1..=127, ..] => Some(UTF_16BE),
             _ => None,
         };
-        EncodedText::of_content(bytes, named.or(wide), declared)
+        let mut text = EncodedText::of_content(bytes, named.or(wide), declared);
+        if text.evidence.is_guess() && words(bytes).any(is_misread_as_western) {
+            text.evidence = Evidence::Missing;
+        }
+        text
     }
 
     /// Like [`EncodedText::of_file`], for content that may be binary.
@@ -78,7 +84,7 @@ impl<'b> EncodedText<'b> {
             (encoding, Evidence::Declared)
         } else if bytes.split(u8::is_ascii).all(is_accent) {
             (WINDOWS_1252, Evidence::Western)
-        } else if bytes.split(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic()).all(is_western_word) {
+        } else if words(bytes).all(is_western_word) {
             (WINDOWS_1252, Evidence::PossiblyWestern)
         } else {
             (WINDOWS_1252, Evidence::Missing)
@@ -125,4 +131,17 @@ fn is_western_word(word: &[u8]) -> bool {
         let mut letters = run.iter().filter(|byte| !PUNCTUATION.contains(byte));
         !is_utf_8 && letters.clone().count() <= letters_max && letters.all(|byte| *byte >= 0xC0)
     })
+}
+
+/// Returns true if a word is two letters of another script, or has a sign before two lowercase letters, like `Wroc³aw`.
+fn is_misread_as_western(word: &[u8]) -> bool {
+    let is_lowercase = |byte: &u8| byte.is_ascii_lowercase() || *byte >= 0xE0;
+    matches!(word, [0xC0..=0xFF, 0xC0..=0xFF])
+        || word
+            .windows(3)
+            .any(|part| CENTRAL_EUROPEAN.contains(&part[0]) && part[1..].iter().all(is_lowercase))
+}
+
+fn words(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.split(|byte| byte.is_ascii() && !byte.is_ascii_alphabetic())
 }

@@ -177,19 +177,30 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
     } else {
         table::read(&text, options, &mut file)
     };
+    // Titles and ignored columns are not stored, so their encoding does not matter.
+    let is_certain =
+        |one: &DeviceValue| one.key.is_ascii() && one.value.is_ascii() || common_labels.contains(one);
+    let guessed = file
+        .devices
+        .iter()
+        .flat_map(|device| device.labels.iter().chain(&device.facts))
+        .find(|one| encoded.evidence.is_guess() && !is_certain(one))
+        .map(|one| format!("{}={}", one.key, one.value));
     if encoded.evidence == Evidence::Missing {
         let unknown = format!("unknown text encoding; {ENCODING_REMEDY}");
         outcome.map_err(|why| format!("{why}; the file also has an {unknown}"))?;
-        // Titles and ignored columns are not stored, so their encoding does not matter.
-        let is_readable =
-            |one: &DeviceValue| one.key.is_ascii() && one.value.is_ascii() || common_labels.contains(one);
-        if !file.devices.iter().flat_map(|device| device.labels.iter().chain(&device.facts)).all(is_readable)
-        {
+        if guessed.is_some() {
             return Err(unknown);
         }
         file.notes.insert(0, "the encoding is unknown, so only ASCII text is imported".to_owned());
     } else {
         outcome?;
+        if let Some(example) = guessed {
+            file.notes.insert(
+                0,
+                format!("check that {example:?} is spelled correctly; otherwise {ENCODING_REMEDY}"),
+            );
+        }
         if encoded.encoding != UTF_8 {
             file.notes.insert(0, format!("the encoding is {}", encoded.encoding.name()));
         }

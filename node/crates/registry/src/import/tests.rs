@@ -135,6 +135,9 @@ fn a_label_in_another_script_needs_the_name_of_its_encoding() {
     for (name, city) in [
         ("windows-1251", "Москва"),
         ("windows-1251", "Уфа"),
+        ("windows-1251", "ТП-12"),
+        ("windows-1250", "Łódź"),
+        ("windows-1250", "Wrocław"),
         ("windows-1253", "Αθήνα"),
         ("shift_jis", "東京"),
         ("gbk", "北京"),
@@ -152,6 +155,15 @@ fn a_label_in_another_script_needs_the_name_of_its_encoding() {
 }
 
 #[test]
+fn a_guessed_encoding_is_reported_with_an_example() {
+    let text = "name,password,city\na,plain,Brno\nb,plain,Plzeň\n";
+    let notes = file(encoding_rs::WINDOWS_1250.encode(text).0).notes;
+    assert_eq!(notes[0], "the encoding is windows-1252");
+    assert!(notes[1].contains("city=Plzeò") && notes[1].ends_with(ENCODING_REMEDY), "{notes:?}");
+    assert_eq!(notes[2..], file(text).notes);
+}
+
+#[test]
 fn text_in_an_unknown_encoding_is_accepted_where_it_is_not_stored() {
     let text = "Накладная\nname,password,city\na,plain,Москва\n";
     let labels = vec![values::value("region", "süd")];
@@ -162,7 +174,7 @@ fn text_in_an_unknown_encoding_is_accepted_where_it_is_not_stored() {
 
 #[test]
 fn western_labels_and_utf_16_need_no_option() {
-    for label in ["Größe", "„Fuß“", "«\u{a0}École\u{a0}»", "jäääär", "1\u{a0}–\u{a0}2", "Þýðing"]
+    for label in ["Größe", "„Fuß“", "«\u{a0}École\u{a0}»", "jäääär", "1\u{a0}–\u{a0}2", "Þýðing", "m³h", "Å"]
     {
         let text = format!("name,password,site\na,plain,{label}\n");
         assert_eq!(devices(WINDOWS_1252.encode(&text).0), devices(&text), "{label}");
