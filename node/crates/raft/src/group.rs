@@ -101,7 +101,7 @@ impl Group {
     fn initialize(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             match self.inner.raft.initialize(voters).await {
-                // The group has members already, which can only come from an earlier call.
+                // The replica has its members, or has voted for an initialized replica and gets them from the leader.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
                 Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
                     Err(ChangeError::Refused(error.to_string()))

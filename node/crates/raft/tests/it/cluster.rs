@@ -17,7 +17,7 @@ use futures_util::StreamExt;
 use parking_lot::Mutex;
 use prost::Message;
 use tempfile::TempDir;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::toy::{Command, Toy};
@@ -53,12 +53,27 @@ pub(crate) fn long_timeouts(config: &mut Config) {
     config.election_timeout_max = LONG_ELECTION_TIMEOUT + Duration::from_secs(1);
 }
 
+/// Each cluster holds one permit, and a test that asserts a short duration holds all of them.
+static MACHINE: Semaphore = Semaphore::const_new(PERMITS as usize);
+const PERMITS: u32 = 1_000;
+
+/// Acquires permits by polling. In a queue, a test that needs all would block another test's second cluster forever.
+async fn reserve(permits: u32) -> SemaphorePermit<'static> {
+    loop {
+        if let Ok(permit) = MACHINE.try_acquire_many(permits) {
+            return permit;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     dirs: BTreeMap<NodeId, TempDir>,
     wires: BTreeMap<(NodeId, NodeId), [JoinHandle<()>; 2]>,
     pub(crate) config: fn(&mut Config),
     pub(crate) tap: Arc<Tap>,
+    _permit: SemaphorePermit<'static>,
 }
 
 /// Observes the snapshot chunks, and can cut a wire.
@@ -104,10 +119,19 @@ impl Cluster {
         Cluster::of(&NODES, config).await
     }
 
-    /// Creates nodes with these ids in the same way.
+    /// Like [`Cluster::of_three`], but no other cluster runs at the same time.
+    pub(crate) async fn of_three_alone(config: fn(&mut Config)) -> Cluster {
+        Cluster::with_permits(&NODES, config, PERMITS).await
+    }
+
+    /// Like [`Cluster::of_three`], for nodes with these ids.
     pub(crate) async fn of(ids: &[NodeId], config: fn(&mut Config)) -> Cluster {
+        Cluster::with_permits(ids, config, 1).await
+    }
+
+    async fn with_permits(ids: &[NodeId], config: fn(&mut Config), permits: u32) -> Cluster {
         let (nodes, dirs, wires, tap) = Default::default();
-        let mut cluster = Cluster { nodes, dirs, wires, config, tap };
+        let mut cluster = Cluster { nodes, dirs, wires, config, tap, _permit: reserve(permits).await };
         for id in ids {
             cluster.add(*id).await;
         }
@@ -133,7 +157,7 @@ impl Cluster {
     /// Creates a group with a single node.
     pub(crate) async fn of_one() -> Cluster {
         let (nodes, dirs, wires, tap) = Default::default();
-        let mut cluster = Cluster { nodes, dirs, wires, config: |_| {}, tap };
+        let mut cluster = Cluster { nodes, dirs, wires, config: |_| {}, tap, _permit: reserve(1).await };
         cluster.add(NODES[0]).await;
         cluster.nodes[&NODES[0]].group.found(BTreeSet::from([NODES[0]])).await.unwrap();
         cluster.leader().await;
@@ -143,7 +167,7 @@ impl Cluster {
     /// Creates three linked nodes whose replicas have loaded a file, with a ready leader.
     pub(crate) async fn of_loaded(file: &Path) -> Cluster {
         let (nodes, dirs, wires, tap) = Default::default();
-        let mut cluster = Cluster { nodes, dirs, wires, config: |_| {}, tap };
+        let mut cluster = Cluster { nodes, dirs, wires, config: |_| {}, tap, _permit: reserve(1).await };
         for id in NODES {
             cluster.dirs.insert(id, tempfile::tempdir().unwrap());
             cluster.open_after(id, Some(file)).await;

@@ -11,7 +11,7 @@ const LEASE: Duration = Duration::from_secs(4);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "gate"]
 async fn survivors_campaign_again_if_their_first_attempts_fail() {
-    let mut cluster = Cluster::of_three(|config| {
+    let mut cluster = Cluster::of_three_alone(|config| {
         config.election_timeout_min = LEASE - Duration::from_millis(100);
         config.election_timeout_max = LEASE;
     })

@@ -62,7 +62,7 @@ async fn acknowledged_writes_reach_every_node_and_are_readable_on_the_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "gate"]
 async fn a_dead_leader_is_replaced_within_two_seconds_and_nothing_acknowledged_is_lost() {
-    let mut cluster = Cluster::of_three(|_| {}).await;
+    let mut cluster = Cluster::of_three_alone(|_| {}).await;
     let mut written = write_all(&cluster, 1, 1..20).await;
     let leader = cluster.leader().await;
 
