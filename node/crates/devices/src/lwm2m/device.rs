@@ -1,6 +1,12 @@
 //! What an edge remembers about the devices that have contacted it. Losing it loses no value and no task.
 
-use super::{LwM2m, identity::Clue, order::Sequences, record::Record, requester::Traits};
+use super::{
+    LwM2m,
+    identity::Clue,
+    order::Sequences,
+    record::{Observation, Record, State},
+    requester::Traits,
+};
 use banyan_coap::protocol::Link;
 use banyan_model::Path;
 use banyan_registry::{Protocol, profile::Profile};
@@ -21,6 +27,8 @@ const DEVICES_MAX: NonZeroUsize = NonZeroUsize::new(200_000).expect("more than 0
 const CLUES_MAX: NonZeroUsize = NonZeroUsize::new(2 * DEVICES_MAX.get()).expect("more than 0");
 /// Minimum interval at which notifications are reported as contacts.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
+/// Minimum interval between sessions that renew an observation that ended during its own setup.
+const SETUP_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct DeviceCache {
     pub(super) devices: LruCache<Path, Arc<Device>>,
@@ -62,6 +70,7 @@ pub(super) struct Contact {
     /// When the values of its presets were last read.
     pub(super) checked_at: Instant,
     reported_at: Instant,
+    setup_retried_at: Option<Instant>,
 }
 
 /// Pending work for a device that has no corresponding task in the tree.
@@ -96,6 +105,25 @@ impl Contact {
             self.needs.is_unchecked = true;
         }
         self.record = Arc::clone(record);
+    }
+
+    /// Schedules the renewal of an observation that has ended on the device.
+    pub(super) fn renew(&mut self, observation: &Observation) {
+        match observation.state {
+            State::Active => self.has_tasks = true,
+            // The running session is about to store it as active. A device may end it after every request, so a repeated
+            // renewal waits for the next session.
+            State::Pending => {
+                if self.setup_retried_at.is_none_or(|at| at.elapsed() >= SETUP_RETRY_INTERVAL) {
+                    self.setup_retried_at = Some(Instant::now());
+                    self.has_tasks = true;
+                }
+            }
+            State::Rejected(_) | State::Cancelled => return,
+        }
+        if !self.needs.ended.contains(&observation.number) {
+            self.needs.ended.push(observation.number);
+        }
     }
 
     pub(super) fn interrupt_session(&self) {
@@ -188,6 +216,7 @@ impl LwM2m {
             interrupt: None,
             checked_at: Instant::now(),
             reported_at: Instant::now(),
+            setup_retried_at: None,
         };
         let device = Device { path: path.clone(), contact: Mutex::new(contact), turn: Semaphore::new(1) };
         Ok(Arc::clone(self.memory.lock().devices.get_or_insert(path, || Arc::new(device))))

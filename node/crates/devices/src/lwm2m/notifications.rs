@@ -6,7 +6,7 @@ use super::{
     firmware,
     identity::Clue,
     negotiation::read_request,
-    record::{Observation, Origin, Record, State, split_token},
+    record::{Observation, Origin, Record, split_token},
     requester::limits,
     values::{Rejection, has_own_time},
 };
@@ -59,11 +59,10 @@ impl LwM2m {
                 link.reset(&notification);
             }
             let mut contact = device.contact.lock();
-            let has_ended = (needs_reset || !continues) && observation.state == State::Active;
-            if has_ended && !contact.needs.ended.contains(&observation.number) {
-                contact.needs.ended.push(observation.number);
+            if needs_reset || !continues {
+                contact.renew(observation);
             }
-            contact.has_tasks |= has_ended || firmware::OBSERVED.contains(&observation.paths.as_str());
+            contact.has_tasks |= firmware::OBSERVED.contains(&observation.paths.as_str());
         } else if continues || notification.kind == Kind::Confirmable {
             self.metrics.lwm2m.unknown.inc();
             debug!(device = %device.path, "rejected an LwM2M response with an unknown token");

@@ -410,7 +410,7 @@ impl State {
         }
     }
 
-    fn read(&mut self, request: &Message, path: &str) -> Message {
+    pub(crate) fn read(&mut self, request: &Message, path: &str) -> Message {
         if self.quirk == Some(Quirk::OnlyText) {
             let Some(value) = self.values.get(path) else { return reply(request, Code::NOT_ACCEPTABLE) };
             let mut response = reply(request, Code::CONTENT);

@@ -97,6 +97,27 @@ fn a_value_that_cannot_be_stored_is_not_acknowledged_and_its_observation_is_rene
 }
 
 #[test]
+fn an_observation_that_ends_during_the_setup_is_renewed_without_a_loop() {
+    with_scl(async |scl| {
+        let device = Device::new(scl, "hasty");
+        device.state().behave(|device, request, path| {
+            (path == TEMPERATURE).then(|| {
+                let response = device.read(request, path);
+                device.send(&response);
+                device.notification(path, "[{")
+            })
+        });
+        assert_eq!(device.register("").await, Code::CREATED);
+        let requests = || device.requests(Code::GET, TEMPERATURE).len();
+        until("the observation is renewed", || requests() > 1).await;
+        device.wait_for_silence(2 * AWAKE).await;
+        let before = requests();
+        assert_eq!(device.update().await, Code::CHANGED);
+        until("the Update renews it again", || requests() > before).await;
+    });
+}
+
+#[test]
 fn observations_keep_their_tokens_and_are_not_repeated_for_new_objects() {
     with_scl(async |scl| {
         let device = Device::registered(scl, "growing", "", |device| device.set("/3304/0/5700", 40)).await;
