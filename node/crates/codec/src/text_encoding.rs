@@ -11,6 +11,22 @@ const PUNCTUATION: &[u8] =
 /// Letters of Windows-1250 that Windows-1252 reads as signs, or does not define.
 const CENTRAL_EUROPEAN: &[u8] = b"\x8D\x8F\x9D\xA3\xA5\xAF\xB3\xB9\xBC\xBE";
 
+/// Pairs of characters that Western spelling avoids, and that Windows-1252 shows for common pairs of Windows-1250: any
+/// character of the first string before any of the second.
+const MISREAD_PAIRS: [(&str, &str); 8] = [
+    ("è", "aáeéíký"),  // č
+    ("áíý", "èìòù"),   // č, ě, ň, ů
+    ("ø", "áí"),       // ř
+    ("ì", "jkøšž"),    // ě
+    ("ñ", "c"),        // ń
+    ("œ", "cwæ"),      // ś
+    ("ã", "cdlmnrtu"), // ă
+    ("aei", "º"),      // ş
+];
+/// Longer sequences of the same kind: ţa, ţi, eň, aň, ňsk, ńsk, ić, vič, ův, měs, yőr. A space is the end of a word.
+const MISREAD_PARTS: [&str; 11] =
+    ["þa ", "þi ", "eò ", "aò ", "òsk", "ñsk", "iæ ", "viè ", "ùv ", "mìs", "yõr"];
+
 /// Bytes with their detected encoding.
 #[derive(Clone, Copy)]
 pub struct EncodedText<'b> {
@@ -61,7 +77,7 @@ impl<'b> EncodedText<'b> {
             _ => None,
         };
         let mut text = EncodedText::of_content(bytes, named.or(wide), declared);
-        if text.evidence.is_guess() && words(bytes).any(is_misread_as_western) {
+        if text.misread_word().is_some() {
             text.evidence = Evidence::Missing;
         }
         text
@@ -90,6 +106,15 @@ impl<'b> EncodedText<'b> {
             (WINDOWS_1252, Evidence::Missing)
         };
         EncodedText { bytes, encoding, evidence }
+    }
+
+    /// Returns the first word which shows that the assumed encoding is wrong.
+    pub(crate) fn misread_word(self) -> Option<Cow<'b, str>> {
+        let assumed = self.evidence.is_guess().then_some(self.bytes)?;
+        words(assumed).filter(|word| !word.is_ascii()).find_map(|word| {
+            let text = WINDOWS_1252.decode_without_bom_handling(word).0;
+            (is_misread_as_western(word) || has_foreign_spelling(&text)).then_some(text)
+        })
     }
 
     /// Returns the text, with U+FFFD for invalid bytes.
@@ -140,6 +165,17 @@ fn is_misread_as_western(word: &[u8]) -> bool {
         || word
             .windows(3)
             .any(|part| CENTRAL_EUROPEAN.contains(&part[0]) && part[1..].iter().all(is_lowercase))
+}
+
+/// Returns true for a word like `Plzeò`, whose letters are Western but whose spelling is not.
+fn has_foreign_spelling(word: &str) -> bool {
+    let word = word.to_lowercase() + " ";
+    let is_misread = |(one, next): (char, char)| {
+        MISREAD_PAIRS.iter().any(|(first, second)| first.contains(one) && second.contains(next))
+    };
+    word.chars().zip(word.chars().skip(1)).any(is_misread)
+        || MISREAD_PARTS.iter().any(|part| word.contains(part))
+        || word.contains(['š', 'ž']) && word.contains(['è', 'ì', 'ò', 'ù', 'æ', 'ø', 'ð', 'ï'])
 }
 
 fn words(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {

@@ -180,26 +180,21 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
     // Titles and ignored columns are not stored, so their encoding does not matter.
     let is_certain =
         |one: &DeviceValue| one.key.is_ascii() && one.value.is_ascii() || common_labels.contains(one);
-    let guessed = file
-        .devices
-        .iter()
-        .flat_map(|device| device.labels.iter().chain(&device.facts))
-        .find(|one| encoded.evidence.is_guess() && !is_certain(one))
-        .map(|one| format!("{}={}", one.key, one.value));
+    let stored = file.devices.iter().flat_map(|device| device.labels.iter().chain(&device.facts));
+    let guessed = examples(stored.filter(|one| encoded.evidence.is_guess() && !is_certain(one)));
     if encoded.evidence == Evidence::Missing {
         let unknown = format!("unknown text encoding; {ENCODING_REMEDY}");
         outcome.map_err(|why| format!("{why}; the file also has an {unknown}"))?;
-        if guessed.is_some() {
+        if !guessed.is_empty() {
             return Err(unknown);
         }
         file.notes.insert(0, "the encoding is unknown, so only ASCII text is imported".to_owned());
     } else {
         outcome?;
-        if let Some(example) = guessed {
-            file.notes.insert(
-                0,
-                format!("check that {example:?} is spelled correctly; otherwise {ENCODING_REMEDY}"),
-            );
+        if !guessed.is_empty() {
+            let note =
+                format!("check the spelling of {}; if it is wrong, {ENCODING_REMEDY}", guessed.join(", "));
+            file.notes.insert(0, note);
         }
         if encoded.encoding != UTF_8 {
             file.notes.insert(0, format!("the encoding is {}", encoded.encoding.name()));
@@ -223,6 +218,20 @@ pub fn read(bytes: &[u8], options: &Options, scl: &Scl) -> Result<DeviceFile, St
         return Err("the file lists no devices".to_owned());
     }
     Ok(file)
+}
+
+/// Quotes the first value in which each character beyond ASCII occurs. If these are correct, so are all others.
+fn examples<'a>(values: impl Iterator<Item = &'a DeviceValue>) -> Vec<String> {
+    let mut seen = HashSet::new();
+    values
+        .map(|one| format!("{}={}", one.key, one.value))
+        .filter(|text| {
+            let before = seen.len();
+            seen.extend(text.chars().filter(|character| !character.is_ascii()));
+            seen.len() > before
+        })
+        .map(|text| format!("{text:?}"))
+        .collect()
 }
 
 fn decode(EncodedText { bytes, encoding, .. }: EncodedText<'_>) -> Result<String, String> {

@@ -511,6 +511,8 @@ fn the_encoding_is_detected_or_requested() {
     let cyrillic = b"date;\xe2\xee\xe4\xe0\n2025-03-14;1\n";
     check_rejection("zone=UTC", cyrillic, "--encoding windows-1251");
     check("zone=UTC&encoding=windows-1251", cyrillic, "2025-03-14T00:00 вода=1");
+    let czech = import("zone=UTC", b"date;Plze\xF2\n2025-03-14;1\n").unwrap().unwrap();
+    assert!(czech.report().notes[0].starts_with("\"Plzeò\" suggests another encoding"));
     check_rejection("", b"PK\x03\x04\0\0", "save the sheet as CSV");
     check_rejection("", "<?xml version='1.0'?><feed/>", "XML or HTML");
 }

@@ -138,6 +138,15 @@ fn a_label_in_another_script_needs_the_name_of_its_encoding() {
         ("windows-1251", "ТП-12"),
         ("windows-1250", "Łódź"),
         ("windows-1250", "Wrocław"),
+        ("windows-1250", "Plzeň"),
+        ("windows-1250", "Český"),
+        ("windows-1250", "Příbram"),
+        ("windows-1250", "Gdańsk"),
+        ("windows-1250", "Győr"),
+        ("windows-1250", "Bacău"),
+        ("windows-1250", "Petrović"),
+        ("windows-1250", "Kočevje"),
+        ("windows-1250", "Iaşi"),
         ("windows-1253", "Αθήνα"),
         ("shift_jis", "東京"),
         ("gbk", "北京"),
@@ -156,10 +165,13 @@ fn a_label_in_another_script_needs_the_name_of_its_encoding() {
 
 #[test]
 fn a_guessed_encoding_is_reported_with_an_example() {
-    let text = "name,password,city\na,plain,Brno\nb,plain,Plzeň\n";
+    let text = "name,password,city\na,plain,Zlín\nb,plain,Kolín\nc,plain,Přerov\n";
     let notes = file(encoding_rs::WINDOWS_1250.encode(text).0).notes;
     assert_eq!(notes[0], "the encoding is windows-1252");
-    assert!(notes[1].contains("city=Plzeò") && notes[1].ends_with(ENCODING_REMEDY), "{notes:?}");
+    assert!(
+        notes[1].contains(r#"of "city=Zlín", "city=Pøerov";"#) && notes[1].ends_with(ENCODING_REMEDY),
+        "{notes:?}"
+    );
     assert_eq!(notes[2..], file(text).notes);
 }
 
@@ -174,8 +186,17 @@ fn text_in_an_unknown_encoding_is_accepted_where_it_is_not_stored() {
 
 #[test]
 fn western_labels_and_utf_16_need_no_option() {
-    for label in ["Größe", "„Fuß“", "«\u{a0}École\u{a0}»", "jäääär", "1\u{a0}–\u{a0}2", "Þýðing", "m³h", "Å"]
-    {
+    let places = ["Nièvre", "Forlì", "Nardò", "Tønder", "Logroño", "São João", "Jõgeva", "Dún Laoghaire"];
+    for label in places.into_iter().chain([
+        "Größe",
+        "„Fuß“",
+        "«\u{a0}École\u{a0}»",
+        "jäääär",
+        "1\u{a0}–\u{a0}2",
+        "Þýðing",
+        "m³h",
+        "Å",
+    ]) {
         let text = format!("name,password,site\na,plain,{label}\n");
         assert_eq!(devices(WINDOWS_1252.encode(&text).0), devices(&text), "{label}");
     }

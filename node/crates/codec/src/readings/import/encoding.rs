@@ -1,6 +1,6 @@
 //! Decodes the text of a file, and recognizes files that are not text.
 
-use super::Context;
+use super::{Context, quoted};
 use crate::{
     readings::place::ErrorLocation,
     text_encoding::{EncodedText, Evidence, sample},
@@ -33,8 +33,8 @@ pub(super) fn decode<'b>(
     bytes: &'b [u8],
     context: &mut Context<'_>,
 ) -> Result<Option<Cow<'b, str>>, Refusal> {
-    let EncodedText { bytes, encoding, evidence } =
-        EncodedText::of_content(bytes, context.options.encoding, || charset(media_type));
+    let encoded = EncodedText::of_content(bytes, context.options.encoding, || charset(media_type));
+    let EncodedText { bytes, encoding, evidence } = encoded;
     let sample = sample(bytes);
     let is_control = |byte: &u8| matches!(byte, 0..=8 | 0x0e..=0x19 | 0x1c..=0x1f);
     if evidence != Evidence::Explicit
@@ -62,6 +62,10 @@ pub(super) fn decode<'b>(
     })?;
     if encoding != UTF_8 {
         context.understood("encoding", encoding.name());
+    }
+    // A rejection would stop recurring imports whose series already have these names.
+    if let Some(word) = encoded.misread_word() {
+        context.report.note(format!("{} suggests another encoding; {}", quoted(&word), remedy()));
     }
     // Classic Mac OS ends lines with a carriage return, and DOS ends files with Ctrl-Z.
     let is_legacy = text.ends_with('\u{1a}') || text.contains('\r') && !text.contains('\n');
