@@ -61,8 +61,9 @@ impl LwM2m {
             let mut contact = device.contact.lock();
             if needs_reset || !continues {
                 contact.renew(observation);
+            } else {
+                contact.has_tasks |= firmware::OBSERVED.contains(&observation.paths.as_str());
             }
-            contact.has_tasks |= firmware::OBSERVED.contains(&observation.paths.as_str());
         } else if continues || notification.kind == Kind::Confirmable {
             self.metrics.lwm2m.unknown.inc();
             debug!(device = %device.path, "rejected an LwM2M response with an unknown token");

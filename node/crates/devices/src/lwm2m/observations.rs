@@ -55,15 +55,18 @@ impl Lwm2mSession<'_> {
         if pending.iter().any(|observation| !self.record.setup.observations.contains(observation)) {
             self.save_setup().await?;
         }
+        let mut new_fault = None;
         for observation in pending {
             if let Err(fault) = Box::pin(self.observe(&observation)).await? {
                 debug!(device = %self.device.path, paths = observation.paths, why = fault.text, "failed to observe a resource");
+                new_fault = new_fault.or((observation.origin == Origin::Profile).then_some(fault));
             }
         }
         let mut observations =
             self.setup.observations.iter().filter(|observation| observation.origin == Origin::Profile);
-        let observe_fault =
-            excess.or_else(|| observations.find_map(|observation| fault_of(&observation.state)));
+        let observe_fault = excess
+            .or_else(|| observations.find_map(|observation| fault_of(&observation.state)))
+            .or(new_fault);
         let faults = [("observe", observe_fault), ("attributes", attributes_fault)];
         Ok(faults
             .into_iter()
@@ -170,10 +173,11 @@ impl Lwm2mSession<'_> {
     async fn observe(&mut self, observation: &Observation) -> Reply<Decoded> {
         let reply = self.register(observation).await?;
         self.observation_of(observation.paths.clone(), observation.origin.clone()).state = state_of(&reply);
-        Ok(reply)
+        Ok(reply.flatten())
     }
 
-    async fn register(&mut self, observation: &Observation) -> Reply<Decoded> {
+    /// Returns the first values. The device keeps notifying even if they are invalid, which is the inner error.
+    async fn register(&mut self, observation: &Observation) -> Reply<Result<Decoded, Fault>> {
         let paths = observation.paths();
         for [object, instance] in paths.iter().filter_map(sensor_of).collect::<BTreeSet<_>>() {
             // The unit is optional.
@@ -199,12 +203,14 @@ impl Lwm2mSession<'_> {
         // A separate response looks like a notification, and is stored as one.
         if link.is_reliable() || response.kind == Kind::Acknowledgement || !is_observed {
             let stored = self.server.store_message(self.device, Some(observation), &response, link).await;
-            accepted!(stored.map_err(SessionError::Tree)?.map_err(invalid));
+            if let Err(fault) = stored.map_err(SessionError::Tree)?.map_err(invalid) {
+                return Ok(if is_observed { Ok(Err(fault)) } else { Err(fault) });
+            }
         }
         if !is_observed {
             return Ok(Err(invalid(format!("the device does not support observing {}", observation.paths))));
         }
-        Ok(self.requester.decode(&paths, &response))
+        Ok(Ok(self.requester.decode(&paths, &response)))
     }
 
     /// Tells the device to stop notifying. If it rejects the request, its next notification gets a Reset instead.

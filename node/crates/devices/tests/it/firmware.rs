@@ -4,7 +4,7 @@ use crate::{
     device::{
         DELIVERY_METHOD, Device, PACKAGE, PACKAGE_URI, Quirk, UPDATE, UPDATE_RESULT, UPDATE_STATE, reply,
     },
-    scl::with_scl,
+    scl::{AWAKE, with_scl},
 };
 use banyan_coap::protocol::{Block, Code, option};
 use banyan_testkit::{form, wait::until};
@@ -45,6 +45,30 @@ fn firmware_is_pulled() {
         scl.wait_for_success(&scl.execute("puller", "download", &[("url", URL)]).await).await;
         assert_eq!(device.received(Code::PUT, PACKAGE_URI), [URL]);
         assert_eq!(device.received(Code::POST, UPDATE), [""]);
+    });
+}
+
+#[test]
+fn a_device_that_keeps_ending_the_observation_of_its_state_causes_no_loop() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "curt", "", |_| {}).await;
+        device.state().behave(|device, request, path| match path {
+            PACKAGE_URI if request.code == Code::PUT => {
+                device.set(UPDATE_STATE, 1);
+                Some(reply(request, Code::CHANGED))
+            }
+            UPDATE_STATE if request.value(option::OBSERVE).is_some() => {
+                let response = device.read(request, path);
+                device.send(&response);
+                let mut end = device.notification(path, "");
+                end.code = Code::NOT_FOUND;
+                Some(end)
+            }
+            _ => None,
+        });
+        scl.execute("curt", "download", &[("url", URL)]).await;
+        until("the observation is renewed", || device.requests(Code::GET, UPDATE_STATE).len() > 1).await;
+        device.wait_for_silence(2 * AWAKE).await;
     });
 }
 

@@ -118,6 +118,23 @@ fn an_observation_that_ends_during_the_setup_is_renewed_without_a_loop() {
 }
 
 #[test]
+fn an_observation_with_an_invalid_first_value_is_renewed() {
+    with_scl(async |scl| {
+        let device = Device::registered(scl, "cold", "", |device| {
+            device.behave(|device, request, path| {
+                (path == TEMPERATURE).then(|| with_senml(device.read(request, path), "[{"))
+            });
+        })
+        .await;
+        device.state().behave(|_, _, _| None);
+        let notification = device.state().notification(TEMPERATURE, "[{");
+        device.state().set(TEMPERATURE, 2.5);
+        assert_eq!(device.confirm(&notification).await, Kind::Reset);
+        scl.wait_for_temperature("cold", 2.5).await;
+    });
+}
+
+#[test]
 fn observations_keep_their_tokens_and_are_not_repeated_for_new_objects() {
     with_scl(async |scl| {
         let device = Device::registered(scl, "growing", "", |device| device.set("/3304/0/5700", 40)).await;
