@@ -33,7 +33,7 @@ pub(crate) fn keep(
     // Relative times such as `until=1h` count from the acceptance, so they are made absolute.
     let times = match request.method {
         // A stored response has no link to its next page, so it would look complete.
-        Method::Retrieve if has_readings || fleet::is_requested(&below_base(&path), query) => {
+        Method::Retrieve if has_readings || fleet::is_requested(&path, query) => {
             let why = "cannot be queried in a stored request; omit X-etsi-correlationID and X-etsi-trpdt";
             return Err(Refusal::attribute("readings", why));
         }
@@ -86,13 +86,9 @@ pub(crate) fn accepted_at(headers: &HeaderMap) -> Result<Option<Timestamp>, Refu
     }
 }
 
-/// Returns the path in the address of another SCL's resource, which starts with that SCL's sclBase or id.
+/// Returns the path of another SCL's resource below its sclBase, which may have any number of segments.
 pub(crate) fn remote_path(uri: &str) -> Path {
-    Path::parse(Uri::parse(uri).map_or(uri, |uri| uri.path)).unwrap_or_default()
-}
-
-/// Removes the sclBase, which may have any number of segments, from a [`remote_path`].
-fn below_base(path: &Path) -> Path {
+    let path = Path::parse(Uri::parse(uri).map_or(uri, |uri| uri.path)).unwrap_or_default();
     let is_below = |name: &str| name == READINGS || ResourceType::SclBase.def().child(name).is_some();
     Path::from_segments(path.segments().iter().skip(1).skip_while(|name| !is_below(name)).cloned().collect())
 }
@@ -112,6 +108,7 @@ mod tests {
             ("containers/readings", false),
             ("applications/readings", false),
             ("applications/a/served/readings", false),
+            ("applications/a/served/containers/c/readings", false),
         ] {
             for base in ["/gw", "http://gw.example/etsi/m2m"] {
                 let uri = format!("{base}/{below}");
