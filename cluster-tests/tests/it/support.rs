@@ -6,7 +6,10 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use banyan_testkit::{form, schema, wait::eventually};
+use banyan_testkit::{
+    form, schema,
+    wait::{acquire_unqueued, eventually},
+};
 use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
@@ -15,15 +18,12 @@ use cluster_tests::process::Process;
 use futures_util::future::{LocalBoxFuture, join_all};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::sleep;
 
 /// Number of shares of the machine. Tests run in parallel while shares are available. Each test waits in its own
 /// thread, which `build.rs` provides.
 const SHARES: u32 = 12;
 const BUSY: u32 = 4;
 static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
-/// Delay between attempts to acquire shares.
-const SHARES_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Timeout for a newly started process to listen.
 const LISTENER_WAIT: Duration = Duration::from_secs(30);
 const SET_UP_WAIT: Duration = Duration::from_secs(60);
@@ -107,15 +107,8 @@ fn record_time(shares: u32, duration: Duration) {
     file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the target directory is writable");
 }
 
-/// Acquires shares by polling. In a FIFO queue, a test that needs the whole machine would block all later tests until
-/// the machine is free; polling lets them overtake it.
 async fn acquire(shares: u32) -> SemaphorePermit<'static> {
-    loop {
-        if let Ok(permit) = MACHINE.try_acquire_many(shares) {
-            return permit;
-        }
-        sleep(SHARES_RETRY_DELAY).await;
-    }
+    acquire_unqueued(&MACHINE, shares).await
 }
 
 pub(crate) async fn cluster(config: Config) -> Cluster {

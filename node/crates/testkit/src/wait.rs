@@ -1,13 +1,27 @@
 //! Waits for conditions by polling them, instead of sleeping for a fixed time.
 
 use std::{fmt::Display, time::Duration};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, sleep, timeout_at},
+};
 
 /// Timeout for a condition that should hold immediately. It is long because tests share the machine.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
 const INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// Acquires permits by polling. In the semaphore's queue, a test that needs all of them would block every later test,
+/// and also the second cluster of a running one.
+pub async fn acquire_unqueued(semaphore: &Semaphore, permits: u32) -> SemaphorePermit<'_> {
+    loop {
+        if let Ok(permit) = semaphore.try_acquire_many(permits) {
+            return permit;
+        }
+        sleep(INTERVAL_MAX).await;
+    }
+}
 
 /// Repeats an attempt until it succeeds, and returns its value. After the timeout it panics with the last error, also
 /// if an attempt hangs.

@@ -12,6 +12,7 @@ use banyan_proto::v1::RaftFrame;
 use banyan_proto::v1::raft_message::Body;
 use banyan_raft::{Config, FrameSink, FrameStream, Group, Groups, Links, ProposeError, Replica};
 use banyan_storage::{GroupId, Store};
+use banyan_testkit::wait::acquire_unqueued;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -56,16 +57,6 @@ pub(crate) fn long_timeouts(config: &mut Config) {
 /// Each cluster holds one permit, and a test that asserts a short duration holds all of them.
 static MACHINE: Semaphore = Semaphore::const_new(PERMITS as usize);
 const PERMITS: u32 = 1_000;
-
-/// Acquires permits by polling. In a queue, a test that needs all would block another test's second cluster forever.
-async fn reserve(permits: u32) -> SemaphorePermit<'static> {
-    loop {
-        if let Ok(permit) = MACHINE.try_acquire_many(permits) {
-            return permit;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
 
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
@@ -131,7 +122,8 @@ impl Cluster {
 
     async fn with_permits(ids: &[NodeId], config: fn(&mut Config), permits: u32) -> Cluster {
         let (nodes, dirs, wires, tap) = Default::default();
-        let mut cluster = Cluster { nodes, dirs, wires, config, tap, _permit: reserve(permits).await };
+        let mut cluster =
+            Cluster { nodes, dirs, wires, config, tap, _permit: acquire_unqueued(&MACHINE, permits).await };
         for id in ids {
             cluster.add(*id).await;
         }
@@ -157,7 +149,8 @@ impl Cluster {
     /// Creates a group with a single node.
     pub(crate) async fn of_one() -> Cluster {
         let (nodes, dirs, wires, tap) = Default::default();
-        let mut cluster = Cluster { nodes, dirs, wires, config: |_| {}, tap, _permit: reserve(1).await };
+        let mut cluster =
+            Cluster { nodes, dirs, wires, config: |_| {}, tap, _permit: acquire_unqueued(&MACHINE, 1).await };
         cluster.add(NODES[0]).await;
         cluster.nodes[&NODES[0]].group.found(BTreeSet::from([NODES[0]])).await.unwrap();
         cluster.leader().await;
@@ -167,7 +160,8 @@ impl Cluster {
     /// Creates three linked nodes whose replicas have loaded a file, with a ready leader.
     pub(crate) async fn of_loaded(file: &Path) -> Cluster {
         let (nodes, dirs, wires, tap) = Default::default();
-        let mut cluster = Cluster { nodes, dirs, wires, config: |_| {}, tap, _permit: reserve(1).await };
+        let mut cluster =
+            Cluster { nodes, dirs, wires, config: |_| {}, tap, _permit: acquire_unqueued(&MACHINE, 1).await };
         for id in NODES {
             cluster.dirs.insert(id, tempfile::tempdir().unwrap());
             cluster.open_after(id, Some(file)).await;
