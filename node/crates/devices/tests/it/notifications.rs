@@ -120,12 +120,13 @@ fn an_observation_that_ends_during_the_setup_is_renewed_without_a_loop() {
 #[test]
 fn an_observation_with_an_invalid_first_value_is_renewed() {
     with_scl(async |scl| {
-        let device = Device::registered(scl, "cold", "", |device| {
-            device.behave(|device, request, path| {
-                (path == TEMPERATURE).then(|| with_senml(device.read(request, path), "[{"))
-            });
-        })
-        .await;
+        let device = Device::new(scl, "cold");
+        device.state().behave(|device, request, path| {
+            (path == TEMPERATURE).then(|| with_senml(device.read(request, path), "[{"))
+        });
+        assert_eq!(device.register("").await, Code::CREATED);
+        until("the temperature is observed", || !device.requests(Code::GET, TEMPERATURE).is_empty()).await;
+        scl.wait_for_setup("cold").await;
         device.state().behave(|_, _, _| None);
         let notification = device.state().notification(TEMPERATURE, "[{");
         device.state().set(TEMPERATURE, 2.5);
