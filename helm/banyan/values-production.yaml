@@ -20,6 +20,8 @@ edge:
   config:
     # Prevents a gateway from registering another gateway's address.
     mid: {links: own}
+    # New MQTT topics delete their messages after this many days. 0 keeps them.
+    mqtt: {age_days_max: 90}
   resources:
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 1Gi}

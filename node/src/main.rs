@@ -62,6 +62,12 @@ enum Command {
     Ctl(banyan_ctl::Arguments),
     #[command(flatten)]
     Data(banyan_data::Command),
+    /// List or change the limits at which containers delete their oldest values
+    ///
+    /// Example: banyan limits '#'
+    ///
+    /// Example: banyan limits 'home/#' --if-keep 90d --keep none
+    Limits(Box<banyan_data::internal::Limits>),
     /// Export readings as they arrive: to Parquet files, or into a command
     ///
     /// Example: banyan export '#' --every 1h --to s3://lake/readings
@@ -100,7 +106,7 @@ impl Command {
         match self {
             Command::Dev(arguments) => arguments.log_filter(),
             // These commands print their results, which log lines would clutter.
-            Command::Ctl(_) | Command::Data(_) | Command::Export(_) => "warn",
+            Command::Ctl(_) | Command::Data(_) | Command::Limits(_) | Command::Export(_) => "warn",
             _ => "info",
         }
     }
@@ -161,6 +167,7 @@ fn main() -> ExitCode {
     let prints_json = match &program.command {
         Command::Ctl(arguments) => arguments.prints_json(),
         Command::Data(command) => command.prints_json(),
+        Command::Limits(limits) => limits.prints_json(),
         _ => false,
     };
     let is_interactive = program.command.is_interactive();
@@ -213,6 +220,7 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
         | Command::Init(_)
         | Command::Ctl(_)
         | Command::Data(_)
+        | Command::Limits(_)
         | Command::Export(_)
         | Command::Profile(_)
         | Command::Certs(_)
@@ -237,6 +245,7 @@ fn run(command: Command) -> Result<(), Box<dyn Error>> {
             Command::Init(arguments) => banyan_ctl::init::run(&arguments)?,
             Command::Ctl(arguments) => banyan_ctl::run(arguments).await?,
             Command::Data(command) => banyan_data::run(command).await?,
+            Command::Limits(limits) => limits.run().await?,
             Command::Export(export) => export.run().await?,
             Command::Profile(arguments) => banyan_ctl::profile::run(arguments)?,
             Command::Certs(arguments) => banyan_ctl::certs::run(&arguments)?,

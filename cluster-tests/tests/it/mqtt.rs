@@ -18,11 +18,14 @@ mod delivery;
 mod freezes;
 mod limits;
 mod listeners;
+mod quota;
+mod retention;
 mod sessions;
 mod spaces;
 mod sparkplug;
 mod statistics;
 mod storage;
+mod unused;
 mod upgrade;
 mod wills;
 

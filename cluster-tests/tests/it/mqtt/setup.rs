@@ -53,6 +53,16 @@ pub(super) async fn start_with_edges(config: Config, settings: &[&str]) -> Clust
     cluster
 }
 
+/// Starts one node whose `[policy]` has these settings, and one edge.
+pub(super) async fn start_with_policy(config: Config, policy: &str, settings: &str) -> Cluster {
+    let mut cluster = prepare(Config { nodes: 1, ..config }, &[settings]);
+    let file = OpenOptions::new().append(true).open(cluster.folder().join("node-0.toml"));
+    file.and_then(|mut file| writeln!(file, "\n[policy]\n{policy}")).expect("the node has a settings file");
+    cluster.start_all();
+    cluster.wait_ready().await;
+    cluster
+}
+
 /// Like [`start_with_edges`], without starting the processes.
 pub(super) fn prepare(config: Config, settings: &[&str]) -> Cluster {
     let cluster = Cluster::prepare(binaries::build(), Config { mqtt: true, edges: settings.len(), ..config });

@@ -46,7 +46,7 @@ async fn the_first_message_creates_its_containers_with_the_default_retention(clu
     assert_eq!(stored(cluster, "home/tele/plug").await, ["1"]);
     let reply =
         expect("the container", 200, cluster.device("/m2m").retrieve(&container("home/tele/plug")).await);
-    assert_eq!(body::element(reply.text(), "maxInstanceAge"), Some("P90D"));
+    assert_eq!(body::element(reply.text(), "maxInstanceAge"), None);
 }
 
 async fn a_message_with_qos_0_is_stored_although_its_client_leaves_immediately(cluster: &Cluster) {

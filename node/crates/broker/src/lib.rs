@@ -5,6 +5,7 @@
 //! - [`Trie`]: finds the patterns that match an address
 //! - [`apply`]: the changes that a batch of messages and session operations makes
 //! - [`records`]: the stored sessions, and the indexes that a leader reads
+//! - [`Reserve`]: shares the end of a space's resource quota among its members
 //! - [`search`]: finds and orders stored messages
 //!
 //! The stored records are the protobuf messages themselves. This crate is internal, and not covered by the compatibility
@@ -14,6 +15,7 @@ pub mod address;
 pub mod apply;
 mod position;
 pub mod records;
+mod reserve;
 pub mod search;
 mod trie;
 
@@ -21,6 +23,7 @@ mod trie;
 mod tests;
 
 pub use position::{Position, Slots};
+pub use reserve::Reserve;
 pub use trie::Trie;
 
 use banyan_proto::v1::broker_operation::Kind;

@@ -1,5 +1,7 @@
 //! Applies batches to a tree in memory.
 
+mod unused;
+
 use crate::{
     Position, Slots,
     address::{self, tests::pattern},
@@ -114,8 +116,14 @@ impl Shard {
 
     fn run(&mut self, operation: Kind) -> v1::BrokerResult {
         let operations = vec![v1::BrokerOperation { kind: Some(operation) }];
+        let response = self.apply(v1::BrokerBatch { operations, ..Default::default() });
+        let Body::Raw { bytes, .. } = response.body else { panic!("no results") };
+        v1::BrokerResults::decode(bytes).unwrap().results.remove(0)
+    }
+
+    fn apply(&mut self, batch: v1::BrokerBatch) -> banyan_model::ResponsePrimitive {
         let batch =
-            (RequestId::default(), v1::BrokerBatch { subtree: Some(path(APPLICATION).into()), operations });
+            (RequestId::default(), v1::BrokerBatch { subtree: Some(path(APPLICATION).into()), ..batch });
         let outcome = apply::apply(
             &self.tree,
             &self.scl,
@@ -126,8 +134,7 @@ impl Shard {
         );
         let Outcome { response, changes, .. } = outcome.unwrap();
         self.tree.write(changes);
-        let Body::Raw { bytes, .. } = response.body else { panic!("no results") };
-        v1::BrokerResults::decode(bytes).unwrap().results.remove(0)
+        response
     }
 
     fn publish(&mut self, publish: v1::MqttPublish) -> BrokerStatus {
@@ -183,6 +190,7 @@ impl Shard {
     fn read(&self, filter: &str, after: u64, is_retained: bool) -> Vec<String> {
         let after: Position = [(Slots::ALL, after)].into_iter().collect();
         let query = Query {
+            ahead_until: None,
             slots: Slots::ALL,
             patterns: vec![(pattern(filter), after)],
             until: u64::MAX,

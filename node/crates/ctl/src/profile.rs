@@ -16,7 +16,7 @@ use serde_json::json;
 use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf};
 
 /// Subcommands to which a profile applies: the data commands, which share their options, and `ctl`.
-const FOR_DATA: [&str; 6] = ["ls", "get", "put", "tail", "rm", "export"];
+const FOR_DATA: [&str; 7] = ["ls", "get", "put", "tail", "rm", "limits", "export"];
 const FOR_OPERATORS: &str = "ctl";
 /// Environment variable that selects a profile.
 const VARIABLE: &str = "BANYAN_PROFILE";

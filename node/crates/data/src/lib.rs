@@ -1,4 +1,4 @@
-//! The data commands: `banyan ls`, `get`, `put`, `tail`, `rm` and `export` call an edge over HTTP, like any application.
+//! The data commands: `banyan ls`, `get`, `put`, `tail`, `rm`, `limits` and `export` call an edge over HTTP, like any application.
 //!
 //! In reading order: `address` parses resource addresses; `edge` sends requests; `answer` reads long responses and
 //! `events` reads live streams; `print` writes the output. Each command has its own file.
@@ -14,6 +14,7 @@ mod selector;
 mod export;
 mod get;
 mod import;
+mod limits;
 mod ls;
 mod put;
 mod rm;
@@ -21,6 +22,12 @@ mod tail;
 
 pub use error::DataError;
 pub use export::{Export, ExportError};
+
+/// Items for the other crates of this workspace. The compatibility promise does not cover them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::limits::Limits;
+}
 
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;

@@ -272,7 +272,7 @@ impl Put {
 }
 
 /// Parses a retention period, and returns it as an xsd:duration.
-fn retention(text: &str) -> Result<Box<str>, &'static str> {
+pub(crate) fn retention(text: &str) -> Result<Box<str>, &'static str> {
     match duration(text).filter(|span| !span.negative && (span.months > 0 || span.millis >= 1_000)) {
         Some(_) if text.starts_with('P') => Ok(text.into()),
         Some(span) => Ok(format!("PT{}S", span.millis / 1_000).into()),

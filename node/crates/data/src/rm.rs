@@ -64,7 +64,7 @@ impl Rm {
 }
 
 /// Asks for confirmation on the terminal.
-fn is_confirmed(question: &str) -> Result<bool, DataError> {
+pub(crate) fn is_confirmed(question: &str) -> Result<bool, DataError> {
     let mut input = io::stdin().lock();
     if !input.is_terminal() {
         return Err(DataError::Usage(

@@ -19,7 +19,9 @@ pub use crate::renamed::subtree::*;
 mod config;
 mod error;
 mod handle;
+mod limit_usage;
 mod metrics;
+mod remote_rights;
 mod rights;
 mod shards;
 
@@ -27,6 +29,7 @@ mod shard;
 mod supervisor;
 
 mod requests;
+mod storage;
 
 mod state;
 
@@ -56,6 +59,7 @@ pub(crate) use requests::{
     audit::record as audit_record,
     broker::{MissingContainer, creation},
     read::ReadResponse,
+    topics::TopicFilter,
 };
 pub use rights::{Lease, LeaseFuture, Rights, RightsError, Source};
 pub use shards::{Shards, WeakShards};

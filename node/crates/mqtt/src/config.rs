@@ -32,7 +32,7 @@ pub struct Mqtt {
     /// Maximum number of subscriptions per connection. Default 1,000.
     pub subscriptions_max: usize,
     /// Maximum age of the messages in a container that MQTT creates, unless a rule in `keep` sets another. 0 means no
-    /// limit. Default 90.
+    /// limit. Default 0.
     pub age_days_max: u32,
     /// Topic filters whose messages are delivered, but have no readings, and of which only the latest 10 are kept.
     /// Default: the ESPHome log and the Zigbee2MQTT lists.
@@ -109,7 +109,7 @@ impl Default for Mqtt {
             packet_bytes_max: 1 << 20,
             in_flight_max: const { NonZeroU16::new(100).expect("more than 0") },
             subscriptions_max: 1_000,
-            age_days_max: 90,
+            age_days_max: 0,
             ignored_topics: ignored_topics.map(str::to_owned).to_vec(),
             topics: Vec::new(),
             keep: Vec::new(),

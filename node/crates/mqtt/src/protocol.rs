@@ -102,7 +102,7 @@ pub enum RefusalCause {
     Topic,
     /// The client lacks write permission.
     Right,
-    /// The message is too large, or there are too many resources.
+    /// The message is too large, a quota is reached, or the disks are full.
     Quota,
     /// Shared subscriptions are not available until an upgrade is finished.
     Shared,
@@ -121,14 +121,20 @@ impl From<Refusal> for MessageRefusal {
     fn from(Refusal { status, info, .. }: Refusal) -> MessageRefusal {
         let is_above_limit = matches!(
             Reason::of(status, &info),
-            Some(Reason::ContentAboveLimit | Reason::ContentAboveMaxByteSize)
+            Some(
+                Reason::ContentAboveLimit
+                    | Reason::ContentAboveMaxByteSize
+                    | Reason::QuotaReached
+                    | Reason::StorageQuota
+                    | Reason::DiskFull
+            )
         );
         let cause = match status {
+            _ if is_above_limit => RefusalCause::Quota,
             StatusCode::PermissionDenied | StatusCode::Forbidden | StatusCode::NotFound => {
                 RefusalCause::Right
             }
             StatusCode::PayloadTooLarge => RefusalCause::Quota,
-            _ if is_above_limit => RefusalCause::Quota,
             _ => RefusalCause::Other,
         };
         MessageRefusal { cause, why: info }

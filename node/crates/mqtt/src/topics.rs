@@ -31,6 +31,7 @@ use rename::Renames;
 use retention::RetentionRules;
 use space::Spaces;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The first level of topics about the broker itself, to which Mosquitto bridges also publish.
 const SYSTEM: &str = "$SYS";
@@ -63,6 +64,8 @@ pub struct ClientTopics {
     session_creator: Option<Entity>,
     /// True for a member of a space that is not its root. It acts as the root, so it must not leave the space.
     is_confined: bool,
+    /// A hash of the name of such a member, or else 0.
+    member: u64,
     /// `None` if no ACL applies.
     permissions: Option<Box<Permissions>>,
 }
@@ -125,6 +128,7 @@ impl Topics {
                 session: session::container(&root, is_confined.then_some(name), client_id),
                 session_creator: None,
                 is_confined,
+                member: if is_confined { xxh3_64(name.as_bytes()).max(1) } else { 0 },
                 permissions: acl.map(|acl| Box::new(acl.permissions(user.unwrap_or(name), client_id))),
             };
         }
@@ -145,6 +149,7 @@ impl Topics {
             },
             session_creator: home.is_none().then(|| Entity(scl.base.clone())),
             is_confined: false,
+            member: 0,
             permissions: None,
         }
     }
@@ -154,6 +159,11 @@ impl ClientTopics {
     /// Returns the root of the client's space, or else the client's entity. Clients with the same owner map topics identically.
     pub fn owner(&self) -> &Entity {
         &self.namespace.owner
+    }
+
+    /// Returns the number under which the nodes count the new containers of a space's member, or 0 for any other client.
+    pub(crate) fn member(&self) -> u64 {
+        self.member
     }
 
     /// Returns the container of the client's session.

@@ -179,6 +179,7 @@ impl<V: TreeView> Context<'_, V> {
         client.record.session = 0;
         client.record.document = 0;
         self.clear_session(client.session)?;
+        self.schedule_removal(client.session, |_| None)?;
         self.tree.delete_container(client.session)
     }
 

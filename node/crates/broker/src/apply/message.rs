@@ -51,7 +51,13 @@ impl<V: TreeView> Context<'_, V> {
         match self.tree.append(container, message)? {
             Ok(sequence) => self.hints.stored.push((container.clone(), sequence)),
             Err(error) if error.status == StatusCode::NotModified => {}
-            Err(refusal) => return Ok(rejection(refusal)),
+            Err(refusal) => {
+                self.lacks_container |= publish.expects_container && refusal.status == StatusCode::NotFound;
+                return Ok(rejection(refusal));
+            }
+        }
+        if publish.keeps_container {
+            self.schedule_removal(container, |_| None)?;
         }
         if let Some(writer) = writer.as_mut().filter(|_| packet_id != 0) {
             writer.record.packet_ids.push(packet_id);

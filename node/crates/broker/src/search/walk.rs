@@ -1,10 +1,14 @@
 //! Follows patterns through the tree. The cost depends on the names below the wildcards, not on the size of the tree.
+//!
+//! Below a container, `#` needs one scan of the containers' states instead of a scan for each topic.
 
 use super::Query;
 use crate::address::{self, COLLECTIONS, ONE, REST};
 use banyan_model::{
     Path, Scl, TreeView, envelope,
+    internal::nested_containers,
     key::{Key, Range},
+    record::InstancesState,
     tree::Tree,
 };
 use std::ops::ControlFlow;
@@ -16,6 +20,17 @@ const NAMES_MAX: usize = 500;
 #[derive(Debug)]
 pub struct Walk {
     stack: Vec<Visit>,
+    sweep: Option<Sweep>,
+}
+
+/// A scan of all containers below one container.
+#[derive(Debug)]
+struct Sweep {
+    root: Path,
+    /// Index of the pattern in the query.
+    pattern: usize,
+    /// The last container that was examined.
+    after: Path,
 }
 
 #[derive(Debug)]
@@ -47,12 +62,12 @@ impl Walk {
     /// Starts a search.
     pub fn new(query: &Query) -> Walk {
         let start = |pattern| Visit { path: Path::scl_base(), pattern, used: 0, listed: None };
-        Walk { stack: (0..query.patterns.len()).map(start).collect() }
+        Walk { stack: (0..query.patterns.len()).map(start).collect(), sweep: None }
     }
 
     /// Returns true once the search is complete.
     pub fn is_done(&self) -> bool {
-        self.stack.is_empty()
+        self.stack.is_empty() && self.sweep.is_none()
     }
 
     /// Continues the search. A container is returned once for each pattern that matches it.
@@ -63,12 +78,31 @@ impl Walk {
         let tree = Tree::new(view, scl);
         let mut sources = Vec::new();
         let mut examined = 0;
-        while examined < NAMES_MAX
-            && let Some(visit) = self.stack.pop()
-        {
+        while examined < NAMES_MAX {
+            if let Some(sweep) = self.sweep.take() {
+                let containers = nested_containers(view, &sweep.root, &sweep.after, NAMES_MAX)?;
+                examined += 1 + containers.len();
+                for (container, state) in &containers {
+                    let found = source(&tree, query, sweep.pattern, container, state)?;
+                    sources.extend(found.filter(|_| address::of(container).is_some()));
+                }
+                self.sweep =
+                    containers.get(NAMES_MAX - 1).map(|(last, _)| Sweep { after: last.clone(), ..sweep });
+                continue;
+            }
+            let Some(visit) = self.stack.pop() else { break };
             let name = address::names(&query.patterns[visit.pattern].0).nth(visit.used);
-            if visit.listed.is_none() && matches!(name, None | Some(REST)) {
-                sources.extend(source(&tree, query, &visit)?);
+            if visit.listed.is_none()
+                && matches!(name, None | Some(REST))
+                && !visit.path.holds_subtrees()
+                && let Some(state) = tree.instances(&visit.path)?
+            {
+                sources.extend(source(&tree, query, visit.pattern, &visit.path, &state)?);
+                if name == Some(REST) {
+                    self.sweep =
+                        Some(Sweep { root: visit.path.clone(), pattern: visit.pattern, after: visit.path });
+                    continue;
+                }
             }
             let (children, used) = match name {
                 None => (Vec::new(), visit.used),
@@ -131,15 +165,18 @@ fn list<V: TreeView>(view: &V, visit: &Visit) -> Result<Vec<String>, V::Error> {
     Ok(names)
 }
 
-/// Returns the visited container if it has a message for the query.
-fn source<V: TreeView>(tree: &Tree<'_, V>, query: &Query, visit: &Visit) -> Result<Option<Source>, V::Error> {
-    let container = &visit.path;
-    let state = if container.holds_subtrees() { None } else { tree.instances(container)? };
-    let Some(state) = state else { return Ok(None) };
-    let after = query.patterns[visit.pattern].1.at(container.slot());
+/// Returns a container if it has a message for a pattern of the query.
+fn source<V: TreeView>(
+    tree: &Tree<'_, V>,
+    query: &Query,
+    pattern: usize,
+    container: &Path,
+    state: &InstancesState,
+) -> Result<Option<Source>, V::Error> {
+    let after = query.patterns[pattern].1.at(container.slot());
     let first = if query.is_retained {
         envelope::retained(tree.view, container, state.next)?
-    } else if state.count == 0 || state.last_modified_time.0 < envelope::time_of(after).0 - 1 {
+    } else if state.count == 0 || query.precedes(state.last_modified_time, after) {
         None
     } else {
         let is_before = |instance: &_| envelope::order(instance) <= after;
@@ -148,6 +185,6 @@ fn source<V: TreeView>(tree: &Tree<'_, V>, query: &Query, visit: &Visit) -> Resu
     };
     let first = first.map(|first| (envelope::order(&first), first.sequence));
     Ok(first.filter(|(order, _)| *order > after && !query.is_too_new(*order)).map(|(order, sequence)| {
-        Source { order, sequence, container: container.clone(), pattern: visit.pattern, end: state.next }
+        Source { order, sequence, container: container.clone(), pattern, end: state.next }
     }))
 }

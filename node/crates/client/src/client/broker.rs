@@ -40,8 +40,10 @@ impl Client {
         let count = operations.len();
         let operations =
             operations.into_iter().map(|kind| v1::BrokerOperation { kind: Some(kind) }).collect();
-        let batch =
-            Bytes::from(v1::BrokerBatch { subtree: Some(subtree.into()), operations }.encode_to_vec());
+        let batch = Bytes::from(
+            v1::BrokerBatch { subtree: Some(subtree.into()), operations, ..Default::default() }
+                .encode_to_vec(),
+        );
         if batch.len() > REQUEST_BYTES_MAX {
             return Err(RequestError::Refused(format!("the message exceeds {REQUEST_BYTES_MAX} bytes")));
         }

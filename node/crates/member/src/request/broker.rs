@@ -9,12 +9,12 @@ use crate::{
 };
 use banyan_broker::{
     address,
-    apply::{rejection, response, result},
+    apply::{container_removed, rejection, response, result},
 };
 use banyan_model::{
     Body, Content, Entity, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType,
-    StatusCode, Timestamp, Value, placement::ShardId, primitive::ReferencePoint, readings::ReadingsRequest,
-    time::XsdDuration, value::ContentForm,
+    StatusCode, Timestamp, Value, internal::Reason, placement::ShardId, primitive::ReferencePoint,
+    readings::ReadingsRequest, time::XsdDuration, value::ContentForm,
 };
 use banyan_proto::{
     convert,
@@ -26,12 +26,15 @@ use futures_util::{StreamExt, stream, stream::FuturesUnordered};
 use prost::Message;
 use std::{
     collections::{BTreeMap, HashMap},
-    time::Instant,
+    time::{Duration, Instant},
 };
 use tokio::sync::oneshot;
 
 /// Maximum number of resources that are created concurrently for one batch.
 const CREATIONS_MAX: usize = 64;
+
+/// Timeout for marking new containers as removable. The deadline of their batch may have passed.
+const MARK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Request ids reserved for the messages of a batch. The reply table deletes a smaller range key by key, used or not.
 const IDS_PER_BATCH: u64 = 8_192;
@@ -57,8 +60,8 @@ impl RequestRouter {
         deadline: Instant,
         answer: pending::Answer,
     ) {
-        let batch = match v1::BrokerBatch::decode(batch) {
-            Ok(batch) => batch,
+        let mut batch = match v1::BrokerBatch::decode(batch) {
+            Ok(batch) => v1::BrokerBatch { new_containers: Vec::new(), ..batch },
             Err(error) => return answer(What::Refused(error.to_string())),
         };
         let subtree = batch.subtree.clone().map(Path::from).unwrap_or_default();
@@ -66,7 +69,7 @@ impl RequestRouter {
             Ok(replica) => replica,
             Err(elsewhere) => return answer(elsewhere),
         };
-        let missing = match shard.missing_containers(&subtree, id, &batch) {
+        let missing = match shard.missing_containers(&subtree, id, &mut batch) {
             Ok(missing) => missing,
             Err(error) => return answer(responsible.encode(Err(error))),
         };
@@ -86,7 +89,10 @@ impl RequestRouter {
         }
         let router = self.clone();
         crate::task::spawn(async move {
-            match router.create_containers(&mut routed, missing).await {
+            let mut created = Vec::new();
+            let outcome = router.create_containers(&mut routed, missing, &mut created).await;
+            routed.mark_removable(created);
+            match outcome {
                 Err(what) => ticket.answer(what),
                 Ok(()) if is_in_use => routed.write(ticket),
                 Ok(()) => ticket.answer(router.write_separately(routed).await.unwrap_or_else(|what| what)),
@@ -99,11 +105,14 @@ impl RequestRouter {
         &self,
         routed: &mut RoutedBatch,
         missing: Vec<MissingContainer>,
+        created: &mut Vec<v1::MqttNewContainer>,
     ) -> Result<(), What> {
         let operations = &mut routed.batch.operations;
         let mut levels: BTreeMap<usize, Vec<(usize, Path)>> = BTreeMap::new();
-        for MissingContainer { operation, resources } in missing {
+        let mut records = HashMap::new();
+        for MissingContainer { operation, resources, record } in missing {
             for resource in resources {
+                records.entry(resource.clone()).or_insert_with(|| record.clone());
                 levels.entry(resource.segments().len()).or_default().push((operation, resource));
             }
         }
@@ -123,23 +132,53 @@ impl RequestRouter {
                 }
                 indexes.push(index);
             }
-            let writes: Vec<_> = requests.into_values().collect();
+            let writes: Vec<_> = requests.into_iter().collect();
             let (shard, deadline) = (routed.shard.id(), routed.deadline);
             let mut outcomes = stream::iter(writes)
-                .map(|(request, indexes)| {
+                .map(|((resource, _), (request, indexes))| {
                     let written = self.write_locally(request, shard, RequestId::default(), deadline);
-                    async move { (written.await, indexes) }
+                    async move { (written.await, resource, indexes) }
                 })
                 .buffer_unordered(CREATIONS_MAX);
-            while let Some((written, indexes)) = outcomes.next().await {
-                let Some(refusal) = written?.err().filter(|refusal| refusal.status != StatusCode::Conflict)
-                else {
-                    continue;
-                };
-                for index in indexes {
-                    operations[index].kind = Some(Operation::Decided(rejection(refusal.clone())));
+            // All outcomes are awaited even after a failure, so that every new container is marked.
+            let mut failure = None;
+            while let Some((written, resource, indexes)) = outcomes.next().await {
+                match written {
+                    Ok(Ok(())) => created.push(v1::MqttNewContainer {
+                        path: Some((&resource).into()),
+                        ..records[&resource].clone()
+                    }),
+                    Ok(Err(refusal)) if refusal.status == StatusCode::Conflict => {}
+                    Ok(Err(refusal)) => {
+                        // A parent that this batch has found or created may have been removed since.
+                        let parent = resource.parent().and_then(|collection| collection.parent());
+                        let parent = parent.filter(|parent| {
+                            !parent.holds_subtrees()
+                                && (!records.contains_key(parent) || is_created(created, parent))
+                        });
+                        match parent.map_or(Ok(true), |parent| routed.shard.has_resource(&parent)) {
+                            Ok(true) => {}
+                            Ok(false) => failure = Some(response_of(&container_removed())),
+                            Err(error) => failure = Some(routed.responsible.encode(Err(error))),
+                        }
+                        for index in indexes {
+                            operations[index].kind = Some(Operation::Decided(rejection(refusal.clone())));
+                        }
+                    }
+                    Err(what) => failure = Some(what),
                 }
             }
+            failure.map_or(Ok(()), Err)?;
+        }
+        // This also marks the messages to the new containers.
+        let missing = routed.shard.missing_containers(&routed.subtree, routed.id, &mut routed.batch);
+        let missing = missing.map_err(|error| routed.responsible.encode(Err(error)))?;
+        if missing
+            .iter()
+            .flat_map(|container| &container.resources)
+            .any(|resource| is_created(created, resource))
+        {
+            return Err(response_of(&container_removed()));
         }
         Ok(())
     }
@@ -205,6 +244,15 @@ impl RequestRouter {
                 convert::response_from_bytes(bytes.clone()).map_err(|error| unknown(&error.to_string()))?;
             match response.status {
                 StatusCode::Created | StatusCode::Ok => Ok(Ok(())),
+                // Repeating the batch would hold back its other operations until space is freed.
+                status
+                    if matches!(
+                        Reason::of(status, &response.info),
+                        Some(Reason::DiskFull | Reason::StorageQuota)
+                    ) =>
+                {
+                    Ok(Err(Refusal::new(status, response.info)))
+                }
                 StatusCode::ServiceUnavailable | StatusCode::RequestTimeout => Err(What::Response(bytes)),
                 status => Ok(Err(Refusal::new(status, response.info))),
             }
@@ -213,12 +261,38 @@ impl RequestRouter {
 }
 
 impl RoutedBatch {
+    /// Records that MQTT has created these containers. The entry is separate from the batch, whose repetition would find the
+    /// containers and could not tell who has created them.
+    fn mark_removable(&self, new_containers: Vec<v1::MqttNewContainer>) {
+        let is_supported = [LaterFeature::MqttBroker, LaterFeature::UnusedTopics]
+            .into_iter()
+            .all(|feature| self.shard.group().uses_later(feature));
+        if new_containers.is_empty() || !is_supported {
+            return;
+        }
+        let subtree = self.subtree.clone();
+        let count = new_containers.len();
+        let batch =
+            v1::BrokerBatch { subtree: Some((&subtree).into()), new_containers, ..Default::default() };
+        let answer = Box::new(move |outcome: Result<Bytes, ShardError>| {
+            if let Err(error) = outcome {
+                tracing::warn!(%subtree, count, %error, "failed to mark new MQTT topics; their containers may stay when they are unused");
+            }
+        });
+        let deadline = Instant::now() + MARK_TIMEOUT;
+        self.shard.write_batch(self.subtree.subtree(), batch, RequestId::default(), deadline, answer);
+    }
+
     fn write(self, ticket: pending::Ticket) {
         let RoutedBatch { subtree, batch, id, shard, responsible, deadline } = self;
         let answer =
             Box::new(move |outcome: Result<Bytes, ShardError>| ticket.answer(responsible.encode(outcome)));
         shard.write_batch(subtree.subtree(), batch, id, deadline, answer);
     }
+}
+
+fn is_created(created: &[v1::MqttNewContainer], resource: &Path) -> bool {
+    created.iter().flat_map(|new| &new.path).any(|path| path.segments == resource.segments())
 }
 
 /// Returns the request that creates an application or a container, or `None` if the operation may not create the resource.

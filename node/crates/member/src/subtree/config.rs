@@ -44,8 +44,8 @@ impl Default for Config {
                 expiration_max_ms: 0,
                 content_bytes_max: 1 << 20,
                 instances_default: 0,
-                instances_max: 10_000_000,
-                container_bytes_max: 16 << 30,
+                instances_max: Config::INSTANCES_MAX,
+                container_bytes_max: Config::CONTAINER_BYTES_MAX,
                 subscriptions_per_resource_max: 1_000,
                 resources_per_subtree_max: 1_000_000,
                 search_strings_max: 100,
@@ -65,6 +65,10 @@ impl Default for Config {
 }
 
 impl Config {
+    /// The defaults of `policy.instances_max` and `policy.container_bytes_max`.
+    pub(super) const INSTANCES_MAX: i64 = 10_000_000;
+    pub(super) const CONTAINER_BYTES_MAX: i64 = 16 << 30;
+
     /// Validates the settings.
     ///
     /// # Errors

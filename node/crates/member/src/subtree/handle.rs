@@ -2,8 +2,10 @@
 
 use super::{
     Answer, Config, Rights, ShardError, Write,
+    limit_usage::LimitUsage,
     metrics::Metrics,
     queues::signals::Signals,
+    remote_rights::RemoteRights,
     requests::{
         audit::Actors,
         registry::SubtreeRegistry,
@@ -21,6 +23,7 @@ use banyan_model::{
     path::Slot,
     placement::{Shard, ShardId},
 };
+use banyan_net::FairPool;
 use banyan_proto::{convert, release::Feature, v1};
 use banyan_raft::{Group, Groups, ProposeError};
 use banyan_storage::{GroupId, GroupState};
@@ -29,7 +32,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 /// A handle on one shard's replica; cheap to clone.
 #[derive(Clone)]
@@ -50,11 +53,15 @@ pub(super) struct Inner {
     pub(super) read_cache: Arc<ReadCache>,
     pub(super) signals: Arc<Signals>,
     pub(super) rights: Arc<dyn Rights>,
+    pub(super) remote_rights: RemoteRights,
     pub(super) subtrees: SubtreeRegistry,
     /// `actors`, `listings` and `metrics` are shared by all shards of the node.
     pub(super) actors: Arc<Actors>,
-    pub(super) listings: Arc<Semaphore>,
+    pub(super) listings: FairPool,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) limit_usage: Arc<LimitUsage>,
+    pub(super) limits: Arc<super::storage::StorageLimits>,
+    pub(super) quotas: super::storage::QuotaLedger,
     /// Set when this replica cannot read its own state.
     pub(super) failed: OnceLock<()>,
     /// True once this node has released the replica.
@@ -193,6 +200,7 @@ impl ShardHandle {
     }
 
     pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, ShardError> {
+        require_confirmed_time()?;
         let (response, answered) = oneshot::channel();
         self.inner.group.propose(command, move |outcome| {
             // The caller may have stopped waiting.
@@ -205,6 +213,10 @@ impl ShardHandle {
             }
         }
     }
+}
+
+fn require_confirmed_time() -> Result<(), ShardError> {
+    if crate::clock::is_confirmed() { Ok(()) } else { Err(ShardError::NotLeader { leader: None }) }
 }
 
 /// Converts the outcome of a proposal. A command for a slot that has moved to another shard was not applied.
@@ -231,7 +243,8 @@ impl Inner {
         if self.failed.get().is_some() || self.owned_slots.now().closed_since.is_some() {
             return Err(ShardError::NotLeader { leader: None });
         }
-        Ok(self.group.serves_reads()?)
+        self.group.serves_reads()?;
+        require_confirmed_time()
     }
 
     /// Returns a view of the current state. No entry is applied while it exists; never create a second one on the same

@@ -3,8 +3,10 @@
 use super::{
     Config, RebuiltShard, Rights, ShardError, ShardHandle, StartError,
     handle::Inner,
+    limit_usage::LimitUsage,
     metrics::Metrics,
     queues::signals::Signals,
+    remote_rights::RemoteRights,
     requests::audit::Actors,
     requests::registry::SubtreeRegistry,
     state::{
@@ -14,12 +16,14 @@ use super::{
         territory::{OwnedSlots, Territory},
         view::{self, ViewError},
     },
+    storage::{QuotaLedger, StorageLimits},
     supervisor::{self, STOP_TIMEOUT, Supervisor},
 };
 use banyan_model::{
     Path, Scl,
     placement::{Shard, ShardId, SlotHistogram},
 };
+use banyan_net::FairPool;
 use banyan_raft::{Group, Groups, NotLeader, ReadProof};
 use banyan_storage::{GroupId, GroupState, KeyRange, Store};
 use parking_lot::RwLock;
@@ -35,7 +39,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{OnceCell, Semaphore, watch},
+    sync::{OnceCell, watch},
     task::{JoinError, JoinSet},
 };
 
@@ -58,10 +62,12 @@ struct Node {
     config: Arc<Config>,
     groups: Arc<Groups>,
     store: Store,
-    rights: Arc<dyn Rights>,
+    rights: Arc<RemoteRights>,
     actors: Arc<Actors>,
-    listings: Arc<Semaphore>,
+    listings: FairPool,
     metrics: Arc<Metrics>,
+    limits: Arc<StorageLimits>,
+    limit_usage: Arc<LimitUsage>,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
     /// Notified when a shard on this node has lost or gained slots.
     parted: Arc<watch::Sender<u64>>,
@@ -72,16 +78,18 @@ struct Node {
 impl Shards {
     /// Creates an empty set.
     pub fn new(config: Config, groups: Arc<Groups>, store: Store, rights: Arc<dyn Rights>) -> Shards {
-        let listings = Arc::new(Semaphore::new(config.listings_max));
+        let listings = FairPool::new(config.listings_max);
         Shards {
             node: Arc::new(Node {
                 config: Arc::new(config),
                 groups,
                 store,
-                rights,
+                rights: Arc::new(RemoteRights::new(rights)),
                 actors: Arc::default(),
                 listings,
                 metrics: Arc::default(),
+                limits: Arc::default(),
+                limit_usage: Arc::default(),
                 shards: RwLock::default(),
                 parted: Arc::default(),
                 supervisor: OnceCell::new(),
@@ -137,10 +145,14 @@ impl Shards {
             read_cache,
             signals,
             rights: node.rights.clone(),
+            remote_rights: RemoteRights::clone(&node.rights),
             subtrees: SubtreeRegistry::new(&node.config),
             actors: node.actors.clone(),
             listings: node.listings.clone(),
             metrics: node.metrics.clone(),
+            limit_usage: node.limit_usage.clone(),
+            limits: node.limits.clone(),
+            quotas: QuotaLedger::default(),
             failed: OnceLock::new(),
             released: watch::Sender::new(false),
         });
@@ -227,6 +239,21 @@ impl Shards {
     /// Returns the actors of the administrative changes that are in progress.
     pub(crate) fn actors(&self) -> &Arc<Actors> {
         &self.node.actors
+    }
+
+    /// Writes the metrics of the subtrees and containers that are closest to a limit.
+    pub(crate) fn write_limit_usage(&self, page: &mut banyan_metrics::Page<'_>) -> std::fmt::Result {
+        self.node.limit_usage.write(self, page)
+    }
+
+    /// Returns how often a permission could not be decided because another SCL did not respond.
+    pub(crate) fn undecided_permissions(&self) -> u64 {
+        self.node.rights.undecided().get()
+    }
+
+    /// Returns the storage quota and the counters of rejections.
+    pub(crate) fn storage_limits(&self) -> &StorageLimits {
+        &self.node.limits
     }
 
     /// Returns the metrics of all shards together.

@@ -8,9 +8,12 @@ use super::writer::CommandContext;
 use crate::{
     Path, TreeView,
     envelope::{self, retained_key},
+    key::Key,
     record::{Instance, InstancesState, Record},
 };
 
+/// The suffix of the broker's record that marks a container as removable once it is unused.
+pub const REMOVABLE: &[u8] = b"t";
 /// The record of a container without a retained message.
 const NONE: Record = Record::Pointer(0);
 
@@ -32,13 +35,16 @@ pub(super) fn before_insertion<V: TreeView>(
     Ok(())
 }
 
-/// Keeps a copy of the newest instance if it is a retained MQTT message.
+/// Keeps a copy of the newest instance if it is a retained MQTT message, and the container if it is not an MQTT message.
 pub(super) fn before_eviction<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     container: &Path,
     newest: Instance,
 ) {
-    if newest.is_retained && newest.content_size > 0 && envelope::of(&newest).is_some() {
+    if envelope::of(&newest).is_none() {
+        // A client of another protocol would not create the container again.
+        writer.staged.delete(Key::broker(container, REMOVABLE));
+    } else if newest.is_retained && newest.content_size > 0 {
         writer.staged.put(retained_key(container), Record::Instance(newest));
     }
 }

@@ -38,6 +38,10 @@ pub enum Reason {
     RepeatedGroupRequest,
     /// A group would exceed its own limit or the SCL's.
     TooManyMembers,
+    /// Too few replicas have free disk space. Nothing was stored, and the sender should keep its data.
+    DiskFull,
+    /// The subtree has reached its storage quota. Nothing was stored, and the sender should keep its data.
+    StorageQuota,
     /// The AE-ID is in use.
     AlreadyRegistered,
     /// A sibling has this name.
@@ -52,11 +56,13 @@ pub enum Reason {
     UnusableSclId,
     /// The key group's leader runs a release that cannot decode the operation. The text is that of its decoder.
     UnknownKeyOperation,
+    /// A quota allows no further growth, although the originator has the permission.
+    QuotaReached,
 }
 
 impl Reason {
     /// All reasons. Each precedes the more general ones that also match its text.
-    pub const ALL: [Reason; 19] = [
+    pub const ALL: [Reason; 22] = [
         Reason::NoPermission,
         Reason::LacksOperation,
         Reason::HiddenTarget,
@@ -69,6 +75,8 @@ impl Reason {
         Reason::InvalidGroupRequest,
         Reason::RepeatedGroupRequest,
         Reason::TooManyMembers,
+        Reason::DiskFull,
+        Reason::StorageQuota,
         Reason::AlreadyRegistered,
         Reason::NameInUse,
         Reason::UnknownSpecialization,
@@ -76,6 +84,7 @@ impl Reason {
         Reason::UnusableAlias,
         Reason::UnusableSclId,
         Reason::UnknownKeyOperation,
+        Reason::QuotaReached,
     ];
 
     const fn definition(self) -> (StatusCode, &'static str) {
@@ -95,6 +104,8 @@ impl Reason {
             Reason::InvalidGroupRequest => (StatusCode::BadRequest, "groupRequestIdentifier: must be "),
             Reason::RepeatedGroupRequest => (StatusCode::BadRequest, "groupRequestIdentifier: "),
             Reason::TooManyMembers => (StatusCode::Forbidden, "members: "),
+            Reason::DiskFull => (StatusCode::ServiceUnavailable, "storage full: "),
+            Reason::StorageQuota => (StatusCode::ServiceUnavailable, "storage quota reached: "),
             Reason::AlreadyRegistered => (StatusCode::Conflict, "aei: "),
             Reason::NameInUse => (StatusCode::Conflict, "id: "),
             Reason::UnknownSpecialization => (StatusCode::NotImplemented, "cnd: "),
@@ -102,6 +113,7 @@ impl Reason {
             Reason::UnusableAlias => (StatusCode::Conflict, "alias: "),
             Reason::UnusableSclId => (StatusCode::Conflict, "scl_id: "),
             Reason::UnknownKeyOperation => (StatusCode::BadRequest, "question: missing or unknown"),
+            Reason::QuotaReached => (StatusCode::Forbidden, "quota reached: "),
         }
     }
 

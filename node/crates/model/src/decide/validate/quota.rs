@@ -4,7 +4,7 @@
 //! number, which is also limited.
 
 use super::Policy;
-use crate::{Refusal, Representation, ResourceType, StatusCode, Value};
+use crate::{Refusal, Representation, ResourceType, Value, reason::Reason};
 
 /// Maximum total number of entries in an accessRight's permissions or selfPermissions, as a multiple of the limit for
 /// one list. Every request that the accessRight governs has to read them.
@@ -30,10 +30,7 @@ pub(super) fn m2m_pocs(policy: &Policy, existing: usize) -> Result<(), Refusal> 
 
 fn check_count(existing: u64, max: u64, of: &str) -> Result<(), Refusal> {
     if max > 0 && existing >= max {
-        return Err(Refusal::new(
-            StatusCode::Forbidden,
-            format!("quota reached: {existing} {of}, {max} are allowed"),
-        ));
+        return Err(Reason::QuotaReached.with(format_args!("{existing} {of}, {max} are allowed")));
     }
     Ok(())
 }

@@ -55,6 +55,7 @@ pub(super) struct Response {
     then: Then,
 }
 
+#[allow(clippy::large_enum_variant, reason = "nearly all writes are acknowledged messages")]
 enum Then {
     /// Without a write, `outcome` is already known.
     Acknowledge { incoming: Incoming, is_own: bool, outcome: Outcome },
@@ -132,6 +133,9 @@ pub(super) fn operation(
         packet_id: 0,
         creation: may_create.then_some(creation),
         names: None,
+        expects_container: false,
+        keeps_container: false,
+        is_will: false,
     }))
 }
 
@@ -206,6 +210,7 @@ impl Session {
             self.store.remember_own(&publish);
         }
         if let Some(creation) = &mut publish.creation {
+            creation.member = self.topics.member();
             creation.with_application = !self.publisher.is_registered || self.topics.recreates_application();
         }
         let subtree = subtree(&publish.address);

@@ -22,7 +22,7 @@ use crate::{
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use banyan_model::Path;
-use banyan_net::Share;
+use banyan_net::{Share, TenantId};
 use banyan_program::backoff::Backoff;
 use banyan_proto::v1::{self, BrokerStatus, broker_operation::Kind};
 use banyan_registry::Protocol;
@@ -80,7 +80,8 @@ pub(super) async fn start(
     let client_id = assigned.as_deref().unwrap_or(&connect.client_id);
     let topics = cluster.topics.for_client(&cluster.scl, &entity, user.as_deref(), client_id);
     let origin = Arc::new(Origin { entity: entity.0.clone(), client_id: connect.client_id.clone(), address });
-    let feed = cluster.feeds.register(topics.session().slot());
+    let memory = service.guard.memory(TenantId::of(&cluster.scl, &entity));
+    let feed = cluster.feeds.register(topics.session().slot(), memory);
     let client = service.clients.enter(topics.session().clone(), &origin, &feed.inbox).await;
     let window = Window::new(connect.receive_max, service.limits.in_flight_max, rand::random());
     let mut session = Box::new(Session {
@@ -172,6 +173,9 @@ impl Session {
             |refusal: &MessageRefusal| self.report(&message.topic, &format!("will: {}", refusal.why));
         let mut publish = *publish.inspect_err(report).ok()??;
         publish.writer = Some(v1::MqttWriter { client: client.clone(), ..v1::MqttWriter::default() });
+        if let Some(creation) = &mut publish.creation {
+            creation.member = self.topics.member();
+        }
         Some(v1::MqttWill { publish: Some(publish), delay_seconds: delay.as_secs() })
     }
 
@@ -183,8 +187,12 @@ impl Session {
         deadline: Instant,
     ) -> Result<v1::BrokerResult, Failure> {
         let lifetime_seconds = UNLIMITED.as_secs();
-        let creation =
-            v1::MqttCreation { parent_age_seconds_max: 0, lifetime_seconds, ..self.cluster.creation };
+        let creation = v1::MqttCreation {
+            parent_age_seconds_max: 0,
+            lifetime_seconds,
+            member: self.topics.member(),
+            ..self.cluster.creation
+        };
         let mut connect = v1::MqttConnect {
             session: Some(self.topics.session().into()),
             id: Some(self.feed.id()),

@@ -20,7 +20,8 @@ fn logs_lists_and_sparkplug_births_have_their_own_defaults() {
         ("spBv1.0/g/NDATA/n", (0, 90, true)),
         ("$sparkplug/certificates/spBv1.0/g/NBIRTH/n", (1, 0, false)),
     ] {
-        assert_eq!(retention("", topic), expected, "{topic}");
+        assert_eq!(retention("age_days_max = 90", topic), expected, "{topic}");
+        assert_eq!(retention("", topic), (expected.0, 0, expected.2), "{topic} has no age limit by default");
     }
 }
 
