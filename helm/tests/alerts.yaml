@@ -43,6 +43,14 @@ BanyanClockWrong:
   after: 2m
   bad: {'banyan_clock_offset_seconds{member="n1:7000"}': 0x9, 'banyan_clock_offset_seconds{member="n2:7000"}': -86400x9}
   good: {'banyan_clock_offset_seconds{member="n1:7000"}': 0.2x9, 'banyan_clock_offset_seconds{member="n2:7000"}': 0 5 0x9}
+BanyanClockIgnored:
+  after: 2m
+  bad: {banyan_system_clock_offset_seconds: -86400x9}
+  good: {banyan_system_clock_offset_seconds: 0 86400 0x9}
+BanyanShardTimeAhead:
+  after: 2m
+  bad: {'banyan_shard_time_ahead_seconds{group="3"}': 86400x9}
+  good: {'banyan_shard_time_ahead_seconds{group="3"}': 2x9}
 BanyanReplicaSilent:
   after: 4m
   # A gateway that is down does not explain it.
@@ -58,6 +66,10 @@ BanyanReplicaStopped:
   after: 1m
   bad: {'banyan_group_stopped{group="3"}': 1x9}
   good: {'banyan_group_stopped{group="3"}': 0x9}
+BanyanReplicaRolledBack:
+  after: 3m
+  bad: {'banyan_log_reversions_total': 0 0 4x9}
+  good: {'banyan_log_reversions_total': 4x9}
 BanyanReplicaBehind:
   after: 7m
   bad: {'banyan_group_committed_index{group="3"}': 5000x9, 'banyan_group_applied_index{group="3"}': 3000x9}
@@ -83,6 +95,22 @@ BanyanDiskFills:
   after: 6m
   bad: {banyan_disk_free_bytes: 3e9x9, banyan_disk_bytes: 12e9x9}
   good: {banyan_disk_free_bytes: 5e9x9, banyan_disk_bytes: 12e9x9}
+BanyanResourceQuotaNear:
+  after: 7m
+  bad: {banyan_resource_quota_used_ratio: 0.8x9}
+  good: {banyan_resource_quota_used_ratio: 0.7x9}
+BanyanDefaultLimitNear:
+  after: 7m
+  bad: {'banyan_container_default_limit_used_ratio{limit="maxByteSize"}': 0.8x9}
+  good: {'banyan_container_default_limit_used_ratio{limit="maxByteSize"}': 0.7x9}
+BanyanStorageQuotaNear:
+  after: 1m
+  bad: {banyan_storage_quota_used_ratio: 0.85x9}
+  good: {banyan_storage_quota_used_ratio: 0.75x9}
+BanyanStorageRejectsWrites:
+  after: 3m
+  bad: {banyan_storage_rejections_total: 0+5x9}
+  good: {banyan_storage_rejections_total: 5x9}
 BanyanBackupLags:
   after: 10m
   bad: {banyan_backup_lag_seconds: 10+60x12}
@@ -92,6 +120,12 @@ BanyanBackupGap:
   after: 5m
   bad: {banyan_backup_gaps_total: 0 0 1x7}
   good: {banyan_backup_gaps_total: 1x9}
+BanyanBackupFails:
+  after: 4h
+  interval: 4m
+  bad: {banyan_backup_failures_total: 0+1x62}
+  # The store was down for 20 minutes.
+  good: {banyan_backup_failures_total: 0x50 1+1x4 5x7}
 BanyanFullBackupOld:
   after: 27h
   interval: 4m
@@ -210,6 +244,10 @@ BanyanCertificateExpires:
   # The test begins in 1970.
   bad: {'banyan_certificate_expiry_time_seconds{settings="tls"}': 600000x9}
   good: {'banyan_certificate_expiry_time_seconds{settings="tls"}': 700000x9}
+BanyanCredentialExpires:
+  after: 2m
+  bad: {'banyan_credentials_expiring{kind="token"}': 0 1x5}
+  good: {'banyan_credentials_expiring{kind="token"}': 0x6}
 BanyanRestarts:
   after: 50m
   # Out of memory every seven minutes.

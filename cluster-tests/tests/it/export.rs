@@ -2,6 +2,7 @@
 //!
 //! `BANYAN_EXPORT_ROUNDS` sets the number of rounds of these faults (1).
 
+mod extremes;
 mod recipes;
 
 use std::collections::BTreeSet;

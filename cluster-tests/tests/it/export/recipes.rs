@@ -13,11 +13,12 @@ use cluster_tests::device::Device;
 use cluster_tests::fault::Signal;
 use cluster_tests::process::Process;
 
-use super::{export, succeeds};
+use super::{export, extremes, succeeds};
 use crate::fleet::{meter, ok};
 use crate::support::{beside, cluster, wait_for_listener};
 
 const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/export");
+const RELEASED_RECIPE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/export/postgresql-0.4.0.sql");
 const LIMIT: Duration = Duration::from_secs(180);
 const WITHIN: Duration = Duration::from_secs(60);
 /// The user `nobody`. PostgreSQL does not run as root.
@@ -97,6 +98,39 @@ fn postgresql_has_each_reading_once_with_its_corrections_and_deletions() {
                  a/energy|12|kWh|5|\n"
             );
         }
+
+        // The released recipe creates the table, and then stops at a window that the current one loads.
+        query("drop table readings, readings_oversized").unwrap();
+        let released = format!("psql {database} -X -q -f {RELEASED_RECIPE}");
+        let readings = meter(&cluster, "b", &[]).await;
+        ok(&cluster, "POST", &readings, r#"{"earlier":1}"#).await;
+        run(&cluster, "first", &released).await;
+        extremes::store(&cluster, &readings).await;
+        let deepest = extremes::store_deepest(&cluster, &readings).await;
+        let attempt = |load: &str| output(&mut export(&cluster, &["--position", "first", "--run", load]));
+        assert!(attempt(&released).unwrap_err().contains("overflows numeric format"));
+        assert!(attempt(&load).unwrap().ends_with("too long to index: 1\n"));
+        assert_eq!(query("select count(*), count(number) from readings").unwrap(), "11|5\n");
+        assert_eq!(
+            query("select name, length(text) from readings where number is null order by 1").unwrap(),
+            format!(
+                "digits|{0}\nerror|16\nescapes|360000\ntext|{0}\ntiny|8\nzero|22\n",
+                extremes::TEXT_BYTES
+            )
+        );
+        for (method, path, body, expected) in [
+            ("POST", deepest.clone(), r#"{"time":"2026-01-05T10:00:00Z","deep":2}"#, "deep|2\n"),
+            (
+                "DELETE",
+                format!("{deepest}?since=0001-01-01T00:00:00Z&until=9999-12-31T23:59:59.999Z"),
+                "",
+                "",
+            ),
+        ] {
+            ok(&cluster, method, &path, body).await;
+            run(&cluster, "first", &load).await;
+            assert_eq!(query("select name, number from readings_oversized").unwrap(), expected);
+        }
         server.signal(Signal::Terminate).unwrap();
         server.wait(WITHIN).unwrap();
     });
@@ -131,6 +165,21 @@ fn victoriametrics_has_the_numbers_at_their_times() {
                 .map_err(|error| error.to_string())?;
             let stored: Option<serde_json::Value> = serde_json::from_slice(&reply.body).ok();
             if stored.as_ref() == Some(&expected) { Ok(()) } else { Err(reply.text().to_owned()) }
+        })
+        .await;
+        let readings = meter(&cluster, "b", &[]).await;
+        let load = format!("{RECIPES}/victoriametrics http://{address}");
+        extremes::store(&cluster, &readings).await;
+        run(&cluster, "position", &load).await;
+        extremes::store_deepest(&cluster, &readings).await;
+        run(&cluster, "position", &load).await;
+        eventually(WITHIN, async || {
+            let mut client = Device::new([&address], "");
+            client.retrieve("/internal/force_flush").await.map_err(|error| error.to_string())?;
+            let reply = client.retrieve("/api/v1/export?match=banyan_reading").await;
+            let stored = reply.map_err(|error| error.to_string())?.text().to_owned();
+            let is_complete = ["tiny", "huge", "digits", "deep"].iter().all(|name| stored.contains(name));
+            if is_complete { Ok(()) } else { Err(stored) }
         })
         .await;
     });

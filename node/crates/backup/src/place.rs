@@ -70,6 +70,8 @@ pub enum Place {
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<AmazonS3>,
+    /// The settings of `store`.
+    builder: Arc<AmazonS3Builder>,
     prefix: object_store::path::Path,
     address: String,
 }
@@ -108,9 +110,8 @@ impl Place {
                 store = store.with_config(AmazonS3ConfigKey::Client(key), timeout);
             }
         }
-        let store = store.build();
-        let store = store.map_err(|error| refused(error.into()))?;
-        Ok(Place::Bucket(Bucket { store: Arc::new(store), prefix, address }))
+        let bucket = Bucket::new(store, prefix, address.clone());
+        bucket.map(Place::Bucket).map_err(|error| refused(error.into()))
     }
 
     /// Returns the full name of a file, for messages.
@@ -229,6 +230,14 @@ impl Place {
 }
 
 impl Bucket {
+    fn new(
+        builder: AmazonS3Builder,
+        prefix: object_store::path::Path,
+        address: String,
+    ) -> object_store::Result<Bucket> {
+        Ok(Bucket { store: Arc::new(builder.clone().build()?), builder: Arc::new(builder), prefix, address })
+    }
+
     /// Reads an object with one request per range, so that each range gets the full timeout on a slow store and an
     /// interrupted request loses at most one range.
     async fn ranges(
@@ -326,13 +335,56 @@ mod tests {
         net::{TcpListener, TcpStream},
     };
 
+    fn place_at(endpoint: String) -> Place {
+        let builder = AmazonS3Builder::new()
+            .with_endpoint(endpoint)
+            .with_allow_http(true)
+            .with_skip_signature(true)
+            .with_region("test")
+            .with_bucket_name("b");
+        Place::Bucket(Bucket::new(builder, "monday".into(), "s3://b".to_owned()).expect("a store"))
+    }
+
+    /// Returns the next part of a request, in lower case.
+    async fn read_until(stream: &mut TcpStream, end: &str) -> io::Result<String> {
+        let mut received = Vec::new();
+        while !received.ends_with(end.as_bytes()) {
+            received.push(stream.read_u8().await?);
+        }
+        Ok(String::from_utf8_lossy(&received).to_ascii_lowercase())
+    }
+
+    #[tokio::test]
+    async fn a_store_without_bulk_deletes_gets_single_ones_and_a_locked_object_stops_no_other() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let place = place_at(format!("http://{}", listener.local_addr().expect("bound")));
+        let deleted = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&deleted);
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let head = read_until(&mut stream, "\r\n\r\n").await.expect("a request");
+                let status = match head.strip_prefix("delete /b/monday/") {
+                    None => read_until(&mut stream, "</Delete>").await.map(|_| 400).expect("a bulk delete"),
+                    Some(name) if name.starts_with("locked") => 403,
+                    Some(name) if name.starts_with("missing") => 404,
+                    Some(_) => 204,
+                };
+                counted.fetch_add(usize::from(status == 204), Ordering::Relaxed);
+                let response =
+                    format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+                stream.write_all(response.as_bytes()).await.expect("the client listens");
+            }
+        });
+        for (first, succeeds) in [("missing", true), ("locked", false)] {
+            let files = (0..50).map(|number| format!("segment-{number}")).chain([first.to_owned()]);
+            let result = place.delete(files.collect()).await;
+            assert_eq!((result.is_ok(), deleted.swap(0, Ordering::Relaxed)), (succeeds, 50), "{result:?}");
+        }
+    }
+
     /// Serves HEAD and range requests for one object, and truncates the third range response.
     async fn answer(mut stream: TcpStream, object: &[u8], ranges: &AtomicUsize) -> io::Result<()> {
-        let mut heard = Vec::new();
-        while !heard.ends_with(b"\r\n\r\n") {
-            heard.push(stream.read_u8().await?);
-        }
-        let head = String::from_utf8_lossy(&heard).to_ascii_lowercase();
+        let head = read_until(&mut stream, "\r\n\r\n").await?;
         let size = object.len();
         let common = "last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\netag: \"one\"\r\nconnection: close\r\n";
         if head.starts_with("head") {
@@ -371,16 +423,7 @@ mod tests {
                 );
             }
         });
-        let store = AmazonS3Builder::new()
-            .with_endpoint(endpoint)
-            .with_allow_http(true)
-            .with_skip_signature(true)
-            .with_region("test")
-            .with_bucket_name("b")
-            .build()
-            .expect("a store");
-        let prefix = object_store::path::Path::from("monday");
-        let place = Place::Bucket(Bucket { store: Arc::new(store), prefix, address: "s3://b".to_owned() });
+        let place = place_at(endpoint);
         let mut read = Vec::new();
         let mut pieces = place.read("shard-1").await.expect("it is there");
         while let Some(piece) = pieces.next().await {

@@ -42,6 +42,13 @@ impl Proxy {
                 "[proxy] needs trusted_proxies, and a group in full_groups or read_only_groups".to_owned()
             );
         }
+        // An error would keep an edge from starting that an earlier release has started.
+        for group in full_groups.iter().chain(&read_only_groups).filter(|group| group.contains(',')) {
+            tracing::warn!(
+                group,
+                "a group in [proxy] never matches, because commas separate groups; let the proxy send names without commas"
+            );
+        }
         if read_only {
             read_only_groups.append(&mut full_groups);
         }

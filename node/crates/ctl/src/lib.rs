@@ -34,12 +34,14 @@ mod restore;
 mod saf;
 mod sealed;
 pub mod secrets;
+mod shard_time;
 mod status;
 mod table;
 mod template;
 mod token;
 mod top;
 mod tree;
+mod usage;
 mod verify;
 
 #[cfg(test)]
@@ -171,6 +173,14 @@ enum Command {
     /// Manage the bearer tokens of applications
     #[command(subcommand)]
     Token(token::Command),
+    /// List the applications and devices that store the most data
+    Usage {
+        #[command(flatten)]
+        node: NodeArguments,
+        /// Number of subtrees to list
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        top: u32,
+    },
     /// List the store-and-forward requests for unreachable SCLs, by SCL and requestingEntity
     Saf {
         #[command(flatten)]
@@ -304,8 +314,8 @@ pub enum CtlError {
         "{0} does not use TLS: omit --ca, --certificate and --key, and unset BANYAN_CA, BANYAN_CERTIFICATE and BANYAN_KEY; --profile '' ignores saved options"
     )]
     PlaintextExpected(String),
-    /// The node rejected the request.
-    #[error("{node} rejected the request: {}: {}", status.code(), status.message())]
+    /// The node rejected the request, or could not complete it.
+    #[error("{node} {}: {}: {}", verdict(status), status.code(), status.message())]
     Refused {
         /// The node.
         node: String,
@@ -470,10 +480,24 @@ impl CtlError {
             | CtlError::PlaintextExpected(_)
             | CtlError::Timeout(_)
             | CtlError::Missing(_) => 3,
+            CtlError::Refused { status, .. } if is_outcome_unknown(status) => 3,
             CtlError::Refused { .. } | CtlError::NotPlaced(_) | CtlError::Leaderless => 4,
             CtlError::NotDone(_) | CtlError::NotLeft | CtlError::StillLeads(_) => 5,
             _ => 1,
         }
+    }
+}
+
+/// Returns true if a request may take effect despite this status, as when its log entry is waiting for a quorum.
+fn is_outcome_unknown(status: &Status) -> bool {
+    matches!(status.code(), tonic::Code::Unavailable | tonic::Code::DeadlineExceeded)
+}
+
+fn verdict(status: &Status) -> &'static str {
+    if is_outcome_unknown(status) {
+        "could not complete the request, which may still take effect"
+    } else {
+        "rejected the request"
     }
 }
 
@@ -498,8 +522,10 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Status { here: false, expect_all, all, node } => {
             let members = Members::find(&node).await?;
             let cluster = status::Cluster::of(members.directory(), &members.answers);
-            output.print(&cluster, || {
+            let shards_ahead_ms = &shard_time::ahead(&members.answers);
+            output.print(status::Report { cluster: &cluster, shards_ahead_ms }, || {
                 status::shown(&cluster, if all { usize::MAX } else { status::ROWS_MAX })
+                    + &shard_time::attention(shards_ahead_ms)
             })?;
             let silent = status::silent(&cluster);
             if expect_all && !silent.is_empty() {
@@ -518,6 +544,7 @@ async fn run_command(arguments: Arguments) -> Result<(), CtlError> {
         Command::Feature(command) => feature::run(command, output).await?,
         Command::Keys(command) => keys::run(command, output).await?,
         Command::Token(command) => token::run(command, output).await?,
+        Command::Usage { node, top } => usage::run(&node, top, output).await?,
         Command::Saf { node } => saf::run(&node, output).await?,
         Command::Device(command) => device::run(command, output).await?,
         Command::Gateway(command) => gateway::run(command, output).await?,

@@ -78,6 +78,18 @@ pub(crate) enum ShardCommand {
         #[command(flatten)]
         node: NodeArguments,
     },
+    /// Set back the time of a shard that a wrong clock has moved into the future
+    ///
+    /// Instances that are dated in the future get the current time, which cannot be undone, so check the clocks first. The
+    /// shard keeps serving requests. If the command is interrupted, run it again.
+    ///
+    /// Example: banyan ctl shard repair-time 3
+    RepairTime {
+        /// Shard number, as shown by `banyan ctl status`
+        shard: u64,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
     /// Move a replica of a shard from one member to another
     ///
     /// Example: banyan ctl shard move 3 --from node-1:7000 --to node-4:7000
@@ -183,9 +195,11 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
                 Ok(if leads { Progress::Done } else { Progress::Left(String::new()) })
             })
             .await?;
-            let message = format!("shard {shard} is led by {:016x} at {}", to.node, to.address);
-            done(output, json!({ "shard": shard, "leader": shown(&to) }), message)
+            let state = if wait.is_skipped() { "is being transferred to" } else { "is led by" };
+            let message = format!("shard {shard} {state} {:016x} at {}", to.node, to.address);
+            wait.report(output, json!({ "shard": shard, "leader": shown(&to) }), message)
         }
+        ShardCommand::RepairTime { shard, node } => crate::shard_time::repair(shard, &node, output).await,
         ShardCommand::Release { shard, node } => {
             place(&node, Kind::Release(shard)).await?;
             let message = format!("the cluster now chooses the leader of shard {shard}");
@@ -214,7 +228,9 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
                         format!("shard {shard} is split: shard {} starts at slot {first}", new.shard);
                     done(output, json!({ "shard": shard, "new": new.shard, "first_slot": first }), message)
                 }
-                None => done(output, json!({ "shard": shard }), format!("shard {shard} is being split")),
+                None => {
+                    wait.report(output, json!({ "shard": shard }), format!("shard {shard} is being split"))
+                }
             }
         }
         ShardCommand::Merge { shard, wait, node } => {
@@ -246,7 +262,7 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
                 }
                 None => format!("shard {shard} is being merged into shard {into}"),
             };
-            done(output, json!({ "shard": shard, "into": into }), message)
+            wait.report(output, json!({ "shard": shard, "into": into }), message)
         }
         ShardCommand::Move { shard, from, to, wait, node } => {
             let state = directory(&node).await?;
@@ -261,8 +277,9 @@ pub(crate) async fn shard(command: ShardCommand, output: Output) -> Result<(), C
             })
             .await?;
             drop(bar);
-            let message = format!("shard {shard} has a replica at {}", to.address);
-            done(output, json!({ "shard": shard, "from": shown(&from), "to": shown(&to) }), message)
+            let state = if wait.is_skipped() { "is getting" } else { "has" };
+            let message = format!("shard {shard} {state} a replica at {}", to.address);
+            wait.report(output, json!({ "shard": shard, "from": shown(&from), "to": shown(&to) }), message)
         }
     }
 }
@@ -272,8 +289,9 @@ pub(crate) async fn node(command: NodeCommand, output: Output) -> Result<(), Ctl
         NodeCommand::Drain { member, wait, node } => {
             let member = self::member(&directory(&node).await?, &member)?;
             drain(&node, &member, wait).await?;
-            let message = format!("{:016x} at {} is drained", member.node, member.address);
-            done(output, json!({ "drained": shown(&member) }), message)
+            let state = if wait.is_skipped() { "is being drained" } else { "is drained" };
+            let message = format!("{:016x} at {} {state}", member.node, member.address);
+            wait.report(output, json!({ "drained": shown(&member) }), message)
         }
         NodeCommand::Undrain { member, node } => {
             let member = self::member(&directory(&node).await?, &member)?;
@@ -298,8 +316,7 @@ pub(crate) async fn node(command: NodeCommand, output: Output) -> Result<(), Ctl
         }
         NodeCommand::Remove { member, wait, node } => {
             let member = self::member(&directory(&node).await?, &member)?;
-            drain(&node, &member, wait).await?;
-            place(&node, Kind::Remove(RemoveMember { node: member.node })).await?;
+            remove(&node, &member, wait).await?;
             let message = format!("{:016x} at {} was removed from the cluster", member.node, member.address);
             done(output, json!({ "removed": shown(&member) }), message)
         }
@@ -330,8 +347,7 @@ async fn replace(name: &str, wait: Wait, node: &NodeArguments) -> Result<NodeInf
     check_majorities(&state, &lost_node, &up)?;
     let mine = shards(&state).filter(|shard| shard.replicas.contains(&lost_node.node)).count();
     note(format_args!("rebuilding {mine} replicas of {:016x} at {}", lost_node.node, lost_node.address));
-    drain(node, &lost_node, wait).await?;
-    place(node, Kind::Remove(RemoveMember { node: lost_node.node })).await?;
+    remove(node, &lost_node, wait).await?;
     Ok(lost_node)
 }
 
@@ -404,12 +420,36 @@ async fn drain(node: &NodeArguments, member: &NodeInfo, wait: Wait) -> Result<()
     .await
 }
 
+/// Drains a member and removes it.
+async fn remove(node: &NodeArguments, member: &NodeInfo, wait: Wait) -> Result<(), CtlError> {
+    drain(node, member, wait).await?;
+    match place(node, Kind::Remove(RemoveMember { node: member.node })).await {
+        // The drain has started, so the command as a whole was not rejected.
+        Err(CtlError::NotPlaced(why)) if wait.is_skipped() => Err(CtlError::NotDone(format!(
+            "the member is being drained; repeat the command to remove it ({why})"
+        ))),
+        result => result.map(drop),
+    }
+}
+
 enum Progress {
     Done,
     Left(String),
 }
 
 impl Wait {
+    fn is_skipped(self) -> bool {
+        self.wait_s == 0
+    }
+
+    /// Prints the result of a change, which may still be running if the command did not wait.
+    fn report(self, output: Output, mut json: Value, message: String) -> Result<(), CtlError> {
+        if self.is_skipped() {
+            json["pending"] = true.into();
+        }
+        done(output, json, message)
+    }
+
     /// Polls until the change is done or the wait times out.
     async fn until(
         self,
@@ -417,7 +457,7 @@ impl Wait {
         mut look: impl AsyncFnMut() -> Result<Progress, CtlError>,
     ) -> Result<(), CtlError> {
         let until = Instant::now() + Duration::from_secs(self.wait_s);
-        if self.wait_s == 0 {
+        if self.is_skipped() {
             return Ok(());
         }
         loop {

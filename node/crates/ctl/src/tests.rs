@@ -100,6 +100,10 @@ impl Admin for Node {
         Ok(Response::new(tokio_stream::iter(pieces)))
     }
 
+    async fn usage(&self, _: Request<v1::UsageRequest>) -> Result<Response<v1::UsageResponse>, Status> {
+        Err(Status::unimplemented("keys only"))
+    }
+
     async fn stored(&self, _: Request<v1::StoredQuestion>) -> Result<Response<v1::StoredAnswer>, Status> {
         Err(Status::unimplemented("keys only"))
     }
@@ -137,6 +141,9 @@ impl Admin for Node {
                 expires_ms: 1_893_456_000_000,
                 scl_id: None,
             })),
+            Question::CreateToken(create) if create.label == "no quorum" => {
+                return Err(Status::unavailable("outcome unknown after 5s"));
+            }
             Question::CreateToken(create) if create.label == "no" => {
                 return Err(Status::failed_precondition("too many"));
             }
@@ -397,6 +404,15 @@ async fn connecting_is_retried_until_the_node_is_reachable() {
     };
     let (response, _node) = tokio::join!(status("60"), node);
     response.unwrap();
+}
+
+#[tokio::test]
+async fn an_unknown_outcome_is_not_a_rejection() {
+    let bench = Bench::start().await;
+    for (label, code, text) in [("no quorum", 3, "may still take effect"), ("no", 4, "rejected")] {
+        let error = bench.run(&["token", "create", "--for", "na", "--label", label]).await.unwrap_err();
+        assert!(error.exit_code() == code && error.to_string().contains(text), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ impl Tree {
         let mut request = RequestPrimitive::new(method, target.clone(), Entity(self.scl.base.clone()));
         request.body = body;
         let response = self.client.submit(request, self.deadline()).await;
-        let response = response.map_err(|error| CtlError::NotPlaced(error.to_string()))?;
+        let response = response.map_err(crate::registry::failed)?;
         match response.status {
             StatusCode::NotFound => Ok(None),
             StatusCode::Ok | StatusCode::Created | StatusCode::Accepted | StatusCode::Deleted => {

@@ -13,6 +13,8 @@ use std::{
 
 /// Number of bytes to buffer before parsing rows. The rows of one chunk share their column widths.
 const PART: usize = 64 << 10;
+/// Maximum size of a row, in case the server is not an edge. JSON needs up to six bytes for each byte of a value.
+const ROW_BYTES_MAX: usize = 1 << 30;
 /// Interval at which the progress display is redrawn.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -62,20 +64,23 @@ impl Answer<'_> {
 
     /// Returns the next rows of a JSON Lines response; `None` at the end.
     pub(crate) async fn rows<R: DeserializeOwned>(&mut self) -> Result<Option<Vec<R>>, DataError> {
-        let mut is_whole = false;
+        // Length of the complete lines in `rest`.
+        let mut complete = 0;
         // Before an edge aborts a response, it sends the cause as a last line. That line is not a row, so keep reading
         // until the stream fails.
-        while !is_whole && (self.rest.len() < PART || cause(&self.last).is_some()) {
-            match self.next().await? {
-                Some(part) => self.rest.extend_from_slice(&part),
-                None => is_whole = true,
+        while complete < PART || cause(&self.last).is_some() {
+            let Some(part) = self.next().await? else {
+                complete = self.rest.len();
+                break;
+            };
+            if let Some(end) = part.iter().rposition(|byte| *byte == b'\n') {
+                complete = self.rest.len() + end + 1;
+            }
+            self.rest.extend_from_slice(&part);
+            if self.rest.len() - complete > ROW_BYTES_MAX {
+                return Err(self.edge.unexpected("unterminated line"));
             }
         }
-        let complete = match self.rest.iter().rposition(|byte| *byte == b'\n') {
-            _ if is_whole => self.rest.len(),
-            Some(end) => end + 1,
-            None => return Err(self.edge.unexpected("unterminated line")),
-        };
         let lines = self.rest.split_to(complete);
         let lines = lines[..].split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         let rows = lines.map(serde_json::from_slice).collect::<Result<Vec<R>, _>>();

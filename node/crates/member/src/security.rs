@@ -14,6 +14,7 @@ mod changes;
 mod closures;
 mod device_secrets;
 mod devices;
+mod expiring;
 mod kek;
 mod ledger;
 mod operator;
@@ -224,6 +225,7 @@ impl Inner {
     fn leading(&self) -> Result<Group, KeysError> {
         let group = self.group.read().clone().ok_or(KeysError::NotLeader { leader: None })?;
         match group.serves_reads() {
+            Ok(()) if !clock::is_confirmed() => Err(KeysError::NotLeader { leader: None }),
             Ok(()) => Ok(group),
             Err(not) => Err(KeysError::NotLeader { leader: not.leader }),
         }
@@ -242,8 +244,17 @@ impl Inner {
         if !has_registry && matches!(kind, Kind::DeviceNotices(_) | Kind::RecordAudit(_)) {
             return Err(KeysError::Busy("the key group does not use the device registry yet"));
         }
+        let may_evict = matches!(kind, Kind::AddKmr(v1::AddKmr { bind: Some(_), .. }));
         let audit = changes::RECORD.try_with(Clone::clone).ok().flatten().filter(|_| has_registry);
         let command = v1::KeysCommand { at_ms: clock::now().0, kind: Some(kind), audit }.encode_to_vec();
+        // The ledger evicts a root key before it checks the names of the new one. Replicas of all releases must keep that
+        // order, so a command that they would reject stays out of the log.
+        if may_evict {
+            let outcome = replica::dry_run(&self.state.view(), command.clone().into())?;
+            if let Some(keys_outcome::Kind::Refused(why)) = outcome.said.kind {
+                return Err(KeysError::Refused(why));
+            }
+        }
         let (sender, receiver) = oneshot::channel();
         group.propose(command.into(), move |outcome| {
             // The receiver is gone if the request was canceled.

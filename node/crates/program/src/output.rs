@@ -18,9 +18,18 @@ pub fn print(text: impl Display) -> io::Result<()> {
     out.flush()
 }
 
-/// Writes a status line to standard error, and ignores write errors.
+/// Writes a status line to standard error, and ignores write errors. Control characters other than tabs and line feeds are
+/// escaped, because the line may quote a file or a peer.
 pub fn note(line: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    let mut text = String::new();
+    for character in line.to_string().chars() {
+        if character.is_control() && !matches!(character, '\n' | '\t') {
+            text.extend(character.escape_default());
+        } else {
+            text.push(character);
+        }
+    }
+    let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
 /// A writer that discards output once the pipe is broken.

@@ -30,8 +30,17 @@ pub(crate) fn override_file<T: DeserializeOwned>(text: &str, prefix: &str) -> Re
     if variables.is_empty() {
         return Ok(None);
     }
+    let conflicts = conflicts(&variables);
     let EffectiveSettings { settings, unknown } = merge(text, prefix, variables)?;
     LOGGED.call_once(|| {
+        // An error would keep a process from starting that an earlier release has started.
+        for [ignored, used] in conflicts {
+            tracing::warn!(
+                ignored,
+                used,
+                "two environment variables give one setting different values; remove one"
+            );
+        }
         for UnknownVariable { name, meant } in unknown {
             tracing::warn!(
                 variable = name,
@@ -41,6 +50,17 @@ pub(crate) fn override_file<T: DeserializeOwned>(text: &str, prefix: &str) -> Re
         }
     });
     Ok(Some(settings))
+}
+
+/// Returns the pairs of variables that give both names of a setting different values. The second of a pair applies.
+fn conflicts(variables: &[Variable]) -> Vec<[String; 2]> {
+    let conflict = |names: &[&str; 2]| {
+        let mut both = variables.iter().filter(|variable| names.contains(&variable.path.as_str()));
+        let first = both.next()?;
+        let last = both.next_back()?;
+        (first.value() != last.value()).then(|| [first.name.clone(), last.name.clone()])
+    };
+    ALIASES.iter().filter_map(conflict).collect()
 }
 
 /// The settings that result from a file and the environment.

@@ -1,8 +1,14 @@
 //! Human-readable tables, whose columns are as wide as their longest cell.
 
+/// A longer cell does not widen its column, because every other row would be padded to its length.
+const WIDTH_MAX: usize = 256;
+
 /// Formats rows with aligned columns. All rows must have the same number of cells.
 pub fn columns(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
+    let width = |column: usize| {
+        let lengths = rows.iter().map(|row| row[column].chars().count());
+        lengths.filter(|length| *length <= WIDTH_MAX).max().unwrap_or_default()
+    };
     let widths: Vec<usize> = (0..rows.first().map_or(0, Vec::len)).map(width).collect();
     let mut text = String::new();
     for row in rows {
@@ -36,6 +42,13 @@ mod tests {
         let row = |cells: [&str; 2]| cells.map(str::to_owned).to_vec();
         assert_eq!(columns(&[row(["a", "b"]), row(["für", ""])]), "a    b\nfür\n");
         assert_eq!(columns(&[]), "");
+    }
+
+    #[test]
+    fn a_very_long_cell_is_complete_and_pads_no_other_row() {
+        let long = "x".repeat(66_000);
+        let rows = [["a", "b"], [&long, "c"]].map(|cells| cells.map(str::to_owned).to_vec());
+        assert_eq!(columns(&rows), format!("a  b\n{long}  c\n"));
     }
 
     #[test]

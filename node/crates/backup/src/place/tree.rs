@@ -3,7 +3,7 @@
 use super::{Bucket, Cause, Place, RANGE_TRIES, is_permanent};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use object_store::{GetOptions, ObjectStore};
+use object_store::{GetOptions, ObjectStore, aws::AmazonS3, path::Path};
 use std::{
     collections::BTreeSet,
     fs::{self, File},
@@ -18,6 +18,7 @@ impl Place {
             Place::Folder(dir) => Place::Folder(dir.join(name)),
             Place::Bucket(bucket) => Place::Bucket(Bucket {
                 store: bucket.store.clone(),
+                builder: bucket.builder.clone(),
                 prefix: bucket.prefix.clone().join(name),
                 address: self.name(name),
             }),
@@ -89,18 +90,32 @@ impl Place {
                 }
             }
             Place::Bucket(bucket) => {
-                let prefix = bucket.prefix.clone();
-                let paths = stream::iter(files).map(move |file| Ok(prefix.clone().join(file)));
-                let mut results = bucket.store.delete_stream(paths.boxed());
-                while let Some(result) = results.next().await {
-                    if !matches!(result, Err(object_store::Error::NotFound { .. })) {
-                        result?;
-                    }
+                let paths: Vec<Path> =
+                    files.into_iter().map(|file| bucket.prefix.clone().join(file)).collect();
+                // Stores that lack DeleteObjects do not agree on an error for it.
+                if let Err(error) = delete_objects(&bucket.store, paths.clone()).await {
+                    tracing::debug!(%error, "a bulk delete failed; deleting the objects one by one");
+                    let store = (*bucket.builder).clone().with_disable_bulk_delete(true).build()?;
+                    delete_objects(&store, paths).await?;
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Deletes objects. An object that may not be deleted fails the call, but does not keep the others.
+async fn delete_objects(store: &AmazonS3, paths: Vec<Path>) -> object_store::Result<()> {
+    let mut results = store.delete_stream(stream::iter(paths).map(Ok).boxed());
+    let mut outcome = Ok(());
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+            Err(error @ object_store::Error::PermissionDenied { .. }) => outcome = Err(error),
+            Err(error) => return Err(error),
+        }
+    }
+    outcome
 }
 
 fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -5,6 +5,7 @@ use super::{
     builder::{AHEAD_MAX, Arrival, Builder},
     regular::Regular,
     shape::{self, Shape},
+    sparkplug,
 };
 use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
 
@@ -99,10 +100,14 @@ fn read_stored(
     if shape::read(media_type, bytes, &mut builder).is_err() {
         return Vec::new();
     }
-    match span {
-        Some(span) => builder.readings(span.last),
-        None => builder.readings_at(created),
+    let Some(span) = span else { return builder.readings_at(created) };
+    // The span omits metrics that were too far ahead. For a compressed payload, release 0.4.0 stored that of the envelope.
+    if media_type.is_some_and(sparkplug::is_media_type) {
+        for reading in &mut builder.dated {
+            reading.time = reading.time.max(span.first).min(span.last);
+        }
     }
+    builder.readings(span.last)
 }
 
 #[cfg(test)]

@@ -4,7 +4,9 @@
 //! them. Stored content must be readable without other instances, so the [`Definitions`] that a payload needs are a
 //! parameter of its media type: `application/x-sparkplug-b; metrics=<base64url>`. Missing definitions are never guessed.
 
+mod compression;
 mod definitions;
+pub(crate) mod message;
 mod metric;
 mod parameter;
 mod payload;

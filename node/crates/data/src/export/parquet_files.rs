@@ -16,7 +16,7 @@ use parquet::{
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 const SCHEMA: &str = "message readings {
     required binary container (STRING);
@@ -31,8 +31,10 @@ const SCHEMA: &str = "message readings {
     optional int64 until (TIMESTAMP(MILLIS, true));
 }";
 
-/// Number of rows at which a row group is full, and the size in bytes at which a file is. Memory holds one of each.
+/// A row group is full at this number of rows, or of bytes in their texts.
 const GROUP_ROWS: usize = 100_000;
+const GROUP_BYTES: usize = 16 << 20;
+/// Size at which a file is full. Memory holds one file and one row group.
 const FILE_BYTES: usize = 32 << 20;
 /// A double represents every decimal number with up to this many digits.
 const DOUBLE_DIGITS: usize = 15;
@@ -67,11 +69,19 @@ pub(super) async fn write(
     let encoding = |error| failed("encode a Parquet file", error);
     let mut counts = Counts::default();
     let (mut rows, mut file, mut number) = (Vec::<Row>::new(), None, 0);
+    let mut received = VecDeque::<Row>::new();
+    let mut group_bytes = 0;
+    // Rows are added one by one, so that a repeated window has the same files however its response is chunked.
     loop {
-        let part = response.rows().await?;
-        let is_last = part.is_none();
-        rows.extend(part.into_iter().flatten());
-        if rows.len() >= GROUP_ROWS || is_last && !rows.is_empty() {
+        if received.is_empty() {
+            received = response.rows().await?.unwrap_or_default().into();
+        }
+        let row = received.pop_front();
+        let is_last = row.is_none();
+        group_bytes += row.as_ref().map_or(0, Row::text_bytes);
+        rows.extend(row);
+        if rows.len() >= GROUP_ROWS || group_bytes >= GROUP_BYTES || is_last && !rows.is_empty() {
+            group_bytes = 0;
             counts.rows += rows.len() as u64;
             counts.gaps += rows.iter().filter(|row| row.event.as_deref() == Some("gap")).count() as u64;
             file = Some(append(file, &std::mem::take(&mut rows)).map_err(encoding)?);
@@ -143,9 +153,19 @@ fn value_text(value: &str) -> Option<String> {
     if value.starts_with('"') {
         return serde_json::from_str(value).ok();
     }
-    let digits =
-        value.bytes().take_while(|byte| !matches!(byte, b'e' | b'E')).filter(u8::is_ascii_digit).count();
-    (!(1..=DOUBLE_DIGITS).contains(&digits)).then(|| value.to_owned())
+    let digits = || value.bytes().take_while(|byte| !matches!(byte, b'e' | b'E')).filter(u8::is_ascii_digit);
+    let is_in_range = value.parse().is_ok_and(f64::is_normal) || digits().all(|digit| digit == b'0');
+    let is_exact = is_in_range && (1..=DOUBLE_DIGITS).contains(&digits().count());
+    (!is_exact).then(|| value.to_owned())
+}
+
+impl Row {
+    fn text_bytes(&self) -> usize {
+        let labels = [&self.instance, &self.name, &self.unit].into_iter().flatten().map(String::len);
+        self.container.len()
+            + labels.sum::<usize>()
+            + self.value.as_ref().map_or(0, |value| value.get().len())
+    }
 }
 
 impl TryFrom<&str> for Time {

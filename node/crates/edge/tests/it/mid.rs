@@ -299,6 +299,19 @@ async fn an_scl_acts_for_itself_and_its_applications_and_registers_no_other() {
 }
 
 #[tokio::test]
+async fn a_failed_lookup_of_a_link_is_temporary_and_not_cached() {
+    let factory = factory();
+    let (node, edge) = edge(&factory, |_| {}).await;
+    let mut gateway = connect_gateway(&factory, &edge).await;
+    let create = "POST /m2m/containers HTTP/1.1\nContent-Type: application/json\n\
+                  From: http://gw.example.org/m2m/applications/meter";
+    *node.scl_failure.lock().unwrap() = Some(banyan_model::StatusCode::InternalServerError);
+    for expected in [503, 201] {
+        assert_eq!(gateway.status(create, r#"{"container":{"id":"c"}}"#).await, expected);
+    }
+}
+
+#[tokio::test]
 async fn integrity_is_checked_before_a_registration_reaches_the_tree() {
     let factory = factory();
     let (node, edge) = edge(&factory, |config| config.mid.ival = banyan_edge::config::Ival::Require).await;

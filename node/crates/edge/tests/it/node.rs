@@ -47,6 +47,8 @@ pub(crate) struct Node {
     /// Digests of revoked tokens, in order.
     revoked: watch::Sender<Vec<Vec<u8>>>,
     keys_fail: Arc<AtomicBool>,
+    /// The status with which the next RETRIEVE of an scl fails.
+    pub(crate) scl_failure: Arc<Mutex<Option<StatusCode>>>,
     /// True if the node has reached its limit of watches.
     is_full_of_watches: Arc<AtomicBool>,
     /// True until the node has reported missed revocations to an edge.
@@ -143,6 +145,7 @@ impl Node {
             tokens: Arc::default(),
             revoked: watch::Sender::new(Vec::new()),
             keys_fail: Arc::default(),
+            scl_failure: Arc::default(),
             is_full_of_watches: Arc::default(),
             has_forgotten: Arc::default(),
             is_followed: Arc::default(),
@@ -476,9 +479,12 @@ impl Node {
             let mut scl = Representation::new(ResourceType::Scl);
             scl.set("sclId", Value::Text(id.clone()));
             scl.set("link", Value::Text(format!("http://{id}.example.org/m2m")));
-            let response = ResponsePrimitive {
-                body: Body::Representation(scl),
-                ..ResponsePrimitive::status(StatusCode::Ok)
+            let response = match self.scl_failure.lock().expect("no panic").take() {
+                Some(status) => ResponsePrimitive::status(status),
+                None => ResponsePrimitive {
+                    body: Body::Representation(scl),
+                    ..ResponsePrimitive::status(StatusCode::Ok)
+                },
             };
             let what = Some(answer::What::Response(convert::response_to_bytes(&response)));
             return v1::Answer { correlation: submission.correlation, what };
@@ -568,7 +574,7 @@ impl directory_server::Directory for Node {
     }
 
     async fn replicas(&self, _: Request<v1::ReplicasRequest>) -> Result<Response<v1::ReplicasReply>, Status> {
-        Err(Status::unimplemented("not asked by edges"))
+        Err(Status::unimplemented("this node reports no time"))
     }
 
     async fn may_stop(&self, _: Request<v1::StopQuestion>) -> Result<Response<v1::StopAnswer>, Status> {

@@ -338,3 +338,23 @@ async fn a_token_that_cannot_be_audited_is_not_created() {
     assert!(refused.to_string().contains("audit"), "{refused}");
     assert_eq!(bench.resolve_token(1).await, None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_import_evicts_no_key() {
+    let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
+    // The bootstrapped key is unused, so a ninth key would replace it.
+    bench.bootstrap().await.unwrap();
+    let key = |index: u8| v1::ProvisionedKey {
+        node: NODE.0.to_vec().into(),
+        index: index.into(),
+        kmr: vec![index; 32].into(),
+        scl_id: (index == 9).then(|| "not/valid".to_owned()),
+        ..Default::default()
+    };
+    let import = v1::ImportKeys { keys: (2..=9).map(key).collect(), source: String::new() };
+    let response = bench.ask(Question::Import(import)).await.unwrap();
+    let Some(Answer::Imported(imported)) = response else { panic!("{response:?}") };
+    assert_eq!(imported.refused.iter().position(|why| !why.is_empty()), Some(7), "{imported:?}");
+    assert!(bench.resolve(format!("kmr/{NODE}/1@mas.example.com").as_bytes()).await.is_some());
+    bench.stop().await;
+}

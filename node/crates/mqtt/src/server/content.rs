@@ -142,8 +142,14 @@ fn span(media_type: &str, payload: &[u8]) -> Result<Option<MeasuredSpan>, Messag
 
 /// Parses a payload and returns the span of its readings. A payload that is not a valid batch has no span.
 fn read_span(media_type: &str, payload: &[u8]) -> Result<Option<MeasuredSpan>, MessageRefusal> {
-    match NewBatch::read(Some(media_type), payload, Arrival { at: now(), time: None, zone: None }) {
-        Ok(batch) => Ok(batch.span),
+    let span = if sparkplug::is_media_type(media_type) {
+        banyan_codec::internal::sparkplug_span(media_type, payload, now())
+    } else {
+        let arrival = Arrival { at: now(), time: None, zone: None };
+        NewBatch::read(Some(media_type), payload, arrival).map(|batch| batch.span)
+    };
+    match span {
+        Ok(span) => Ok(span),
         Err(refusal) if refusal.status == StatusCode::PayloadTooLarge => {
             let why = format!(
                 "the payload has more than {READINGS_MAX} readings; split it, or add a [[mqtt.keep]] rule with \

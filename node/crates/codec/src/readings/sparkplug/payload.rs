@@ -1,6 +1,7 @@
 //! Visits the metrics of a payload, including the members of templates, and matches them with their definitions.
 
 use super::{
+    compression::{self, Oversized},
     definitions::{Definition, Definitions},
     measurement_time,
     metric::{Datatype, Metric, WireValue},
@@ -58,13 +59,28 @@ impl ResolvedMetric<'_, '_> {
 
 /// Calls `visitor` for each metric in order, and for a template before its members. Skips definitions of templates,
 /// and metrics that have neither a name nor an alias or whose full name is too long for a reading.
-pub(super) fn visit<'d, E: From<Malformed>>(
+pub(super) fn visit<'d, E: From<Malformed> + From<Oversized>>(
     payload: &[u8],
     definitions: &'d Definitions,
     visitor: &mut impl FnMut(&ResolvedMetric<'_, 'd>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let parent = Parent { name: None, time: measurement_time(timestamp(payload)?), depth: 0 };
-    visit_members(payload, &parent, definitions, visitor)
+    let root = |timestamp| Parent { name: None, time: measurement_time(timestamp), depth: 0 };
+    let Header { timestamp, compressed_body } = header(payload)?;
+    let Some(body) = compressed_body else {
+        return visit_members(payload, &root(timestamp), definitions, visitor);
+    };
+    let inner = compression::decompress::<E>(body)?;
+    let mut metrics_left = compression::metrics_max(body);
+    visit_members(&inner, &root(header(&inner)?.timestamp.or(timestamp)), definitions, &mut |metric| {
+        metrics_left = metrics_left.checked_sub(1).ok_or(Oversized)?;
+        visitor(metric)
+    })
+}
+
+/// The fields of a payload that apply to all its metrics.
+struct Header<'a> {
+    timestamp: Option<u64>,
+    compressed_body: Option<&'a [u8]>,
 }
 
 /// The payload or template that contains a metric.
@@ -123,22 +139,30 @@ fn identify<'a, 'd: 'a>(
     })
 }
 
-/// Returns the timestamp of a payload, which may follow its metrics.
-fn timestamp(payload: &[u8]) -> Result<Option<u64>, Malformed> {
+/// Returns the header of a payload, whose fields may follow its metrics.
+fn header(payload: &[u8]) -> Result<Header<'_>, Malformed> {
     let mut timestamp = None;
+    let mut is_compressed = false;
+    let mut body = None;
     // Short text such as `85` is a valid message that consists of unknown fields.
     let mut is_sparkplug = payload.is_empty();
     let mut fields = Reader(payload);
     while let Some(field) = fields.field()? {
         match field {
             (TIMESTAMP, Field::Varint(millis)) => timestamp = Some(millis),
-            (SEQ, Field::Varint(_)) | (METRICS | UUID | BODY, Field::Bytes(_)) => {}
+            (UUID, Field::Bytes(uuid)) => is_compressed = uuid == compression::UUID,
+            (BODY, Field::Bytes(bytes)) => body = Some(bytes),
+            (SEQ, Field::Varint(_)) | (METRICS, Field::Bytes(_)) => {}
             (TIMESTAMP..=BODY, _) => return Err(Malformed),
             _ => continue,
         }
         is_sparkplug = true;
     }
-    if is_sparkplug { Ok(timestamp) } else { Err(Malformed) }
+    if is_sparkplug {
+        Ok(Header { timestamp, compressed_body: body.filter(|_| is_compressed) })
+    } else {
+        Err(Malformed)
+    }
 }
 
 fn is_template_definition(template: &[u8]) -> Result<bool, Malformed> {

@@ -247,6 +247,46 @@ fn definitions_and_media_types_have_a_bounded_size() {
     assert_eq!(readings[999], "12:00:00 alias 999=true");
 }
 
+/// Returns the envelopes that Eclipse Tahu writes for GZIP and for its default, DEFLATE.
+fn compressed(payload: &[u8]) -> [Vec<u8>; 2] {
+    let envelope = |encoder: &mut dyn std::io::Read, metrics: Vec<u8>| {
+        let mut body = Vec::new();
+        encoder.read_to_end(&mut body).unwrap();
+        [metrics, bytes(4, "SPBV1.0_COMPRESSED"), bytes(5, body)].concat()
+    };
+    let level = flate2::Compression::default();
+    let algorithm = metric(&[bytes(1, "algorithm"), varint(4, 12), bytes(15, "GZIP")]);
+    [
+        envelope(&mut flate2::read::GzEncoder::new(payload, level), algorithm),
+        envelope(&mut flate2::read::ZlibEncoder::new(payload, level), Vec::new()),
+    ]
+}
+
+#[test]
+fn a_compressed_payload_has_the_readings_of_its_body() {
+    let expected = ["11:59:30 hall/temp=21.6 °C", "11:59:59 hall/temp=21.7 °C", "11:59:59 hall/tilt=-5"];
+    for (birth, mut data) in compressed(&hex(BIRTH)).into_iter().zip(compressed(&hex(DATA))) {
+        check(&birth, &data, &expected);
+        // Release 0.4.0 stored the span of the envelope.
+        let span = banyan_model::readings::MeasuredSpan::at(NOON);
+        let readings = stored(Some(MEDIA_TYPE), &data, NOON, Some(span));
+        assert_eq!(readings.iter().map(|reading| reading.time).collect::<Vec<_>>(), [NOON; 2]);
+        *data.last_mut().unwrap() ^= 1;
+        assert_eq!(read(MEDIA_TYPE, &data).unwrap_err().info, "readings: not a valid Sparkplug B payload");
+    }
+}
+
+#[test]
+fn a_compressed_payload_expands_in_proportion_to_its_size() {
+    let long = metric(&[bytes(1, "n"), bytes(15, "x".repeat(100_000))]);
+    for payload in [compressed(&long), compressed(&flag(&[bytes(1, "n")]).repeat(150))].concat() {
+        assert!(read(MEDIA_TYPE, &payload).unwrap_err().info.contains("send it uncompressed"));
+    }
+    let numbered: Vec<u8> =
+        (0..READINGS_MAX).flat_map(|at| flag(&[bytes(1, format!("hall/door {at}"))])).collect();
+    assert_eq!(read(MEDIA_TYPE, &compressed(&numbered)[0]).unwrap().len(), READINGS_MAX);
+}
+
 proptest! {
     #[test]
     fn corrupted_payloads_never_panic_or_give_an_invalid_media_type(

@@ -48,6 +48,9 @@ impl Links {
         let response = client.submit(request, Instant::now() + limit).await;
         let response = response
             .map_err(|error| unavailable(format!("failed to read the SCL's registration: {error}")))?;
+        if !matches!(response.status, StatusCode::Ok | StatusCode::NotFound) {
+            return Err(unavailable(format!("failed to read the SCL's registration: {:?}", response.status)));
+        }
         let link = match &response.body {
             Body::Representation(representation) => representation.text("link"),
             _ => None,

@@ -192,3 +192,14 @@ fn only_birth_messages_have_a_certificate() {
         assert_eq!(certificate_topic(topic), None, "{topic}");
     }
 }
+
+#[test]
+fn a_metric_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs() {
+    // The boolean `x`, with a timestamp in the year 2109.
+    let payload = [&birth("tilt")[..], b"\x12\x0c\x0a\x01x\x18\xff\xff\xff\xff\xff\x7f\x70\x01"].concat();
+    let before = now();
+    let span = publish(&mut Classifier::default(), NBIRTH, &payload, true).span;
+    let readings = stored(Some(sparkplug::MEDIA_TYPE), &payload, now(), span);
+    assert_eq!((readings[0].name.as_deref(), readings[0].time), (Some("tilt"), TIME));
+    assert!((before..=now()).contains(&readings[1].time), "{readings:?}");
+}
