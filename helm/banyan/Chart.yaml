@@ -16,3 +16,5 @@ annotations:
       description: A change of scl.authorities applies to an existing cluster. The notes warn of mId listeners without it.
     - kind: added
       description: The alert BanyanGatewayClockSkew reports a gateway whose clock is wrong.
+    - kind: added
+      description: The alerts BanyanClockIgnored and BanyanShardTimeAhead report a clock that has jumped and a shard in the future.

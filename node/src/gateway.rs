@@ -126,11 +126,25 @@ impl Gateway {
             () = stop => {}
             () = self.stay_registered() => {}
             () = polling => {}
+            () = self.confirm_clock_jumps() => {}
         }
         // Without a lease, the m2mPoc may be that of another SCL with the same sclId.
         let has_lease = self.registered.send_replace(None).is_some();
         if has_lease || self.config.deregister_on_stop {
             self.nscl.leave().await;
+        }
+    }
+
+    /// Causes a request after each jump of the system clock, so that the `Date` of the response can confirm the new time.
+    async fn confirm_clock_jumps(&self) {
+        let mut system = banyan_program::internal::ClockReading::system();
+        loop {
+            system.system_jump().await;
+            system = banyan_program::internal::ClockReading::system();
+            self.nscl.doubts.notify_one();
+            // An HTTP server may reuse its `Date` for a second.
+            sleep(Duration::from_secs(1)).await;
+            self.nscl.doubts.notify_one();
         }
     }
 

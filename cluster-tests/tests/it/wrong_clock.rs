@@ -10,6 +10,7 @@ use cluster_tests::binaries;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
 use cluster_tests::metrics::Metrics;
+use cluster_tests::mqtt::{Peer, Publisher, ServerPacket};
 use cluster_tests::process::{POLL, Process};
 
 use crate::support::{beside, cluster};
@@ -89,6 +90,40 @@ fn a_member_whose_clock_is_a_day_ahead_is_reported() {
             log.lines().any(|line| line.contains("member's clock differs") && line.contains(member))
         });
         assert!(warned, "the metadata group's leader logs a warning");
+    });
+}
+
+#[test]
+#[ignore = "gate"]
+fn an_mqtt_session_with_a_position_in_the_future_misses_nothing_after_a_repair() {
+    beside(Duration::from_secs(180), || async {
+        let cluster = cluster(Config { mqtt: true, disks: true, shards: 1, ..Config::default() }).await;
+        let set_clocks = async |seconds| {
+            (0..cluster.len()).for_each(|node| cluster.disk(node).set_clock_ahead(seconds));
+            for admin in &cluster.node_admins()[..cluster.len()] {
+                eventually(WITHIN, async || {
+                    let metrics = Metrics::read(admin).await.expect("the metrics");
+                    let offset = metrics.sum("banyan_system_clock_offset_seconds").expect("the metric");
+                    if offset.abs() < 1.0 { Ok(()) } else { Err(offset) }
+                })
+                .await;
+            }
+        };
+        set_clocks(30 * 86_400).await;
+        let mut publisher = Publisher::connect(cluster.mqtt(0), "publisher").await.expect("an edge");
+        publisher.publish("door/state", "old").await.expect("an edge");
+        drop(Peer::connect(cluster.mqtt(0), "reader", "door/state").await.expect("an edge"));
+        set_clocks(0).await;
+        publisher.publish("door/state", "before").await.expect("an edge");
+        let report = cluster.ctl(&["shard", "repair-time", "1"], 0).await.expect("a repair");
+        assert!(report.contains("was 29d") || report.contains("was 30d"), "{report}");
+        publisher.publish("door/state", "after").await.expect("an edge");
+        let mut peer = Peer::connect(cluster.mqtt(0), "reader", "door/state").await.expect("an edge");
+        for expected in ["before", "after"] {
+            let packet =
+                tokio::time::timeout(WITHIN, peer.receive()).await.expect(expected).expect("an edge");
+            assert!(matches!(packet, ServerPacket::Message(content, _) if content == expected), "{expected}");
+        }
     });
 }
 

@@ -76,6 +76,7 @@ fn forwarding_outlasts_the_retry_period() {
         site.link.set(LinkState::Cut).await;
         measure(&site, 1).await;
         site.set_clocks_ahead(25 * HOUR_S);
+        super::clocks::restart_offline_gateway(&mut site).await;
         // A subscription ends with the third failure after the retry period.
         wait_for_failures(&[&site.gateway], 4).await;
         let subscription = format!("{DATA}/contentInstances/subscriptions/copy");

@@ -3,8 +3,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use banyan_model::Timestamp;
-use banyan_program::clock;
 use banyan_testkit::{skip::has_program, wait::eventually};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::body::{self, permission};
@@ -213,11 +211,9 @@ impl Story {
     }
 
     /// Advances all clocks, and waits until the cluster has expired the gateway's lease and the gateway has retried.
-    async fn pass_a_week(&self) {
-        // Without an earlier expiry, the shard's timer would notice the jump only after a minute.
-        let soon = json!({"container": {"expirationTime": Timestamp(clock::now_ms() + 8_000).to_string()}});
-        self.site.administrator().post(&format!("{SCL}/containers"), soon).await.expect(201);
+    async fn pass_a_week(&mut self) {
         self.site.set_clocks_ahead(WEEK_S);
+        super::clocks::restart_offline_gateway(&mut self.site).await;
         let attempts = async || {
             self.site.gateway.metrics().await.sum("banyan_deliveries_total").expect("earlier deliveries")
         };

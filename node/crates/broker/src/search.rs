@@ -25,9 +25,16 @@ pub struct Query {
     pub until: u64,
     /// True to return only retained messages.
     pub is_retained: bool,
+    /// Orders up to this time may be ahead of their instances, because the shard's time was set back.
+    pub ahead_until: Option<Timestamp>,
 }
 
 impl Query {
+    /// Returns true if no instance that was stored by `time` has an order above `order`.
+    fn precedes(&self, time: Timestamp, order: u64) -> bool {
+        time.0.max(self.ahead_until.map_or(i64::MIN, |until| until.0)) < envelope::time_of(order).0 - 1
+    }
+
     fn is_too_new(&self, order: u64) -> bool {
         order > self.until && envelope::is_exact(order)
     }
@@ -36,6 +43,7 @@ impl Query {
 /// Converts an instance to the form in which edges receive it. `now` is the shard's time.
 pub fn message(address: String, instance: Instance, now: Timestamp) -> v1::TopicMessage {
     let order = envelope::order(&instance);
+    let stored = envelope::time_of(order).min(instance.creation_time.max(instance.last_modified_time));
     let envelope = envelope::of(&instance).cloned();
     v1::TopicMessage {
         address,
@@ -45,6 +53,6 @@ pub fn message(address: String, instance: Instance, now: Timestamp) -> v1::Topic
         is_retained: instance.is_retained,
         content_type: instance.content.content_type.filter(|_| envelope.is_none()),
         envelope,
-        age_ms: u64::try_from(now.0.saturating_sub(envelope::time_of(order).0)).unwrap_or(0),
+        age_ms: u64::try_from(now.0.saturating_sub(stored.0)).unwrap_or(0),
     }
 }

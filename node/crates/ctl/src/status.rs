@@ -2,7 +2,10 @@
 
 use crate::{table, top::span};
 use banyan_proto::v1::{GroupStatus, NodeStatus};
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 pub(crate) use banyan_client::cluster::{Cluster, Group, KEYS, Member, Replica, named, number, standing};
 
@@ -10,6 +13,14 @@ pub(crate) use banyan_client::cluster::{Cluster, Group, KEYS, Member, Replica, n
 pub(crate) const ROWS_MAX: usize = 100;
 /// Maximum number of members named per kind of problem; the rest are counted.
 const NAMED_MAX: usize = 10;
+
+/// The JSON output, with what the released [`Cluster`] cannot hold.
+#[derive(serde::Serialize)]
+pub(crate) struct Report<'a> {
+    #[serde(flatten)]
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) shards_ahead_ms: &'a BTreeMap<u64, u64>,
+}
 
 /// Formats the cluster as tables. A table with more than `rows_max` rows starts with the rows that need attention.
 pub(crate) fn shown(of: &Cluster, rows_max: usize) -> String {
@@ -114,7 +125,7 @@ pub(crate) fn attention(of: &Cluster) -> String {
 }
 
 /// Returns one line for each of the first problems of a kind, and one line that counts the rest.
-fn first_problems(mut problems: impl Iterator<Item = String>, others: &str) -> String {
+pub(crate) fn first_problems(mut problems: impl Iterator<Item = String>, others: &str) -> String {
     let mut lines: Vec<String> = problems.by_ref().take(NAMED_MAX).collect();
     match problems.count() {
         0 => {}

@@ -273,6 +273,14 @@ impl Metrics {
         )?;
         self.protocols().iter().try_for_each(|protocol| protocol.write(page))?;
         self.mid(page)?;
+        // A gateway's node writes this metric on the same page.
+        if !banyan_program::internal::has_node() {
+            page.gauge(
+                "system_clock_offset_seconds",
+                "Seconds by which this machine's clock is ahead of the time that the process uses.",
+                banyan_program::internal::system_offset_seconds() as f64,
+            )?;
+        }
         self.certificates.tell(page)
     }
 

@@ -12,6 +12,7 @@ pub mod open_files;
 pub mod program;
 
 mod arguments;
+mod cluster_time;
 mod mid;
 mod operator;
 mod polled;

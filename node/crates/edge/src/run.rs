@@ -319,6 +319,9 @@ async fn start_accepting_requests(startup: Startup) {
             None => return,
         },
     };
+    if let Some(time) = crate::cluster_time::ClusterTime::start(client.clone()).await {
+        tokio::spawn(edge.stop.clone().run_until_cancelled_owned(time.follow()));
+    }
     let identity = match guard.open(&scl) {
         Ok(identity) => identity,
         // The credentials were valid when the edge started. If they are not valid with the actual names, the edge never

@@ -8,7 +8,6 @@
 //! Invariants: no request waits for the store; a cursor refers only to objects that are stored; the unshipped entries on a
 //! node are bounded.
 
-mod agreed_time;
 mod cursors;
 
 mod backlog;
@@ -81,7 +80,6 @@ pub(crate) struct Backups {
     config: Option<Config>,
     node: NodeParts,
     state: Mutex<cursors::State>,
-    time: Mutex<agreed_time::AgreedTime>,
     counters: metrics::Counters,
     /// Held while the scratch directory is in use.
     scratch_permit: Semaphore,
@@ -91,14 +89,8 @@ impl Backups {
     /// Call this before any group starts, so that none purges entries that were not shipped before the restart.
     pub(crate) fn new(config: Option<Config>, node: NodeParts) -> Arc<Backups> {
         let scratch_permit = Semaphore::new(1);
-        let backups = Backups {
-            config,
-            node,
-            state: Mutex::default(),
-            time: Mutex::default(),
-            counters: Default::default(),
-            scratch_permit,
-        };
+        let backups =
+            Backups { config, node, state: Mutex::default(), counters: Default::default(), scratch_permit };
         backups.remove_scratch();
         if let Some(config) = &backups.config {
             backups.load_cursors();
@@ -127,10 +119,6 @@ impl Backups {
             () = on_own_thread(Box::pin(self.clone().maintain(config.clone(), archive))) => {}
             () = self.limit_backlog(config) => {}
         }
-    }
-
-    fn now_ms(&self) -> i64 {
-        self.time.lock().now_ms()
     }
 
     fn archive(&self) -> Option<Archive> {

@@ -8,6 +8,7 @@ mod condition;
 mod disk;
 mod links;
 mod metrics;
+mod time;
 
 use crate::{
     admin,
@@ -266,6 +267,8 @@ impl Node {
     }
 
     async fn assemble(config: ValidConfig, store: Store, listener: TcpListener) -> Result<Node, StartError> {
+        banyan_program::internal::register_node();
+        let is_gateway = config.request.others_by.is_some();
         let ValidConfig { tls, .. } = config;
         let operator_listener = match config.admin {
             Some(address) => Some(listen(address).await?),
@@ -273,7 +276,7 @@ impl Node {
         };
         let mut certificates = Certificates::default();
         // A gateway's edge reports the certificates, on the same page of metrics.
-        let reported_tls = tls.clone().filter(|_| config.request.others_by.is_none());
+        let reported_tls = tls.clone().filter(|_| !is_gateway);
         if let Some(Tls { ca: roots, certificate, key }) = reported_tls {
             certificates.add(
                 "tls",
@@ -310,6 +313,9 @@ impl Node {
         let client = Client::new(config.client)?;
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
+        if let Some(quota) = config.subtree_bytes_max {
+            shards.storage_limits().subtree_bytes_max.get_or_init(|| quota);
+        }
         rights.connect(&shards, client.clone());
         let router = RequestRouter::new(config.request, shards.clone(), directory.views(), client.clone());
         rights.reach_out(&router);
@@ -385,7 +391,7 @@ impl Node {
         });
         crate::task::spawn_in(&mut parts, wait_for_storage_failure(store.clone()));
         crate::task::spawn_in(&mut parts, {
-            let looks = disk::monitor(store.clone(), groups.clone(), directory.clone(), disk);
+            let looks = disk::monitor(store.clone(), groups.clone(), shards.clone(), directory.clone(), disk);
             async move { match looks.await {} }
         });
         crate::task::spawn_in(&mut parts, {
@@ -396,6 +402,12 @@ impl Node {
                 std::future::pending().await
             }
         });
+        let confirming = time::keep_confirmed(directory.clone(), groups.clone(), tls.clone());
+        crate::task::spawn_in(&mut parts, async move { match confirming.await {} });
+        if is_gateway {
+            let repairing = time::repair_gateway(shards.clone());
+            crate::task::spawn_in(&mut parts, async move { match repairing.await {} });
+        }
         let (shipping, shipped) = oneshot::channel();
         crate::task::spawn_in(&mut parts, {
             let backup = backups.run(draining.subscribe());

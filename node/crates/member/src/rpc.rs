@@ -5,11 +5,12 @@
 //! | Submit | nodes, edges | the request router; `Internal` submissions only from nodes |
 //! | Observe | nodes, edges | the request router |
 //! | RaftPeer | nodes | the connections of the Raft groups |
-//! | Directory | nodes; Watch: also edges | the metadata group |
+//! | Directory | nodes; Watch and the clocks: also edges | the metadata group |
 //! | Egress | nodes, edges | the edges that dispatchers send through |
 //! | ConnectedEdges | nodes, edges | the same edges, with their reports |
 //! | Admin | nodes; Status, Stored, Subscriptions and Explain: also edges | operator queries and commands |
 //! | Backup | nodes | continuous backup, and restores into the running cluster |
+//! | TimeRepair | nodes | the leader of a shard whose time is ahead |
 //! | Recovery | nodes | the metadata group, when members are permanently lost |
 //!
 //! The certificate determines the client's role (`role`). Without TLS, which requires an explicit flag, every client
@@ -31,6 +32,7 @@ mod raft_peer;
 mod recovery;
 mod role;
 mod submit;
+mod time_repair;
 mod tls;
 
 #[cfg(test)]
@@ -46,7 +48,7 @@ use banyan_proto::v1::{
     admin_server::AdminServer, backup_server::BackupServer, broker_server::BrokerServer,
     connected_edges_server::ConnectedEdgesServer, directory_server::DirectoryServer,
     egress_server::EgressServer, observe_server::ObserveServer, raft_peer_server::RaftPeerServer,
-    recovery_server::RecoveryServer, submit_server::SubmitServer,
+    recovery_server::RecoveryServer, submit_server::SubmitServer, time_repair_server::TimeRepairServer,
 };
 use banyan_raft::Links;
 use std::{io, sync::Arc, time::Duration};
@@ -127,11 +129,13 @@ pub(crate) async fn serve_all(
     crate::task::spawn(broker.clone().run(stopping.clone()));
     let broker = broker::Service { broker, guard, stopping: stopping.clone() };
     let observe = observe::Service { router: router.clone(), guard, stopping: stopping.clone() };
+    let time_repair = time_repair::Service { router: router.clone(), guard };
     let submit = submit::Service { router, guard, stopping: stopping.clone() };
     let raft_peer =
         raft_peer::Service { directory: directory.clone(), links, guard, stopping: stopping.clone() };
     let copies = Arc::new(Semaphore::new(1));
     let admin = admin::Service {
+        shards: submit.router.shards().clone(),
         operator,
         client,
         directory: directory.clone(),
@@ -156,6 +160,7 @@ pub(crate) async fn serve_all(
         .add_service(DirectoryServer::new(watched))
         .add_service(EgressServer::new(egress.clone()))
         .add_service(ConnectedEdgesServer::new(egress))
+        .add_service(TimeRepairServer::new(time_repair))
         .add_service(AdminServer::new(admin))
         .add_optional_service(backup.map(BackupServer::new))
         .add_service(RecoveryServer::new(recovery));

@@ -39,6 +39,9 @@ pub mod backoff;
 #[doc(hidden)]
 pub mod batching;
 pub mod clock;
+mod confirmed_clock;
+#[doc(hidden)]
+pub mod internal;
 pub mod machine;
 #[doc(hidden)]
 pub mod rarely;

@@ -3,6 +3,7 @@
 
 use banyan_member::clock;
 use banyan_model::Timestamp;
+use banyan_program::internal::ClockReading;
 use parking_lot::Mutex;
 use std::time::Instant;
 
@@ -43,13 +44,16 @@ impl NsclClock {
     /// Records the `Date` of a response. Returns true if the NSCL's time has jumped, as after a suspension of the gateway.
     pub(super) fn observe(&self, date: Timestamp) -> bool {
         let now = date.0.saturating_add(RESOLUTION_MS);
-        let estimate = Estimate { start_ms: now - self.uptime().0, skew_ms: clock::now().0 - now };
+        let system = ClockReading::system();
+        let estimate = Estimate { start_ms: now - self.uptime().0, skew_ms: system.now_ms() - now };
         let previous = self.estimate.lock().replace(estimate);
         let is_wrong = |estimate: Estimate| estimate.skew_ms.unsigned_abs() > TOLERANCE_MS;
-        if is_wrong(estimate) && !previous.is_some_and(is_wrong) {
+        if !is_wrong(estimate) {
+            clock::confirm(system);
+        } else if !previous.is_some_and(is_wrong) {
             tracing::warn!(
                 ahead_s = estimate.skew_ms / 1_000,
-                "this gateway's clock differs from the NSCL's, so readings get wrong times; synchronize it"
+                "this gateway's clock differs from the NSCL's, so readings may get wrong times; synchronize it"
             );
         }
         previous.is_some_and(|previous| previous.start_ms.abs_diff(estimate.start_ms) > TOLERANCE_MS)

@@ -2,7 +2,7 @@
 //!
 //! A cursor is only a hint. An outdated one makes a leader ship some entries again, and a lost one costs a snapshot.
 
-use super::{Backups, Cause, agreed_time::AgreedTime};
+use super::{Backups, Cause};
 use crate::clock;
 use banyan_model::placement::{NodeId, Shard};
 use banyan_proto::v1::{self, ShippingCursor, backup_client::BackupClient};
@@ -48,32 +48,30 @@ impl Backups {
         let State { cursors, requested, .. } = &mut *state;
         requested.extend(request.lacking.iter().filter(|group| cursors.contains_key(group)));
         let cursors = request.groups.iter().filter_map(|group| cursors.get(group)).cloned().collect();
-        v1::ShippingCursors { archive, cursors, clock_ms: clock::now().0 }
+        v1::ShippingCursors { archive, cursors, clock_ms: clock::system().0 }
     }
 
-    /// Fetches the cursors and the time of the other replicas, and forgets the groups that have left this node.
+    /// Fetches the cursors of the other replicas, and forgets the groups that have left this node.
     pub(super) async fn exchange_cursors(&self, lacking: Vec<u64>) {
         let directory = &self.node.directory;
         let Some(view) = directory.views().borrow().clone() else { return };
         let mut shared = shared_groups(&view.placed().collect::<Vec<_>>(), directory.node());
         let own: BTreeSet<u64> = shared.remove(&directory.node()).into_iter().flatten().collect();
         self.state.lock().cursors.retain(|group, _| own.contains(group));
-        let nodes = shared.len() + 1;
         shared.retain(|node, _| self.node.groups.is_up(*node));
         let requests = shared.into_iter().map(|(node, groups)| {
             let request = v1::CursorsRequest { groups, lacking: lacking.clone() };
             async move {
                 let response = timeout(PEER_TIMEOUT, self.cursors_of(node, request)).await;
-                let failed = |error: Cause| tracing::debug!(%node, error, "failed to fetch the backup cursors of a node");
-                let cursors = response.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(failed).ok()?;
-                let reading = AgreedTime::read(cursors.clock_ms);
-                self.merge(cursors);
-                Some(reading)
+                match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                    Ok(cursors) => self.merge(cursors),
+                    Err(error) => {
+                        tracing::debug!(%node, error, "failed to fetch the backup cursors of a node")
+                    }
+                }
             }
         });
-        let others = join_all(requests).await.into_iter().flatten();
-        let readings: Vec<_> = [AgreedTime::default()].into_iter().chain(others).collect();
-        self.time.lock().update(&readings, nodes);
+        join_all(requests).await;
     }
 
     async fn cursors_of(
@@ -129,9 +127,6 @@ impl Backups {
 }
 
 /// Returns the groups of `node`, listed under each node that has a replica of them.
-///
-/// A node without replicas gets the nodes of one group, with empty lists, so that they can outvote its clock. It may prune the
-/// archive, and it keeps its agreed time if it later leads a group whose clocks have no majority.
 fn shared_groups(placed: &[&Shard], node: NodeId) -> BTreeMap<NodeId, Vec<u64>> {
     let mut shared: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
     for shard in placed.iter().filter(|shard| shard.is_on(node)) {
@@ -139,24 +134,5 @@ fn shared_groups(placed: &[&Shard], node: NodeId) -> BTreeMap<NodeId, Vec<u64>> 
             shared.entry(*replica).or_default().push(shard.id.0);
         }
     }
-    if shared.is_empty()
-        && let Some(position) = node.0.checked_rem(placed.len() as u64)
-    {
-        shared.extend(placed[position as usize].replicas.iter().map(|replica| (*replica, Vec::new())));
-    }
     shared
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use banyan_model::{path::Slot, placement::ShardId};
-
-    #[test]
-    fn a_node_without_replicas_asks_other_nodes_for_the_time() {
-        let shard = Shard::founded(ShardId(7), Slot(0), Slot(u64::MAX), [1, 2, 3].map(NodeId).into());
-        let expected = |groups: Vec<u64>| [1, 2, 3].map(|node| (NodeId(node), groups.clone())).into();
-        assert_eq!(shared_groups(&[&shard], NodeId(1)), expected(vec![7]));
-        assert_eq!(shared_groups(&[&shard], NodeId(4)), expected(Vec::new()));
-    }
 }

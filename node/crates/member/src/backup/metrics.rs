@@ -1,6 +1,7 @@
 //! The metrics of full and continuous backups (docs/metrics.md).
 
 use super::Backups;
+use crate::clock;
 use banyan_metrics::Page;
 use banyan_storage::Fatal;
 use parking_lot::Mutex;
@@ -45,13 +46,13 @@ impl Backups {
         let time = |group: u64| {
             let complete =
                 state.cursors.get(&group).map(|cursor| cursor.complete_ms).filter(|time| *time != 0);
-            (group, complete.or(times.get(&group).copied()).unwrap_or_else(|| self.now_ms()))
+            (group, complete.or(times.get(&group).copied()).unwrap_or_else(|| clock::now().0))
         };
         *times = replicas.iter().map(|group| time(group.id().0)).collect();
     }
 
     pub(crate) fn write_metrics(&self, page: &mut Page<'_>) -> fmt::Result {
-        let age = |since: Option<i64>| since.map_or(0, |since| (self.now_ms() - since).max(0)) as f64 / 1e3;
+        let age = |since: Option<i64>| since.map_or(0, |since| (clock::now().0 - since).max(0)) as f64 / 1e3;
         let last = self.node.store.meta(LAST_BACKUP).and_then(|bytes| bytes.first_chunk().copied());
         let help =
             "Start of the last completed `banyan ctl backup`, in Unix seconds; 0 if this node knows of none.";

@@ -1,6 +1,7 @@
 //! Uploads the new log entries of all groups that this node leads, as one segment per interval.
 
 use super::{Backups, Cause, Config, cursors::UploadedSnapshot, snapshots::is_from_the_future};
+use crate::clock;
 use banyan_backup::{NewRun, SegmentWriter};
 use banyan_model::placement::Shard;
 use banyan_program::backoff;
@@ -147,9 +148,10 @@ impl Shipper<'_> {
     async fn round(&mut self) -> Result<bool, Cause> {
         let backups = self.backups;
         backups.exchange_cursors(self.lacking.keys().copied().collect()).await;
-        let complete_ms = self.backups.now_ms();
+        let is_confirmed = clock::is_confirmed();
+        let complete_ms = clock::now().0;
         let observed = self.observe_all().await;
-        if !observed.is_empty() && !backups.time.lock().is_agreed {
+        if !observed.is_empty() && !is_confirmed {
             return Err(
                 "the other nodes have not confirmed the time; synchronize the clocks if this persists".into(),
             );
@@ -197,7 +199,7 @@ impl Shipper<'_> {
 
     async fn upload(&mut self, runs: Vec<NewRun>, bytes: usize, complete_ms: i64) -> Result<(), Cause> {
         let limit = UPLOAD_TIMEOUT + Duration::from_secs((bytes / SLOWEST_BYTES_PER_SECOND) as u64);
-        let upload = timeout(limit, self.writer.write(runs, complete_ms, self.backups.now_ms())).await;
+        let upload = timeout(limit, self.writer.write(runs, complete_ms, clock::now().0)).await;
         let advanced =
             upload.map_err(|_| format!("the store did not accept {bytes} bytes within {limit:?}"))??;
         self.backups.counters.count_upload(bytes as u64);
@@ -234,9 +236,10 @@ impl Shipper<'_> {
         let id = seen.group.id().0;
         let state = self.backups.state.lock();
         let known = state.cursors.get(&id).filter(|cursor| cursor.extent == seen.extent).cloned();
-        let is_lost = known.as_ref().and_then(|known| known.snapshot.as_ref()).is_some_and(|own| {
-            state.lost.get(&id) == Some(own) || is_from_the_future(own, self.backups.now_ms())
-        });
+        let is_lost = known
+            .as_ref()
+            .and_then(|known| known.snapshot.as_ref())
+            .is_some_and(|own| state.lost.get(&id) == Some(own) || is_from_the_future(own, clock::now().0));
         drop(state);
         if seen.led_term.is_none() || known.is_some() && !is_lost {
             return known;
@@ -254,7 +257,7 @@ impl Shipper<'_> {
         let cursor = state.cursors.entry(group).or_default();
         *cursor = ShippingCursor {
             group,
-            generation: self.backups.now_ms().max(cursor.generation + 1),
+            generation: clock::now().0.max(cursor.generation + 1),
             extent: seen.extent,
             term: seen.applied.0,
             index: seen.applied.1,

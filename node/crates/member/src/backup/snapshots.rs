@@ -4,6 +4,7 @@ use super::{
     Backups, Cause, Config,
     cursors::{State, UploadedSnapshot},
 };
+use crate::clock;
 use banyan_backup::{Archive, PartFile};
 use banyan_model::placement::ShardId;
 use banyan_program::backoff;
@@ -41,7 +42,7 @@ impl Backups {
     /// Returns a group without a snapshot, or else the one with the oldest log that should be replaced.
     fn next_due(&self, config: &Config, failed: &BTreeSet<u64>) -> Option<(Group, ShippingCursor)> {
         let state = self.state.lock();
-        let oldest_ms = self.now_ms() - config.snapshot_after_ms;
+        let oldest_ms = clock::now().0 - config.snapshot_after_ms;
         let is_due = |cursor: &&ShippingCursor| {
             let is_outdated = |snapshot: &ArchivedSnapshot| {
                 cursor.index > snapshot.index
@@ -75,7 +76,7 @@ impl Backups {
         group: &Group,
         cursor: &ShippingCursor,
     ) -> Result<(), Cause> {
-        let begun_ms = self.now_ms();
+        let begun_ms = clock::now().0;
         let copy = group.copy_own().await?;
         let (term, index) = copy.at();
         if self.extent(cursor.group) != Some(cursor.extent) || index < cursor.index {
@@ -83,7 +84,7 @@ impl Backups {
         }
         let mut snapshot = ArchivedSnapshot {
             // Rounded up, so that the snapshot has nothing from after this time.
-            taken_ms: self.now_ms() + 2,
+            taken_ms: clock::now().0 + 2,
             term,
             index,
             bytes: copy.bytes(),
@@ -116,7 +117,7 @@ impl Backups {
             };
             cursors.get(group).is_some_and(awaits)
                 && self.led(*group).is_some()
-                && !is_from_the_future(&uploaded.snapshot, self.now_ms())
+                && !is_from_the_future(&uploaded.snapshot, clock::now().0)
         });
     }
 }

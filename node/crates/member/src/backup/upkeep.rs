@@ -1,6 +1,7 @@
 //! Detects snapshots that have disappeared from the archive, and prunes it on the metadata leader.
 
 use super::{Backups, Config};
+use crate::clock;
 use banyan_backup::{Archive, ArchiveError};
 use std::{
     error::Error,
@@ -21,9 +22,9 @@ impl Backups {
             let leads = self.node.directory.group().is_some_and(|group| group.leadership().borrow().ready);
             let mut result = self.find_lost_snapshots(&archive).await;
             // A clock that is ahead would delete times that are still within the retention.
-            let may_prune = leads && config.retention_ms > 0 && self.time.lock().is_agreed;
+            let may_prune = leads && config.retention_ms > 0 && clock::is_confirmed();
             if result.is_ok() && may_prune && Instant::now() >= next_prune {
-                result = archive.prune(config.retention_ms, self.now_ms()).await.map(|deleted| {
+                result = archive.prune(config.retention_ms, clock::now().0).await.map(|deleted| {
                     tracing::info!(deleted, "archive pruned");
                     next_prune = Instant::now() + prune_interval;
                 });

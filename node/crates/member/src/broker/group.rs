@@ -241,7 +241,7 @@ impl Dispatcher {
             member.credit -= 1;
             member.unacknowledged_bytes += size(&message);
             let age_ms = self.shard.now().0.saturating_sub(envelope::time_of(message.order).0);
-            message.age_ms = u64::try_from(age_ms).unwrap_or(0);
+            message.age_ms = u64::try_from(age_ms).unwrap_or(message.age_ms);
             let shared = v1::FeedShared { message: Some(message.clone()), member: member.number, ticket };
             let (feed, tag) = &member.feed;
             feed.push_unmetered(*tag, ShardEvent::Plain(v1::feed_event::Kind::Shared(shared)));

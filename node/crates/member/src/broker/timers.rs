@@ -77,6 +77,7 @@ impl Timers {
                 let delay = millis.map_or(SLEEP_MAX, Duration::from_millis).min(SLEEP_MAX);
                 tokio::select! {
                     () = sleep(delay), if next.is_some() => break,
+                    () = crate::clock::jump(), if next.is_some() => break,
                     Ok(()) = reshaped.changed() => break,
                     Some(done) = self.tasks.next() => {
                         self.in_progress.retain(|key| !done.contains(key));
@@ -143,7 +144,10 @@ async fn handle(
 ) -> Vec<TimerKey> {
     let (timers, wills): (Vec<_>, Vec<_>) = timers.into_iter().unzip();
     let keys = timers.iter().map(key).collect();
-    let wills = wills.into_iter().flatten().map(|will| Kind::Publish(Box::new(will)));
+    let wills = wills
+        .into_iter()
+        .flatten()
+        .map(|will| Kind::Publish(Box::new(v1::MqttPublish { is_will: true, ..will })));
     if let Some(target) = target {
         write(&client, wills.map(|will| (target.clone(), will)).collect()).await;
     }

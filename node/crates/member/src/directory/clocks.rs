@@ -1,4 +1,4 @@
-//! Clock skew detection. The members' clocks timestamp the resources, so a skewed clock produces wrong timestamps.
+//! Clock skew detection. The other members outvote a skewed clock, but only while they are the majority.
 //!
 //! The metadata leader polls every member for its replicas, and each response contains the member's time. The median is
 //! assumed to be correct, so the leader's own clock may be the skewed one.
@@ -53,7 +53,7 @@ impl Directory {
                     %node,
                     address = self.address_of(*node),
                     offset_ms,
-                    "member's clock differs from the other members: new resources may get wrong timestamps"
+                    "member's clock differs from the other members; synchronize it"
                 ),
                 (true, false) => tracing::info!(%node, "member's clock is in sync again"),
                 (false, false) | (true, true) => {}

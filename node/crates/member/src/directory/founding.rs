@@ -459,6 +459,10 @@ impl Directory {
         let mut leadership = group.leadership();
         while views.borrow_and_update().is_none() && !founders.is_empty() {
             if leadership.borrow_and_update().ready {
+                if founders.len() > 1 && !clock::is_confirmed() {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                    continue;
+                }
                 let command = v1::directory_command::Kind::Found(self.founding_state(&founders)?);
                 if let Err(error) = propose(group, command).await {
                     tracing::debug!(

@@ -118,7 +118,7 @@ impl Directory {
         let questions: FuturesUnordered<_> = others
             .map(|(node, member)| async move {
                 let place = places.acquire().await;
-                let asked_at = clock::now();
+                let asked_at = clock::system();
                 let mut question = pin!(neighbours.replicas(&member.address));
                 let early = timeout(SLOW_AFTER, &mut question).await;
                 drop(place);
@@ -126,7 +126,7 @@ impl Directory {
                     Ok(response) => response,
                     Err(_) => question.await,
                 };
-                (*node, response.map(|reply| (reply, asked_at, clock::now())))
+                (*node, response.map(|reply| (reply, asked_at, clock::system())))
             })
             .collect();
         let responses: Vec<_> = questions.collect().await;
@@ -138,7 +138,7 @@ impl Directory {
         reports.answers.clear();
         reports.unwell.clear();
         let mut clocks = ClockOffsets::from([(me, 0)]);
-        let mine = (self.reply(), clock::now(), clock::now());
+        let mine = (self.reply(), clock::system(), clock::system());
         for (node, response) in responses.into_iter().chain([(me, Ok(mine))]) {
             match response {
                 // A replacement node may have the address of a lost one; its response does not count for the lost node.
@@ -324,10 +324,18 @@ impl Directory {
 
     /// Returns this node's response to the metadata leader's poll.
     pub fn reply(&self) -> v1::ReplicasReply {
-        let unwell = self.inner.unwell.load(Ordering::Relaxed);
-        let replicas = self.replicas();
-        let node = self.node().0;
-        v1::ReplicasReply { replicas, unwell, node, clock_ms: clock::now().0 }
+        v1::ReplicasReply { replicas: self.replicas(), ..self.reply_without_replicas() }
+    }
+
+    pub(crate) fn reply_without_replicas(&self) -> v1::ReplicasReply {
+        v1::ReplicasReply {
+            unwell: self.inner.unwell.load(Ordering::Relaxed),
+            node: self.node().0,
+            // 0 would mean that the release reports no clock.
+            clock_ms: clock::system().0.max(1),
+            confirmed_ms: if clock::is_confirmed() { clock::now().0 } else { 0 },
+            ..Default::default()
+        }
     }
 
     /// Returns the state of this node's replicas, including those that are not stopped or removed yet.

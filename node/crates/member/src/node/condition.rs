@@ -90,6 +90,16 @@ impl NodeMonitor {
     }
 }
 
+fn disk_problem(disk: DiskHealth) -> Option<String> {
+    match disk {
+        DiskHealth::Well => None,
+        DiskHealth::Short { free_bytes } => {
+            Some(format!("the disk is nearly full: {} MiB free", free_bytes >> 20))
+        }
+        DiskHealth::Silent => Some("the disk is unresponsive".to_owned()),
+    }
+}
+
 /// Returns the reason why a replica cannot serve, if there is one.
 fn group_not_ready(name: &str, group: Option<&Group>) -> Option<String> {
     let Some(group) = group else { return Some(format!("{name} has not started")) };
@@ -113,18 +123,18 @@ impl Probe for NodeMonitor {
         if self.store.fatal().borrow().is_some() {
             return Some("storage failed".to_owned());
         }
-        match *self.disk.borrow() {
-            DiskHealth::Well => {}
-            DiskHealth::Short { free_bytes } => {
-                return Some(format!("the disk is nearly full: {} MiB free", free_bytes >> 20));
-            }
-            DiskHealth::Silent => return Some("the disk is unresponsive".to_owned()),
+        let disk = *self.disk.borrow();
+        if !super::disk::keeps_serving(disk, &self.shards) {
+            return disk_problem(disk);
         }
         let Some(view) = self.directory.views().borrow().clone() else {
             return Some("no cluster metadata yet".to_owned());
         };
         if let Some(why) = group_not_ready("the metadata group", self.directory.group()) {
             return Some(why);
+        }
+        if !crate::clock::is_confirmed() {
+            return Some("no other member has confirmed the time; synchronize the clocks".to_owned());
         }
         // Ignore a shard that a split has just created: until its first election, it would make every node not ready.
         let mine = |shard: &&Shard| shard.replicas.contains(&self.directory.node()) && !shard.is_unborn();
@@ -143,6 +153,7 @@ impl NodeMonitor {
     fn group(&self, group: &Group) -> v1::GroupStatus {
         let status = group.status();
         let shard = self.shards.get(ShardId(status.group.0));
+        let time_ahead_ms = shard.as_ref().filter(|_| status.leads).map_or(0, |shard| shard.time_ahead_ms());
         let (writes, took) = shard.map(|shard| shard.answered()).unwrap_or_default();
         let (copy_arrived_bytes, copy_bytes) = status.copying.unwrap_or_default();
         v1::GroupStatus {
@@ -163,6 +174,7 @@ impl NodeMonitor {
             writes_us: micros(took),
             copy_bytes,
             copy_arrived_bytes,
+            time_ahead_ms,
             size_bytes: self.directory.size(status.group.0).unwrap_or_default(),
         }
     }
@@ -175,7 +187,8 @@ impl NodeMonitor {
     fn process(&self) -> v1::ProcessStatus {
         let ProcessUsage { resident_bytes, cpu_seconds, .. } = ProcessUsage::now();
         v1::ProcessStatus {
-            not_ready: self.not_ready().unwrap_or_default(),
+            // The operator must also see a full disk while the node passes its readiness probe.
+            not_ready: self.not_ready().or_else(|| disk_problem(*self.disk.borrow())).unwrap_or_default(),
             up_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             cpu_ms: (cpu_seconds.unwrap_or_default() * 1_000.0) as u64,
             resident_bytes: resident_bytes.unwrap_or_default(),

@@ -93,6 +93,10 @@ impl directory_server::Directory for Service {
         &self,
         request: Request<v1::ReplicasRequest>,
     ) -> Result<Response<v1::ReplicasReply>, Status> {
+        if request.get_ref().clock_only {
+            let (Role::Node | Role::Edge) = self.guard.role(&request)?;
+            return Ok(Response::new(self.directory.reply_without_replicas()));
+        }
         self.guard.node(&request)?;
         Ok(Response::new(self.directory.reply()))
     }

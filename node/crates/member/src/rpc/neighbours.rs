@@ -78,10 +78,9 @@ impl Neighbours for Remote {
     }
 
     async fn replicas(&self, address: &str) -> Result<v1::ReplicasReply, NeighbourError> {
-        self.ask(
-            address,
-            |mut node| async move { Ok(node.replicas(v1::ReplicasRequest {}).await?.into_inner()) },
-        )
+        self.ask(address, |mut node| async move {
+            Ok(node.replicas(v1::ReplicasRequest::default()).await?.into_inner())
+        })
         .await
     }
 

@@ -35,6 +35,7 @@ pub(super) async fn run(keys: Weak<Inner>, mut leadership: watch::Receiver<Leade
         };
         tokio::select! {
             () = sleep(pause) => {}
+            () = clock::jump() => {}
             changed = leadership.changed() => {
                 if changed.is_err() {
                     return;
@@ -75,7 +76,10 @@ impl Inner {
                 Some(_) => {}
             }
         }
-        while self.has_due()? {
+        if clock::is_provisional() && self.has_due((clock::now().0 - clock::SUSPECT_MS).max(0))? {
+            return Ok(());
+        }
+        while self.has_due(clock::now().0)? {
             match self.propose(Kind::Sweep(v1::Sweep {})).await? {
                 keys_outcome::Kind::Done(swept) if swept as usize >= SWEEP_MAX => {}
                 _ => break,
@@ -84,8 +88,8 @@ impl Inner {
         Ok(())
     }
 
-    fn has_due(&self) -> Result<bool, KeysError> {
-        let (from, to) = storage_keys::due_by(clock::now().0);
+    fn has_due(&self, by_ms: i64) -> Result<bool, KeysError> {
+        let (from, to) = storage_keys::due_by(by_ms);
         Ok(!super::replica::scan(&self.state.view(), &from, &to, 1)?.is_empty())
     }
 }

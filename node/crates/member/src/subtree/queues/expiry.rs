@@ -32,11 +32,15 @@ pub(crate) async fn run(shard: Arc<Inner>) {
         while due.is_none_or(|due| clock::now() < due) {
             checked = None;
             tokio::select! {
+                () = clock::jump() => {}
                 () = shard.signals.due_sooner() => {
                     due = [due, shard.signals.take_due()].into_iter().flatten().min();
                 }
                 () = tokio::time::sleep(due.map_or(SLEEP_MAX, until).min(SLEEP_MAX)) => {}
             }
+        }
+        while is_time_suspect(&shard) {
+            tokio::time::sleep(PAUSE).await;
         }
         shard.group.wake().await;
         // The resource may have been deleted or changed.
@@ -45,6 +49,15 @@ pub(crate) async fn run(shard: Arc<Inner>) {
             tokio::time::sleep(if expire(&shard, &mut checked).await { BATCH_DELAY } else { PAUSE }).await;
         }
     }
+}
+
+/// Returns true if `Expire` would get a time that may be far in the future: the shard is ahead, or a single node has just
+/// started with a clock that is far beyond the shard's last entry.
+fn is_time_suspect(shard: &Inner) -> bool {
+    let started_at = shard.signals.time().initial();
+    let now = clock::now();
+    shard.signals.time().ahead_ms(now) > clock::SUSPECT_MS.unsigned_abs()
+        || clock::is_provisional() && started_at.is_some_and(|last| now.0 - last.0 > clock::SUSPECT_MS)
 }
 
 async fn expire(shard: &Arc<Inner>, checked: &mut Option<Vec<u8>>) -> bool {

@@ -4,7 +4,10 @@
 //! while the wall clock is behind the shard (docs/decisions/0071).
 
 use banyan_model::Timestamp;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicI64, AtomicUsize, Ordering},
+};
 
 /// While the wall clock is behind, the shard's time advances by a millisecond at most this often, so that the wall clock
 /// catches up under any load.
@@ -15,17 +18,36 @@ pub(crate) struct ShardTime {
     newest: AtomicI64,
     /// Wall-clock time at which the shard's time was last advanced because the wall clock was behind.
     stepped_at: AtomicI64,
+    /// The shard's time in the state.
+    applied: AtomicI64,
+    /// The shard's time when this replica started, or that of its first command.
+    initial: OnceLock<Timestamp>,
+    /// The number of [`ClockStamps`].
+    repairs: AtomicUsize,
+}
+
+/// While this guard exists, commands get the wall clock's time, so that none undoes a repair that precedes it in the log.
+pub(crate) struct ClockStamps<'a>(&'a ShardTime);
+
+impl Drop for ClockStamps<'_> {
+    fn drop(&mut self) {
+        self.0.repairs.fetch_sub(1, Ordering::AcqRel);
+    }
 }
 
 impl Default for ShardTime {
     fn default() -> ShardTime {
-        ShardTime { newest: AtomicI64::new(i64::MIN), stepped_at: AtomicI64::new(i64::MIN) }
+        let never = || AtomicI64::new(i64::MIN);
+        ShardTime { newest: never(), stepped_at: never(), applied: never(), initial: OnceLock::new(), repairs: AtomicUsize::new(0) }
     }
 }
 
 impl ShardTime {
     /// Returns the time for a command when the wall clock shows `now`.
     pub(crate) fn stamp(&self, Timestamp(now): Timestamp) -> Timestamp {
+        if self.repairs.load(Ordering::Acquire) > 0 {
+            return Timestamp(now);
+        }
         let newest = self.newest.fetch_max(now, Ordering::AcqRel).max(now);
         // Another thread may have read the clock a millisecond later.
         let is_behind = newest.abs_diff(now) > 1;
@@ -36,8 +58,40 @@ impl ShardTime {
         Timestamp(newest)
     }
 
-    /// Records the time of an applied command.
-    pub(crate) fn reach(&self, time: Timestamp) {
+    /// Records the shard's time after a batch or a snapshot. Returns true if a repair has set it back.
+    pub(crate) fn applied(&self, time: Timestamp) -> bool {
+        self.start_from(time);
+        let is_set_back = time.0 < self.applied.swap(time.0, Ordering::AcqRel);
+        if is_set_back {
+            self.newest.store(time.0, Ordering::Release);
+        } else {
+            self.reach(time);
+        }
+        is_set_back
+    }
+
+    /// Records the time before the first batch, which may already have commands that this process has stamped.
+    pub(crate) fn start_from(&self, time: Timestamp) {
+        if time.0 > i64::MIN {
+            self.initial.get_or_init(|| time);
+        }
+    }
+
+    pub(crate) fn initial(&self) -> Option<Timestamp> {
+        self.initial.get().copied()
+    }
+
+    /// Returns the milliseconds by which the next command would be later than `now`.
+    pub(crate) fn ahead_ms(&self, now: Timestamp) -> u64 {
+        self.newest.load(Ordering::Acquire).saturating_sub(now.0).max(0).cast_unsigned()
+    }
+
+    pub(crate) fn stamp_by_clock(&self) -> ClockStamps<'_> {
+        self.repairs.fetch_add(1, Ordering::AcqRel);
+        ClockStamps(self)
+    }
+
+    fn reach(&self, time: Timestamp) {
         self.newest.fetch_max(time.0, Ordering::AcqRel);
     }
 

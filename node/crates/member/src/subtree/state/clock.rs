@@ -1,4 +1,5 @@
-//! The newest time, the last order and the name epoch of a shard. They only increase, also across splits and merges.
+//! The newest time, the last order and the name epoch of a shard. They only increase, also across splits and merges,
+//! except that a repair sets the time back.
 
 use super::view::{ViewError, newest_key};
 use banyan_model::{Timestamp, envelope::order_at, placement::ShardId, restored::NameEpoch};
@@ -12,12 +13,18 @@ pub(crate) struct Clock {
     pub(crate) order: Option<u64>,
     /// Stored only after a restore; the order is then 0 if there is none.
     pub(crate) names: NameEpoch,
+    /// The latest time from which the shard was set back. Its orders have continued from there.
+    pub(crate) set_back_from: Option<Timestamp>,
 }
 
 impl Clock {
     /// The clock of a shard that has applied no entry.
-    pub(crate) const START: Clock =
-        Clock { newest: Timestamp(i64::MIN), order: None, names: NameEpoch::from_bytes([0; 8]) };
+    pub(crate) const START: Clock = Clock {
+        newest: Timestamp(i64::MIN),
+        order: None,
+        names: NameEpoch::from_bytes([0; 8]),
+        set_back_from: None,
+    };
 
     pub(crate) fn read(shard: ShardId, state: &ReadView<'_>) -> Result<Clock, ViewError> {
         let key = newest_key(shard);
@@ -28,10 +35,11 @@ impl Clock {
             ([newest, order], []) => {
                 Ok(Clock { newest: time(newest), order: Some(u64::from_be_bytes(*order)), ..Clock::START })
             }
-            ([newest, order, names], []) => Ok(Clock {
+            ([newest, order, names, rest @ ..], []) if rest.len() <= 1 => Ok(Clock {
                 newest: time(newest),
                 order: Some(u64::from_be_bytes(*order)).filter(|order| *order != 0),
                 names: NameEpoch::from_bytes(*names),
+                set_back_from: rest.first().map(time),
             }),
             _ => Err(ViewError::Corrupt { key }),
         }
@@ -41,9 +49,10 @@ impl Clock {
         let mut bytes = Vec::with_capacity(if self.order.is_some() { 16 } else { 8 });
         bytes.extend(self.newest.0.to_be_bytes());
         bytes.extend(self.order.into_iter().flat_map(u64::to_be_bytes));
-        if self.names != Clock::START.names {
+        if self.names != Clock::START.names || self.set_back_from.is_some() {
             bytes.resize(16, 0);
             bytes.extend(self.names.to_bytes());
+            bytes.extend(self.set_back_from.into_iter().flat_map(|time| time.0.to_be_bytes()));
         }
         batch.put(newest_key(shard), bytes.into(), false);
     }
@@ -55,6 +64,11 @@ impl Clock {
             clock.order.unwrap_or_else(|| order_at(Timestamp(clock.newest.0.saturating_add(1))))
         };
         let order = self.order.or(other.order).map(|_| reached(self).max(reached(other)));
-        Clock { newest: self.newest.max(other.newest), order, names: self.names.max(other.names) }
+        Clock {
+            newest: self.newest.max(other.newest),
+            order,
+            names: self.names.max(other.names),
+            set_back_from: self.set_back_from.max(other.set_back_from),
+        }
     }
 }

@@ -1,10 +1,12 @@
-//! The log entry that restores resources into a running shard (docs/decisions/0101).
+//! The log entry that restores resources into a running shard (docs/decisions/0101), or corrects its times
+//! (docs/decisions/0113).
 
 use super::view::{StagedView, ViewError};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{
     Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
     apply::{Journal, Outcome, Transaction},
+    internal::{redate, start_request},
     path::Slot,
     record::{Instance, Record},
     restored::{self, ResourceCopy},
@@ -17,6 +19,9 @@ use banyan_proto::{
 pub(super) struct RestoreEntry {
     pub(super) at: Timestamp,
     renews_names: bool,
+    pub(super) sets_time_back: bool,
+    redated_container: Option<Path>,
+    started_request: Option<(Path, u64, Timestamp)>,
     resources: Vec<ResourceCopy>,
     instances: Vec<(Path, Vec<Instance>, bool)>,
 }
@@ -37,7 +42,14 @@ impl RestoreEntry {
             let container = container.ok_or(ConversionError::Missing("container"))?;
             Ok((container.into(), instances.into_iter().map(instance).collect::<Result<_, _>>()?, is_last))
         };
+        let started = |v1::StartedRequest { place, sequence, scheduled_ms }| {
+            let started = place.map(|place| (Path::from(place), sequence, Timestamp(scheduled_ms)));
+            started.ok_or(ConversionError::Missing("place"))
+        };
         Ok(RestoreEntry {
+            sets_time_back: entry.sets_time_back,
+            redated_container: entry.redated_container.map(Path::from),
+            started_request: entry.started_request.map(started).transpose()?,
             at: Timestamp(entry.at_ms),
             renews_names: entry.renews_names,
             resources: entry.resources.into_iter().map(resource).collect::<Result<_, _>>()?,
@@ -48,7 +60,9 @@ impl RestoreEntry {
     /// All resources of an entry are in one subtree.
     pub(super) fn slot(&self) -> Option<Slot> {
         let resource = self.resources.first().map(|copy| &copy.resource.path);
-        resource.or(self.instances.first().map(|(container, ..)| container)).map(Path::slot)
+        let corrected =
+            self.redated_container.as_ref().or(self.started_request.as_ref().map(|(place, ..)| place));
+        resource.or(corrected).or(self.instances.first().map(|(container, ..)| container)).map(Path::slot)
     }
 
     /// Applies the steps up to the first one that is rejected.
@@ -63,6 +77,12 @@ impl RestoreEntry {
             journal.names = journal.names.expired().at(at);
         }
         let mut transaction = Transaction::unordered(view, scl, at, journal);
+        if let Some(container) = &self.redated_container {
+            redate(&mut transaction, container)?;
+        }
+        if let Some((place, sequence, scheduled)) = &self.started_request {
+            start_request(&mut transaction, place, *sequence, *scheduled)?;
+        }
         let response = 'steps: {
             for copy in self.resources {
                 if let Err(rejection) = transaction.restore_resource(copy)? {
@@ -83,6 +103,14 @@ impl RestoreEntry {
 impl ShardHandle {
     /// Applies a step of a restore, and sets its time.
     pub(crate) async fn restore(&self, entry: v1::RestoreEntry) -> Result<ResponsePrimitive, ShardError> {
+        if let Err(full) = self.check_disk_space() {
+            return Ok(full.into());
+        }
+        self.apply_step(entry).await
+    }
+
+    /// Like [`ShardHandle::restore`], also on a full disk. A step that only corrects times is never rejected.
+    pub(crate) async fn apply_step(&self, entry: v1::RestoreEntry) -> Result<ResponsePrimitive, ShardError> {
         let entry = v1::RestoreEntry { at_ms: self.inner.signals.stamp().0, ..entry };
         convert::response_from_bytes(self.propose(convert::restore_entry_to_bytes(entry)).await?)
             .map_err(|_| ShardError::OutcomeUnknown("cannot decode the shard's response to the write"))

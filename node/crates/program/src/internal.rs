@@ -1,0 +1,5 @@
+//! Items for the other crates of this workspace. The compatibility promise does not cover them.
+
+pub use crate::confirmed_clock::{
+    ClockReading, ComparisonSchedule, has_node, jump, register_node, system_ms, system_offset_seconds,
+};
