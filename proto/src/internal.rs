@@ -1,3 +1,4 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
+pub mod deletion;
 pub mod records;

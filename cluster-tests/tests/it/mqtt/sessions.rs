@@ -175,3 +175,34 @@ fn qos_2_is_exactly_once_in_both_directions_across_a_killed_edge() {
         subscriber.expect_only(&["d", "e", "f", "g", "h"].map(|payload| format!("{TOPIC} {payload}"))).await;
     });
 }
+
+#[test]
+#[ignore = "gate"]
+fn a_deletion_in_steps_ends_sessions_and_loses_no_later_message() {
+    beside(LIMIT, || async {
+        let cluster = start(two_edges(), "").await;
+        let kiosk = Connect::new("kiosk").persistent();
+        let mut client = kiosk.open(cluster.mqtt(0)).await;
+        client.publish("large/topic", "old").await;
+        let mut operator = cluster.device("/m2m");
+        let topic = super::setup::container("large/topic");
+        // Both trees exceed the bytes that one log entry deletes.
+        let instance = body::content_instance(None, &"x".repeat(200_000));
+        for root in ["/m2m/containers/$mqtt", topic.as_str()] {
+            for _ in 0..25 {
+                expect(
+                    "an instance",
+                    201,
+                    operator.create(&format!("{root}/contentInstances"), &instance).await,
+                );
+            }
+        }
+        expect("the deletion of the topic", 204, operator.delete(&topic).await);
+        client.publish("large/topic", "new").await;
+        assert_eq!(stored(&cluster, "large/topic").await, ["new"]);
+
+        expect("the deletion of the sessions", 204, operator.delete("/m2m/containers/$mqtt").await);
+        client.closed().await;
+        assert!(!kiosk.open(cluster.mqtt(1)).await.has_session);
+    });
+}

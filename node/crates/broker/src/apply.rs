@@ -1,16 +1,21 @@
 //! The state machine for a batch: the same changes and results on every replica.
 //!
 //! Each operation succeeds or fails by itself, and a failed one changes nothing. The leader has checked the permissions.
+//! The only exception is [`container_removed`].
 
 mod client;
 mod group;
 mod message;
+mod reserve;
 mod subscriptions;
+mod unused;
 
 use crate::records::{self, Hints};
 use banyan_model::{
     Body, Path, Refusal, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     apply::{Journal, Outcome, Transaction, repeated},
+    internal::REMOVABLE,
+    internal::deletion,
 };
 use banyan_proto::{
     convert,
@@ -35,9 +40,27 @@ pub fn apply<V: TreeView>(
         return Ok(outcome);
     }
     let subtree = batch.subtree.map(Path::from).unwrap_or_default();
-    let mut context = Context { tree: Transaction::new(view, scl, at, journal), subtree, hints };
+    let stored_before = hints.stored.len();
+    let closed_before = hints.closed.len();
+    let tree = Transaction::new(view, scl, at, journal);
+    let mut context = Context { tree, subtree, hints, lacks_container: false };
+    for container in &batch.new_containers {
+        context.mark_removable(container)?;
+    }
     let results = batch.operations.into_iter().map(|operation| context.run(operation.kind));
     let results = results.collect::<Result<_, _>>()?;
+    if context.lacks_container {
+        context.hints.stored.truncate(stored_before);
+        context.hints.closed.truncate(closed_before);
+        let response = container_removed();
+        return Ok(Outcome {
+            response,
+            replayed: None,
+            reply: None,
+            changes: Vec::new(),
+            effects: Vec::new(),
+        });
+    }
     context.tree.finish(id, response(results), journal)
 }
 
@@ -46,6 +69,12 @@ pub fn response(results: Vec<v1::BrokerResult>) -> ResponsePrimitive {
     let bytes = v1::BrokerResults { results }.encode_to_vec().into();
     let body = Body::Raw { content_type: String::new(), bytes };
     ResponsePrimitive { body, ..ResponsePrimitive::status(StatusCode::Ok) }
+}
+
+/// Returns the response to a batch that needs a container which was removed after the leader had found it. The batch changes
+/// nothing and is not recorded, so the sender repeats it, and its messages keep their order.
+pub fn container_removed() -> ResponsePrimitive {
+    Refusal::new(StatusCode::ServiceUnavailable, "a topic's container was removed concurrently").into()
 }
 
 /// Returns a result that consists of a status.
@@ -66,6 +95,8 @@ struct Context<'a, V> {
     /// The root of the only subtree that the batch may change.
     subtree: Path,
     hints: &'a mut Hints,
+    /// True if the batch must be [repeated](container_removed).
+    lacks_container: bool,
 }
 
 impl<V: TreeView> Context<'_, V> {
@@ -82,11 +113,14 @@ impl<V: TreeView> Context<'_, V> {
             }
             Kind::Release(_) | Kind::Decided(_) => self.subtree.clone(),
         };
-        // Keys of another slot may belong to another shard.
-        if !path.is_below_or_at(&self.subtree) || path.slot() != self.subtree.slot() || !path.is_sound() {
+        if !self.may_change(&path) {
             return Ok(malformed());
         }
+        let is_deleted = || deletion::deleted_root(self.tree.view(), &path).map(|root| root.is_some());
         match operation {
+            // Only these two store a record without finding one first, which a deleted tree would hide.
+            Kind::Connect(_) if is_deleted()? => Ok(result(BrokerStatus::Wait)),
+            Kind::Release(_) if is_deleted()? => Ok(result(BrokerStatus::Done)),
             Kind::Publish(publish) => self.publish(&path, *publish),
             Kind::Release(release) => self.release(&release),
             Kind::Connect(connect) => self.connect(&path, *connect),
@@ -96,6 +130,11 @@ impl<V: TreeView> Context<'_, V> {
             Kind::GroupProgress(progress) => self.advance_group(&path, &progress),
             Kind::Decided(result) => Ok(result),
         }
+    }
+
+    /// Returns true for a path in the batch's subtree. Keys of another slot may belong to another shard.
+    fn may_change(&self, path: &Path) -> bool {
+        path.is_below_or_at(&self.subtree) && path.slot() == self.subtree.slot() && path.is_sound()
     }
 
     fn now(&self) -> i64 {
@@ -113,6 +152,10 @@ impl<V: TreeView> Context<'_, V> {
             self.client_timer(path, timer)?;
         } else if timer.suffix.starts_with(records::WRITER) {
             self.writer_timer(path, timer)?;
+        } else if timer.suffix == REMOVABLE {
+            self.removal_timer(path, timer)?;
+        } else if timer.suffix.starts_with(records::RESERVE) {
+            self.reserve_timer(timer)?;
         }
         Ok(result(BrokerStatus::Done))
     }

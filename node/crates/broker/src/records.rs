@@ -8,15 +8,18 @@
 //! | container of sessions | `g`, digest of the name | `MqttGroupRecord` |
 //! | container of sessions | `m`, digest of the name, session's name | a member of the group |
 //! | subtree | `w`, digest of the session | `MqttWriterRecord` |
+//! | subtree | `n`, hash of a member | `MqttReserveRecord` |
+//! | container | `t` | the time of the timer that removes the container if it is unused |
 //!
 //! Deleting a resource deletes the records at and below its path. Two indexes belong to the shard: the timers by time,
 //! and the connections by edge. Their entries may outlive the records, and are removed when they are used.
 
 use banyan_model::{
     Path, Timestamp, TreeView,
-    apply::Effect,
+    apply::{Change, Effect},
     key::{Key, Range},
     path::Slot,
+    record::Record,
 };
 use banyan_proto::{internal::records::decode, v1};
 use bytes::Bytes;
@@ -31,6 +34,7 @@ pub(crate) const SUBSCRIPTION: &[u8] = b"f";
 pub(crate) const GROUP: &[u8] = b"g";
 pub(crate) const MEMBER: &[u8] = b"m";
 pub(crate) const WRITER: &[u8] = b"w";
+pub(crate) const RESERVE: &[u8] = b"n";
 
 /// The name of the container that holds the sessions of an entity.
 pub const SESSIONS: &str = "$mqtt";
@@ -51,12 +55,46 @@ pub(crate) fn connection_key(id: v1::MqttConnectionId, session: &Path) -> Key {
     Key::broker_index(CONNECTIONS, id.edge, session.slot(), &id.serial.to_be_bytes())
 }
 
+pub(crate) fn reserve_suffix(member: u64) -> Bytes {
+    suffix(RESERVE, &member.to_be_bytes())
+}
+
+pub(crate) fn number<V: TreeView>(view: &V, key: &Key) -> Result<Option<u64>, V::Error> {
+    match view.get(key)? {
+        Some(Record::Pointer(number)) => Ok(Some(number)),
+        Some(_) => Err(view.corrupt(&key.bytes)),
+        None => Ok(None),
+    }
+}
+
+/// Returns the number of resources that count against a subtree's quota.
+pub(crate) fn resources<V: TreeView>(view: &V, subtree: &Path) -> Result<u64, V::Error> {
+    Ok(number(view, &Key::resources(&subtree.subtree()))?.unwrap_or(0))
+}
+
 /// Returns the state of the client with this session.
 ///
 /// # Errors
 /// The state cannot be read.
 pub fn client<V: TreeView>(view: &V, session: &Path) -> Result<Option<v1::MqttClientRecord>, V::Error> {
     get(view, &Key::broker(session, CLIENT))
+}
+
+/// Returns true if a QoS 2 message is stored already and its packet ID is not released yet.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn is_duplicate<V: TreeView>(
+    view: &V,
+    subtree: &Path,
+    publish: &v1::MqttPublish,
+) -> Result<bool, V::Error> {
+    let Some(writer) = publish.writer.as_ref().filter(|_| publish.packet_id != 0) else { return Ok(false) };
+    let record: Option<v1::MqttWriterRecord> =
+        get(view, &Key::broker(subtree, &suffix(WRITER, &writer.client)))?;
+    Ok(record.is_some_and(|record| {
+        writer.session <= record.session && record.packet_ids.contains(&publish.packet_id)
+    }))
 }
 
 /// Visits the timers in the order of their times, until `visit` breaks.
@@ -164,6 +202,29 @@ pub struct Hints {
 }
 
 impl Hints {
+    /// Adds the connections whose records a step of the deletion of `root` removes. `view` is the state before that step.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn add_erased_clients<V: TreeView>(
+        &mut self,
+        view: &V,
+        root: &Path,
+        changes: &[Change],
+    ) -> Result<(), V::Error> {
+        let prefix = Range::broker_subtree(root).from;
+        for change in changes {
+            if let Change::Delete(key) = change
+                && key.bytes.starts_with(&prefix)
+                && Key::broker_suffix(&key.bytes) == Some(CLIENT)
+                && let Some(v1::MqttClientRecord { id: Some(id), .. }) = get(view, key)?
+            {
+                self.closed.push(ClosedConnection { id, slot: root.slot(), is_takeover: false });
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the connections whose sessions an ordinary request deletes. `view` is the state before that request.
     ///
     /// # Errors

@@ -14,6 +14,8 @@ mod create_instance;
 mod creation_time;
 mod deferred;
 mod delete;
+mod deletion_budget;
+pub(crate) mod deletion_step;
 mod dependent;
 mod execute;
 mod expire;
@@ -26,6 +28,7 @@ mod name;
 mod online;
 mod patch;
 mod queue;
+pub(crate) mod redate;
 mod reply;
 mod resource_change;
 mod restore;
@@ -36,6 +39,7 @@ mod store_notify;
 mod subscription;
 mod tombstone;
 mod transaction;
+pub(crate) mod unused;
 mod update;
 mod writer;
 
@@ -50,6 +54,7 @@ pub use expire::next_due;
 pub(crate) use instances::Limits;
 pub use journal::Journal;
 pub use reply::recorded;
+pub(crate) use tombstone::pending as pending_tombstone;
 pub use transaction::{NewMessage, Transaction};
 
 /// The result of a command.

@@ -1,7 +1,16 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
 pub use crate::access::remote::qualify_holders;
+pub use crate::apply::redate::{is_being_redated, needs_redating, redate, start_request};
 pub use crate::percent::percent_decode;
 pub use crate::reason::{Reason, named_attribute, relay_response, relayed_status, stored_note};
 pub use crate::remote_entity::{entity_path, is_ambiguous, normalized_entity, possible_link};
 pub use crate::uplink::{ANNOUNCE_AGAIN, UPLINK_ENTRY, is_container_contact};
+
+/// Deletions that take several log entries.
+pub mod deletion {
+    pub use crate::apply::deletion_step::{apply_step, enable_steps};
+    pub use crate::deletion::{STILL_DELETING, deleted_root, hidden_range, is_marker, last_marked, marker, markers};
+}
+pub use crate::apply::unused::{ContainerUse, REMOVABLE, remove_if_unused, retention_end};
+pub use crate::query::{label_pattern::matches_label, nested::nested_containers};

@@ -21,6 +21,7 @@ pub use vocabulary::{
 use vocabulary::{deferred_path, percent, reason, remote_entity};
 
 mod stored;
+use stored::deletion;
 pub use stored::{
     envelope, key, late, late_group, memory, name_index, record, restored, tombstone, tree, view, waiting,
 };

@@ -1,6 +1,7 @@
 //! The stored tree: its records, their keys, and typed reads. Every type that a record contains is defined here or in
 //! `vocabulary`, so that changes to the storage format are visible in this directory.
 
+pub(crate) mod deletion;
 pub mod envelope;
 pub mod key;
 pub mod late;

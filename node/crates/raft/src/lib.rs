@@ -24,7 +24,9 @@ mod reads;
 mod shared;
 mod start;
 mod survivor;
+mod timers;
 
+mod disk_space;
 mod load;
 mod log;
 mod machine;
@@ -36,6 +38,7 @@ mod snapshot;
 mod commit_pace;
 mod link;
 mod network;
+mod reversion;
 mod serve;
 mod spare;
 
@@ -44,6 +47,9 @@ mod task;
 
 #[cfg(debug_assertions)]
 pub mod simulation;
+
+#[doc(hidden)]
+pub mod internal;
 
 mod renamed;
 #[cfg(test)]

@@ -7,7 +7,6 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use banyan_model::placement::NodeId;
 use banyan_proto::{
     release::{Release, has},
     v1,
@@ -21,11 +20,11 @@ use prost::Message;
 
 use crate::shared::ReplicaContext;
 use crate::snapshot::{Content, Source};
-use crate::types::{Command, CommittedTerm, LogId, Reply, StoredMembership, Types};
+use crate::types::{Command, CommittedTerm, LogId, Membership, Reply, StoredMembership, Types};
 use crate::{snapshot, task, wire};
 
-pub(crate) type Meta = SnapshotMeta<CommittedTerm, NodeId, ()>;
-pub(crate) type Snapshot = openraft::Snapshot<CommittedTerm, NodeId, (), Content>;
+pub(crate) type Meta = SnapshotMeta<CommittedTerm, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedTerm, Membership, Content>;
 
 /// Limits for one batch, so that a long replay neither holds everything in memory nor blocks readers for long.
 pub(crate) const BATCH_ENTRIES: usize = 1_024;
@@ -307,6 +306,8 @@ impl RaftStateMachine<Types> for StateMachine {
             }
             let is_alone = match &entry.payload {
                 EntryPayload::Normal(Command::Given(command)) => self.source.replica.is_alone(command),
+                // Every replica must see a feature from the same command on (`internal::uses`).
+                EntryPayload::Normal(Command::Features(_)) => true,
                 _ => false,
             };
             if is_alone {

@@ -91,12 +91,15 @@ impl Replay {
                     commands.push(command);
                 }
                 EntryPayload::Normal(Command::Features(mut enabled)) => {
+                    // The earlier commands were applied without these features.
+                    self.commit(mem::take(&mut commands))?;
                     let mut applied = AppliedState::read(self.group, &self.state.view())?;
                     enabled.features.retain(|feature| !has(&applied.features, &feature.name));
                     applied.features.extend(enabled.features);
                     let mut batch = Batch::default();
                     applied.checked(&Release::this())?.write(self.group, &mut batch);
                     self.state.commit(batch);
+                    self.replica.applied();
                 }
                 // The members of the old cluster are irrelevant.
                 EntryPayload::Blank | EntryPayload::Membership(_) => {}

@@ -257,6 +257,7 @@ impl Job<'_> {
         if request.dry_run {
             return Ok(v1::RestoreReport { replaced, ..count.report });
         }
+        shard.check_disk_space().map_err(|full| rejected(full.into()))?;
         if replaced {
             accepted(
                 shard
@@ -264,6 +265,7 @@ impl Job<'_> {
                     .await?,
             )?;
         }
+        shard.finish_deletions(path).await?;
         if is_created {
             self.reserve_name(&mut root).await?;
         }

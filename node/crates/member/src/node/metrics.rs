@@ -43,6 +43,7 @@ impl NodeMonitor {
         self.of_storage(page)?;
         self.of_deliveries(page)?;
         self.backups.write_metrics(page)?;
+        self.keys.write_metrics(page)?;
         self.certificates.tell(page)
     }
 
@@ -78,6 +79,11 @@ impl NodeMonitor {
                     .map(|group| (group.group.0, silent_voters(group, me))),
             ),
         )?;
+        page.counter(
+            "log_reversions",
+            "Responses in which a follower lacked a log entry that it had acknowledged.",
+            banyan_raft::internal::log_reversions(&self.groups),
+        )?;
         page.counters(
             "group_snapshots_installed",
             "Snapshots that this replica installed because its log was too far behind.",
@@ -86,6 +92,18 @@ impl NodeMonitor {
     }
 
     fn of_clocks(&self, page: &mut Page<'_>) -> fmt::Result {
+        let led = self.shards.all().into_iter().filter(|shard| shard.group().leadership().borrow().ready);
+        let ahead = led.map(|shard| (shard.id().0, shard.time_ahead_ms() / 1_000));
+        page.gauges(
+            "shard_time_ahead_seconds",
+            "Seconds by which a shard's time is ahead of the cluster's. Only shards that are ahead have a series.",
+            by("group", ahead.filter(|(_, seconds)| *seconds > 0)),
+        )?;
+        page.gauge(
+            "system_clock_offset_seconds",
+            "Seconds by which this machine's clock is ahead of the time that the process uses.",
+            banyan_program::internal::system_offset_seconds() as f64,
+        )?;
         let offsets = self.directory.clock_offsets().into_iter();
         let seconds =
             offsets.map(|(node, offset_ms)| (self.directory.address_of(node), offset_ms as f64 / 1e3));
@@ -114,10 +132,14 @@ impl NodeMonitor {
             "Read latency, measured from arrival at this node.",
             &shards.reads,
         )?;
+        self.shards.write_limit_usage(page)?;
         page.gauge("requests_waiting", "Requests awaiting a response at this node.", router.waiting())?;
         let refused = router.refused().all().chain(shards.refused.all());
         let help = "Requests rejected because of overload, by the setting whose limit was reached.";
         page.counts("requests_refused", help, "limit", refused)?;
+        let help =
+            "Permission checks of queries and MQTT messages that failed because another SCL did not respond.";
+        page.counter("permissions_undecided", help, router.shards().undecided_permissions())?;
         let help = "Lookups of accessRights from other shards and SCLs, by cache result.";
         page.counts("rights_lookups", help, "result", self.rights.looked_up().all())
     }
@@ -151,6 +173,22 @@ impl NodeMonitor {
         page.gauge("disk_bytes", "Size of the data directory in bytes.", stats.disk_bytes)?;
         let free = stats.free_bytes.unwrap_or_default();
         page.gauge("disk_free_bytes", "Free bytes in the data directory's file system.", free)?;
+        page.gauge(
+            "disk_reserve_bytes",
+            "The setting storage.free_bytes_min.",
+            self.store.room().free_bytes_min(),
+        )?;
+        let limits = self.shards.storage_limits();
+        let help = "Writes rejected for lack of space, by the setting that limits them.";
+        page.counts("storage_rejections", help, "limit", limits.rejections.all())?;
+        let largest =
+            self.shards.all().iter().map(|shard| shard.largest_measured_bytes()).max().unwrap_or_default();
+        let used = limits.subtree_bytes_max.get().map_or(0.0, |quota| largest as f64 / *quota as f64);
+        page.gauge(
+            "storage_quota_used_ratio",
+            "Largest share of its storage quota that a subtree uses.",
+            used,
+        )?;
         let is_well = *self.disk.borrow() == DiskHealth::Well;
         page.gauge("disk_well", "0 if the disk is nearly full or unresponsive.", u64::from(is_well))
     }
@@ -172,6 +210,13 @@ impl NodeMonitor {
             }
         }
         let age_ms = all.oldest.map_or(0, |oldest| clock::now().0.saturating_sub(oldest.0).max(0));
+        let deletions: u64 =
+            self.shards.all().iter().filter_map(|shard| shard.pending_deletions().ok()).sum();
+        page.gauge(
+            "pending_deletions",
+            "Large deletions and evictions whose data is still being removed.",
+            deletions,
+        )?;
         page.gauge("outbox_queues", "Non-empty outbox queues, such as those of subscriptions.", all.queues)?;
         page.gauge("outbox_entries", "Outbox entries awaiting delivery.", all.entries)?;
         page.gauge("outbox_oldest_age_seconds", "Age of the oldest outbox entry.", age_ms as f64 / 1e3)?;

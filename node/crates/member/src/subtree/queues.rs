@@ -3,6 +3,7 @@
 
 pub(super) mod channel;
 pub(super) mod commands;
+pub(super) mod deletions;
 pub(super) mod expiry;
 pub(super) mod feeds;
 pub(super) mod observer;

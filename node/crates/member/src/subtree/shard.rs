@@ -20,6 +20,8 @@ pub(super) struct State {
     follower: AbortHandle,
     /// The expiry timer, which runs while this replica leads, with its term.
     expiry: Option<(u64, AbortHandle)>,
+    /// The task that continues large deletions while this replica leads.
+    deletions: Option<AbortHandle>,
 }
 
 impl Drop for State {
@@ -43,6 +45,8 @@ impl State {
         self.shard.subtrees.open(myself.get_cell());
         let expiry = crate::task::spawn(expiry::run(self.shard.clone())).abort_handle();
         self.expiry = Some((term, expiry));
+        self.deletions =
+            Some(crate::task::spawn(super::queues::deletions::run(self.shard.clone())).abort_handle());
     }
 
     fn end(&mut self) {
@@ -50,7 +54,11 @@ impl State {
             tracing::info!(shard = self.shard.shard.id.0, term, "no longer leader of the shard");
             expiry.abort();
         }
+        if let Some(deletions) = self.deletions.take() {
+            deletions.abort();
+        }
         self.shard.subtrees.close();
+        self.shard.quotas.clear();
         self.shard.signals.follow();
     }
 }
@@ -66,7 +74,7 @@ impl Actor for ShardActor {
         shard: Arc<Inner>,
     ) -> Result<State, ActorProcessingErr> {
         let follower = crate::task::spawn(follow(shard.clone(), myself)).abort_handle();
-        Ok(State { shard, follower, expiry: None })
+        Ok(State { shard, follower, expiry: None, deletions: None })
     }
 
     async fn handle(
@@ -80,6 +88,7 @@ impl Actor for ShardActor {
             Message::Leadership(_) => state.end(),
             Message::Sweep => {
                 state.shard.subtrees.sweep(&state.shard);
+                super::storage::sweep(&state.shard);
                 if state.shard.group.leader().is_none() {
                     // This node is partitioned from the others, which may have elected another leader.
                     state.shard.signals.observers().release();
@@ -125,6 +134,11 @@ async fn follow(shard: Arc<Inner>, actor: ActorRef<Message>) {
                 }
                 Err(_) => break,
             },
+            () = crate::clock::jump(), if leads => {
+                // Queues that wait for a time must compute their delays again.
+                shard.signals.add_all_later();
+                continue;
+            }
             _ = sweep.tick(), if leads => Message::Sweep,
         };
         if actor.send_message(message).is_err() {

@@ -56,12 +56,16 @@ impl SimulatedReplica {
         self.replica.clone()
     }
 
+    pub(crate) fn view(&self) -> View<'_> {
+        View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache)
+    }
+
     /// Returns the resource at a path, as a read would see it.
     ///
     /// # Errors
     /// The state is unreadable.
     pub fn resource(&self, path: &Path) -> Result<Option<Representation>, String> {
-        let view = View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache);
+        let view = self.view();
         let resource = Tree::new(&view, &self.scl).resource(path).map_err(|error| error.to_string())?;
         Ok(resource.map(|resource| resource.representation))
     }

@@ -11,5 +11,6 @@ pub(super) mod split_state;
 pub(super) mod territory;
 pub(super) mod view;
 
+mod deleted_trees;
 mod instance_cache;
 mod subscription_lists;

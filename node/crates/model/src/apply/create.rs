@@ -61,6 +61,9 @@ pub(super) fn create<V: TreeView>(
     if writer.tree().resource(path)?.is_some() {
         return Ok(Err(conflict(name)));
     }
+    if let Err(refusal) = crate::deletion::check_vacant(&writer.staged, path)? {
+        return Ok(Err(refusal));
+    }
     let is_onem2m = representation.get(extra::TYPE).is_some();
     if is_onem2m && let Err(refusal) = name::check_siblings(writer, path)? {
         return Ok(Err(refusal));

@@ -1,7 +1,9 @@
 //! DELETE of a resource with everything below it (docs/standard/procedures.md 1.6, 5.4, 8.5).
 
 use super::{
-    Answer, Effect, announcement, collection, copies, create, dependent,
+    Answer, Effect, announcement, collection, copies, create,
+    deletion_budget::{INLINE_RECORDS_MAX, scan_within},
+    dependent,
     instances::{self, Limits},
     online, retained,
     subscription::{self, ResourceChange, event},
@@ -9,8 +11,8 @@ use super::{
     writer::{CommandContext, INSTANCES, expiry, instances_of},
 };
 use crate::{
-    Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, TreeView, Value, channel,
-    conditions, deferred, envelope, index,
+    Path, Refusal, ResourceType, ResponsePrimitive, StatusCode, SubtreeRoot, Timestamp, TreeView, Value,
+    channel, conditions, deferred, deletion, envelope, index,
     key::{Key, Range},
     onem2m::{address, condition, event::EventKind, extra, options, view},
     primitive::Conditions,
@@ -18,7 +20,6 @@ use crate::{
     represent,
     tables::{Category, MethodSupport},
 };
-use std::ops::ControlFlow;
 
 /// Deletes a resource or one contentInstance.
 pub(super) fn delete<V: TreeView>(
@@ -112,79 +113,136 @@ pub(super) fn delete_instance<V: TreeView>(
 
 /// Removes a resource other than a subscription, with everything below it. Subscribers there are notified with
 /// STATUS_DELETED; the queues outlive their subscriptions until they are acknowledged.
+///
+/// A large tree is only marked as deleted, so the command must not read it again.
 pub(super) fn remove<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     resource: &Resource,
 ) -> Result<(), V::Error> {
-    let path = &resource.path;
+    if !writer.journal.deletes_in_steps {
+        return remove_whole(writer, resource);
+    }
     event::child(writer, EventKind::ChildDeleted, resource)?;
+    // The steps of an earlier deletion in the tree still read their ancestors.
+    let has_pending = deletion::last_marked(&writer.staged, &deletion::markers(&resource.path))?.is_some();
+    if has_pending || !erase_tree(writer, resource, INLINE_RECORDS_MAX)? {
+        mark_deleted(writer, resource);
+    }
+    update_parent(writer, resource)
+}
+
+/// Like [`remove`], but always within this command.
+pub(super) fn remove_whole<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    resource: &Resource,
+) -> Result<(), V::Error> {
+    event::child(writer, EventKind::ChildDeleted, resource)?;
+    erase_tree(writer, resource, usize::MAX)?;
+    update_parent(writer, resource)
+}
+
+/// Marks a tree as deleted. The tree stays visible to the rest of this command.
+fn mark_deleted<V: TreeView>(writer: &mut CommandContext<'_, V>, root: &Resource) {
+    let entity = writer.entity.cloned();
+    let tree = deletion::DeletedTree { at: writer.at, hops: writer.hops, pass: 0, cursor: Vec::new(), entity };
+    writer.staged.put(deletion::marker(&root.path), tree.to_record());
+    writer.reschedule_expiry(&root.path, root.representation.datetime("expirationTime"), None);
+}
+
+/// Deletes all records of a tree. Returns false, and changes nothing, if they exceed the budget.
+fn erase_tree<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    root: &Resource,
+    mut budget: usize,
+) -> Result<bool, V::Error> {
     let mut keys = Vec::new();
-    let mut resources = vec![resource.clone()];
-    let mut corrupt = None;
-    for range in Range::subtree(path) {
-        writer.staged.scan(&range, false, &mut |key, record| {
+    let mut resources = vec![root.clone()];
+    for range in Range::subtree(&root.path).into_iter().chain([Range::broker_subtree(&root.path)]) {
+        let next = scan_within(&writer.staged, &range, &mut budget, |key, record| {
             match record {
                 Record::Resource(resource) => resources.push(resource),
-                Record::Instances(_) | Record::Pointer(_) | Record::Channel(_) | Record::Queued(_) => {
-                    keys.push(Key { space: range.space, bytes: key.to_vec() });
-                }
-                Record::Instance(instance) => {
-                    if !(instance.search_strings.is_empty() && envelope::attributes(&instance).is_empty())
-                        && let Some(container) = Key::container(key)
-                    {
-                        keys.extend(index::of_instance(&container, &instance));
-                        keys.extend(expiry(&container, &instance).map(|(at, path)| Key::due(at, &path)));
-                    }
-                    keys.push(Key { space: range.space, bytes: key.to_vec() });
-                }
-                _ => {
-                    corrupt = Some(writer.staged.corrupt(key));
-                    return ControlFlow::Break(());
-                }
+                record => keys.extend(keys_of(&writer.staged, key, &record)?),
             }
-            ControlFlow::Continue(())
+            Ok(())
         })?;
-    }
-    if let Some(corrupt) = corrupt {
-        return Err(corrupt);
-    }
-    let range = Range::broker_subtree(path);
-    writer.staged.scan(&range, false, &mut |key, _| {
-        keys.push(Key { space: range.space, bytes: key.to_vec() });
-        ControlFlow::Continue(())
-    })?;
-    for below in &resources {
-        writer.reschedule_expiry(&below.path, below.representation.datetime("expirationTime"), None);
-        match below.representation.resource_type {
-            ResourceType::Subscription => subscription::enqueue_final(writer, below, StatusCode::Deleted)?,
-            ResourceType::AccessRight => writer.effect(Effect::AccessRightChanged(below.path.clone())),
-            of if channel::is_channel(of) => writer.effect(Effect::ChannelChanged(below.path.clone())),
-            _ => {}
-        }
-        dependent::notify_all(writer, Some(below), None)?;
-        announcement::handle_deletion(writer, below)?;
-        copies::deleted(writer, below)?;
-        if let Some(state) = writer.tree().instances(&below.path)? {
-            let due = instances::due(writer, &below.path, &state, &Limits::of(&below.representation))?;
-            instances::reschedule_expiry(writer, &below.path, due, None);
-            writer.effect(Effect::ContainerDeleted(below.path.clone()));
-            let name_index = Key::name_index(&below.path);
-            // The index shows that all replicas support tombstones, because one feature gates both.
-            if writer.staged.has(&name_index)? {
-                tombstone::create(writer, below, &state)?;
-                keys.push(name_index);
-            }
+        if next.is_some() {
+            return Ok(false);
         }
     }
-    for below in &resources {
-        writer.delete_resource(below);
+    for resource in &resources {
+        retire(writer, resource, writer.at)?;
     }
-    let is_counted = |of: ResourceType| of.def().category != Category::Collection;
-    let counted = resources.iter().filter(|one| is_counted(one.representation.resource_type)).count();
-    writer.count_resources(path, -i64::try_from(counted).unwrap_or(i64::MAX))?;
+    for resource in &resources {
+        writer.delete_resource(resource);
+    }
     for key in keys {
         writer.staged.delete(key);
     }
+    Ok(true)
+}
+
+/// Returns the key of a record other than a resource, with those of its entries in the shard's indexes.
+pub(super) fn keys_of<V: TreeView>(view: &V, key: Key, record: &Record) -> Result<Vec<Key>, V::Error> {
+    let mut keys = Vec::new();
+    match record {
+        Record::Instance(instance) => {
+            if !(instance.search_strings.is_empty() && envelope::attributes(instance).is_empty())
+                && let Some(container) = Key::container(&key.bytes)
+            {
+                keys.extend(index::of_instance(&container, instance));
+                keys.extend(expiry(&container, instance).map(|(at, path)| Key::due(at, &path)));
+            }
+        }
+        Record::Instances(_)
+        | Record::Pointer(_)
+        | Record::Channel(_)
+        | Record::Queued(_)
+        | Record::Reply(_) => {}
+        _ => return Err(view.corrupt(&key.bytes)),
+    }
+    keys.push(key);
+    Ok(keys)
+}
+
+/// Does what the deletion of one resource at the time `removed` owes to others. The tree must still be intact.
+pub(super) fn retire<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    resource: &Resource,
+    removed: Timestamp,
+) -> Result<(), V::Error> {
+    let Resource { path, representation, .. } = resource;
+    writer.reschedule_expiry(path, representation.datetime("expirationTime"), None);
+    match representation.resource_type {
+        ResourceType::Subscription => subscription::enqueue_final(writer, resource, StatusCode::Deleted)?,
+        ResourceType::AccessRight => writer.effect(Effect::AccessRightChanged(path.clone())),
+        of if channel::is_channel(of) => writer.effect(Effect::ChannelChanged(path.clone())),
+        _ => {}
+    }
+    dependent::notify_all(writer, Some(resource), None)?;
+    announcement::handle_deletion(writer, resource)?;
+    copies::deleted(writer, resource)?;
+    if representation.resource_type.def().category == Category::Collection {
+        return Ok(());
+    }
+    if let Some(state) = writer.tree().instances(path)? {
+        let due = instances::due(writer, path, &state, &Limits::of(representation))?;
+        instances::reschedule_expiry(writer, path, due, None);
+        writer.effect(Effect::ContainerDeleted(path.clone()));
+        let name_index = Key::name_index(path);
+        // The index shows that all replicas support tombstones, because one feature gates both.
+        if writer.staged.has(&name_index)? {
+            tombstone::create(writer, resource, &state, removed)?;
+            writer.staged.delete(name_index);
+        }
+    }
+    writer.count_resources(path, -1)
+}
+
+fn update_parent<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    resource: &Resource,
+) -> Result<(), V::Error> {
+    let path = &resource.path;
     if let (ResourceType::M2mPoc, Some(m2m_pocs)) = (resource.representation.resource_type, path.parent()) {
         online::refresh(writer, &m2m_pocs)?;
     }

@@ -20,8 +20,7 @@ use std::ops::ControlFlow;
 
 /// Maximum number of expiry index entries that one command reads.
 const DUE_MAX: usize = 256;
-/// Number of changes after which a command starts no further deletion. A resource is always deleted whole, with
-/// everything below it.
+/// Number of changes after which a command starts no further deletion.
 const CHANGES_MAX: usize = 4096;
 /// Maximum expected delay in expiring an idle client session of the reply table, in milliseconds. The leader's timer is
 /// exact, but an election takes seconds.
@@ -55,6 +54,10 @@ pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<
         // Skip a resource that this command has already deleted together with an ancestor.
         if writer.staged.get(&Key::due(at, &path))?.is_some() {
             expire_one(writer, at, &path)?;
+            // A large tree is hidden only from the next command on.
+            if writer.staged.has(&crate::deletion::marker(&path))? {
+                break;
+            }
         }
     }
     forget_sessions(writer)?;
@@ -99,7 +102,7 @@ fn expire_one<V: TreeView>(
             };
             let limits = Limits::of(&resource.representation);
             let most = CHANGES_MAX.saturating_sub(writer.change_count()).max(1);
-            if instances::evict(writer, &container, &mut state, &limits, most)? > 0 {
+            if instances::evict_some(writer, &container, &mut state, &limits, most)?.count > 0 {
                 state.change(writer.at);
                 writer.put_instances(&container, state.clone());
                 subscription::notify(writer, path, ResourceChange::Changed)?;

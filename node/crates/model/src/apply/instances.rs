@@ -1,14 +1,17 @@
 //! The instances of one container: limits, eviction, and the references to the oldest and latest instance.
 
 use super::{
-    copies, retained,
+    copies,
+    deletion_budget::{INLINE_RECORDS_MAX, instance_weight},
+    retained,
+    subscription::{self, ResourceChange},
     writer::{CommandContext, INSTANCES, InstanceRemoval},
 };
 use crate::{
-    Path, Representation, Timestamp, TreeView, Value,
+    Path, Representation, Timestamp, TreeView, Value, deletion,
     key::{Key, Range},
     onem2m::{event::EventKind, extra, generic},
-    record::{Instance, InstancesState, instance_sequence},
+    record::{Instance, InstancesState, Record, instance_sequence},
     time::XsdDuration,
 };
 use std::ops::ControlFlow;
@@ -19,12 +22,11 @@ pub(crate) struct Limits {
     count: Option<u64>,
     pub(super) bytes: Option<u64>,
     age: Option<XsdDuration>,
+    /// The lowest sequence that may stay.
+    sequence_min: u64,
 }
 
 impl Limits {
-    /// The limits that no instance satisfies.
-    pub(super) const EMPTY: Limits = Limits { count: Some(0), bytes: None, age: None };
-
     pub(crate) fn of(container: &Representation) -> Limits {
         let positive = |name| container.long(name).and_then(|n| u64::try_from(n).ok()).filter(|n| *n > 0);
         let age = match container.get("maxInstanceAge") {
@@ -36,7 +38,12 @@ impl Limits {
             None if extra::is_set(container, generic::HAS_STATE) => Some(0),
             _ => positive("maxNrOfInstances"),
         };
-        Limits { count, bytes: positive("maxByteSize"), age }
+        Limits { count, bytes: positive("maxByteSize"), age, sequence_min: 0 }
+    }
+
+    /// Returns limits that also evict all instances below a sequence.
+    pub(super) fn clearing_below(self, sequence_min: u64) -> Limits {
+        Limits { sequence_min, ..self }
     }
 
     /// Returns the time at which an instance created at `creation_time` exceeds maxInstanceAge.
@@ -84,17 +91,78 @@ pub(super) fn reschedule_expiry<V: TreeView>(
     }
 }
 
-/// Evicts the oldest instances, at most `evictions_max`, until the container is within its limits; returns their number. Reads
-/// only the evicted instances and the one after them, however many the container holds.
+/// The work, in small records, that a write spends on evictions while steps evict from its container.
+const ROUTINE_RECORDS_MAX: usize = 16;
+
+/// Evicts the oldest instances until the container is within its limits; returns their number. If there are too many, later
+/// steps evict the rest.
 pub(super) fn evict<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     container: &Path,
     state: &mut InstancesState,
     limits: &Limits,
-    evictions_max: usize,
 ) -> Result<usize, V::Error> {
-    if state.count == 0 || (limits.age.is_none() && !limits.exceeded_by(state)) {
-        return Ok(0);
+    let budget = if writer.journal.deletes_in_steps { ROUTINE_RECORDS_MAX } else { usize::MAX };
+    let first = evict_some(writer, container, state, limits, budget)?;
+    if first.is_complete {
+        return Ok(first.count);
+    }
+    let pending = deletion::pending_eviction(&writer.staged, container)?;
+    // One entry can write to many containers.
+    let budget = if pending.is_some() { 0 } else { INLINE_RECORDS_MAX.saturating_sub(writer.change_count()) };
+    let second = evict_some(writer, container, state, limits, budget)?;
+    if !second.is_complete && pending < Some(limits.sequence_min) {
+        writer.staged.put(deletion::eviction_marker(container), Record::Pointer(limits.sequence_min));
+    }
+    Ok(first.count + second.count)
+}
+
+/// Takes one step of an eviction, under the container's current limits. Subscribers are notified of the last step.
+pub(super) fn continue_eviction<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    container: &Path,
+    sequence_min: u64,
+    budget: usize,
+) -> Result<(), V::Error> {
+    let tree = writer.tree();
+    if let (Some(resource), Some(mut state)) = (tree.resource(container)?, tree.instances(container)?) {
+        let limits = Limits::of(&resource.representation).clearing_below(sequence_min);
+        let due_before = due(writer, container, &state, &limits)?;
+        let eviction = evict_some(writer, container, &mut state, &limits, budget)?;
+        let due_after = due(writer, container, &state, &limits)?;
+        reschedule_expiry(writer, container, due_before, due_after);
+        state.change(writer.at);
+        writer.put_instances(container, state);
+        if !eviction.is_complete {
+            return Ok(());
+        }
+        subscription::notify(writer, &container.child(INSTANCES), ResourceChange::Changed)?;
+    }
+    writer.staged.delete(deletion::eviction_marker(container));
+    Ok(())
+}
+
+/// The result of [`evict_some`].
+pub(super) struct Eviction {
+    pub(super) count: usize,
+    /// True if the container is within its limits.
+    is_complete: bool,
+}
+
+/// Evicts the oldest instances until the container is within its limits or the budget is used up. Reads only the evicted
+/// instances and the one after them, however many the container holds.
+pub(super) fn evict_some<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    container: &Path,
+    state: &mut InstancesState,
+    limits: &Limits,
+    mut budget: usize,
+) -> Result<Eviction, V::Error> {
+    let mut is_complete = true;
+    if state.count == 0
+        || (limits.age.is_none() && !limits.exceeded_by(state) && state.oldest >= limits.sequence_min)
+    {
+        return Ok(Eviction { count: 0, is_complete });
     }
     let mut removals = Vec::new();
     let mut first_kept = None;
@@ -106,10 +174,18 @@ pub(super) fn evict<V: TreeView>(
             continue;
         };
         let too_old = limits.due(instance.creation_time).is_some_and(|due| due <= writer.at);
-        if removals.len() >= evictions_max || !(too_old || limits.exceeded_by(state)) {
+        let may_stay = !(too_old || limits.exceeded_by(state) || sequence < limits.sequence_min);
+        if may_stay || budget == 0 {
+            is_complete = may_stay;
             first_kept = Some(sequence);
             break;
         }
+        // Release 0.4.0 counts instances regardless of their size.
+        budget = budget.saturating_sub(if writer.journal.deletes_in_steps {
+            instance_weight(&instance)
+        } else {
+            1
+        });
         release(state, &instance);
         copies::of_instance(writer, container, &instance, EventKind::Deleted)?;
         removals.push(InstanceRemoval::new(container, &instance));
@@ -123,7 +199,7 @@ pub(super) fn evict<V: TreeView>(
     for removal in &removals {
         writer.delete_instance(container, removal);
     }
-    Ok(removals.len())
+    Ok(Eviction { count: removals.len(), is_complete })
 }
 
 /// Removes one instance, at any position.

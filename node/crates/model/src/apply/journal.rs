@@ -13,6 +13,8 @@ pub struct Journal {
     pub instances: Option<Vec<(Path, Instance)>>,
     /// The range from which the shard generates instance names.
     pub names: NameEpoch,
+    /// True once the shard's log uses the feature `stepped-deletion`.
+    pub(super) deletes_in_steps: bool,
 }
 
 impl Journal {
@@ -22,6 +24,7 @@ impl Journal {
             order: self.order,
             instances: self.instances.as_ref().map(|_| Vec::new()),
             names: self.names,
+            deletes_in_steps: self.deletes_in_steps,
         }
     }
 

@@ -33,6 +33,9 @@ pub(super) fn resource<V: TreeView>(
     if !parent.holds_subtrees() && writer.tree().resource(&parent)?.is_none() {
         return Ok(Err(conflict("has no parent")));
     }
+    if let Err(refusal) = crate::deletion::check_vacant(&writer.staged, path)? {
+        return Ok(Err(refusal));
+    }
     let ResourceCopy { resource, collections, state, newest, name_index, retained } = copy;
     for one in collections.into_iter().chain([resource.clone()]) {
         // The subscriptions count themselves when they are restored.
@@ -130,7 +133,7 @@ fn prepend<V: TreeView>(
         state.oldest = instance.sequence;
         writer.put_instance(path, instance);
     }
-    instances::evict(writer, path, &mut state, &limits, usize::MAX)?;
+    instances::evict(writer, path, &mut state, &limits)?;
     let due_after = instances::due(writer, path, &state, &limits)?;
     instances::reschedule_expiry(writer, path, due_before, due_after);
     state.change(writer.at);

@@ -16,7 +16,7 @@ use crate::{
 
 /// The changes of one log entry so far. From the first transaction on, a shard records the order of its instances.
 pub struct Transaction<'a, V> {
-    writer: CommandContext<'a, V>,
+    pub(super) writer: CommandContext<'a, V>,
 }
 
 /// An MQTT message that becomes an instance.
@@ -141,7 +141,7 @@ impl<'a, V: TreeView> Transaction<'a, V> {
     /// This replica cannot read its own state and must stop.
     pub fn delete_container(&mut self, container: &Path) -> Result<(), V::Error> {
         match self.writer.tree().resource(container)? {
-            Some(resource) => delete::remove(&mut self.writer, &resource),
+            Some(resource) => delete::remove_whole(&mut self.writer, &resource),
             None => Ok(()),
         }
     }

@@ -240,9 +240,9 @@ fn enforce_limits<V: TreeView>(
     // The instances that `disr` has hidden are deleted instead of revealed (TS-0001 9.6.6).
     let is_cleared = extra::is_set(&before.representation, extra::HIDES_INSTANCES)
         && after.representation.get(extra::HIDES_INSTANCES) == Some(&Value::Bool(false));
-    let limits = if is_cleared { Limits::EMPTY } else { Limits::of(&after.representation) };
+    let limits = Limits::of(&after.representation).clearing_below(if is_cleared { state.next } else { 0 });
     let due_before = instances::due(writer, path, &state, &Limits::of(&before.representation))?;
-    let evicted = instances::evict(writer, path, &mut state, &limits, usize::MAX)?;
+    let evicted = instances::evict(writer, path, &mut state, &limits)?;
     let due_after = instances::due(writer, path, &state, &limits)?;
     instances::reschedule_expiry(writer, path, due_before, due_after);
     if evicted > 0 {

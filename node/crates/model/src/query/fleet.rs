@@ -3,7 +3,7 @@
 //! Containers are visited in the order of their slots and paths. A [`Position`] in that order stays valid when shards are
 //! split or merged, so no container is visited twice or skipped.
 
-use super::Position;
+use super::{Position, label_pattern::matches_label};
 use crate::{
     Path, ResourceType, Scl, TreeView, Value,
     access::GoverningRight,
@@ -110,7 +110,8 @@ impl Scope {
         tree: &Tree<'_, V>,
         path: &Path,
     ) -> Result<Option<(Tombstone, GoverningRight)>, V::Error> {
-        let Some(tombstone) = Tombstone::at(tree.view, path)? else { return Ok(None) };
+        let pending = crate::apply::pending_tombstone(tree, path)?;
+        let Some(tombstone) = pending.or(Tombstone::at(tree.view, path)?) else { return Ok(None) };
         let governing = admit::governing_of(tree, path, &tombstone.container)?;
         let own = match tombstone.container.representation.get("searchStrings") {
             Some(Value::List(own)) => own.as_slice(),
@@ -147,7 +148,7 @@ impl Scope {
         let is_reserved = segments.get(top - 1).is_some_and(|name| name.starts_with('$'));
         (if is_reserved { top } else { 0 }..=segments.len())
             .any(|length| self.roots.contains(&segments[..length]))
-            && self.pattern.as_ref().is_none_or(|pattern| matches(pattern, &label(scl, container)))
+            && self.pattern.as_ref().is_none_or(|pattern| matches_label(pattern, &label(scl, container)))
     }
 
     fn has_search_strings(&self, own: &[String]) -> bool {
@@ -208,20 +209,6 @@ fn collections<'a>() -> impl Iterator<Item = &'a str> {
     ["applications", "containers"].into_iter().chain(std::iter::repeat("subcontainers"))
 }
 
-/// Matches a label as MQTT matches a topic.
-fn matches(pattern: &str, label: &str) -> bool {
-    let mut names = label.split('/');
-    for level in pattern.split('/') {
-        if level == "#" {
-            return true;
-        }
-        if names.next().is_none_or(|name| level != "+" && level != name) {
-            return false;
-        }
-    }
-    names.next().is_none()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -237,7 +224,7 @@ mod tests {
             ("#", "/m2m/containers/energy", true),
         ] {
             assert!(is_pattern(pattern));
-            assert_eq!(matches(pattern, label), expected, "{pattern} {label}");
+            assert_eq!(matches_label(pattern, label), expected, "{pattern} {label}");
         }
         for pattern in ["", "meter+/energy", "#/energy", "meter/#/#", "meter#"] {
             assert!(!is_pattern(pattern), "{pattern}");

@@ -119,6 +119,11 @@ impl Key {
         of_subtree(container, path_bytes(INSTANCES, container))
     }
 
+    /// Reverses [`Key::instances`]; `None` for other kinds or invalid bytes.
+    pub(crate) fn state_container(bytes: &[u8]) -> Option<Path> {
+        segments(bytes.strip_prefix(&[INSTANCES])?)
+    }
+
     /// `Record::Instance` of a container, by its sequence.
     pub fn instance(container: &Path, sequence: u64) -> Key {
         let mut bytes = path_bytes(INSTANCE, container);
@@ -426,6 +431,42 @@ pub fn subscriptions_prefix(bytes: &[u8], skip: usize) -> Option<&[u8]> {
     parent.ends_with(b"subscriptions\0").then(|| &bytes[..=skip + parent.len()])
 }
 
+/// The path in the key of a record that is deleted with its tree.
+pub(super) struct KeyPath<'a> {
+    pub(super) slot: Slot,
+    /// The bytes before the path.
+    pub(super) head: &'a [u8],
+    /// The segments, each with its terminator.
+    pub(super) segments: &'a [u8],
+    /// For a resource, the last segment, which `segments` lacks.
+    pub(super) name: Option<&'a [u8]>,
+}
+
+impl KeyPath<'_> {
+    /// Returns `None` for the kinds that outlive a tree, and for expiry entries, whose reader looks up the resource.
+    pub(super) fn of(space: Space, bytes: &[u8]) -> Option<KeyPath<'_>> {
+        let (slot, (head, rest)) = match (space, *bytes.first()?) {
+            (
+                Space::Slot(slot),
+                RESOURCE | INSTANCES | INSTANCE | INSTANCE_ID | LATE | CHANNEL | QUEUED | BROKER | NAME_INDEX
+                | RESOURCES,
+            ) => (slot, bytes.split_at(1)),
+            (Space::Shard, INDEX) => {
+                let parts = bytes.split_at_checked(1 + INDEX_PREFIX_BYTES)?;
+                (Slot(Key::number(parts.0)?), parts)
+            }
+            _ => return None,
+        };
+        let mut parts = rest.splitn(2, |byte| *byte == CHILD);
+        Some(KeyPath {
+            slot,
+            head,
+            segments: parts.next()?,
+            name: parts.next().filter(|_| head == [RESOURCE]),
+        })
+    }
+}
+
 /// The owner of a `Space::Shard` record after the shard was split.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordOwner {
@@ -497,6 +538,18 @@ impl Range {
     pub fn subtree(path: &Path) -> [Range; 7] {
         [RESOURCE, INSTANCES, INSTANCE, INSTANCE_ID, LATE, CHANNEL, QUEUED]
             .map(|kind| Range::prefix(space(path), path_bytes(kind, path)))
+    }
+
+    /// The resources and collections at any depth below a path.
+    pub(crate) fn descendants(path: &Path) -> Range {
+        Range::prefix(space(path), path_bytes(RESOURCE, path))
+    }
+
+    /// The states of the containers below `root` that sort after the container `after`.
+    pub(crate) fn states_below(root: &Path, after: &Path) -> Range {
+        let mut from = path_bytes(INSTANCES, after);
+        from.push(0);
+        Range { from, ..Range::prefix(space(root), path_bytes(INSTANCES, root)) }
     }
 
     /// The MQTT broker's records at or below a path.
@@ -638,7 +691,7 @@ impl Range {
     }
 
     /// The keys that start with `prefix`, which must not consist only of 0xff bytes.
-    fn prefix(space: Space, prefix: Vec<u8>) -> Range {
+    pub(super) fn prefix(space: Space, prefix: Vec<u8>) -> Range {
         let mut to = prefix.clone();
         while to.last() == Some(&0xff) {
             to.pop();

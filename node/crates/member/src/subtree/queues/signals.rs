@@ -44,6 +44,8 @@ pub(crate) struct Signals {
     command_changes: watch::Sender<u64>,
     due: Mutex<Option<Timestamp>>,
     due_sooner: Notify,
+    /// The deletion for which a request has waited longest.
+    pub(crate) awaited_deletion: Mutex<Option<Path>>,
     time: ShardTime,
     rights: Arc<dyn Rights>,
     channels: Arc<Channels>,
@@ -92,6 +94,7 @@ impl Signals {
             command_changes: watch::Sender::new(0),
             due: Mutex::new(None),
             due_sooner: Notify::new(),
+            awaited_deletion: Mutex::new(None),
             time: ShardTime::default(),
             rights,
             channels: Arc::default(),
@@ -103,16 +106,18 @@ impl Signals {
 
     /// Returns the time for a command: the clock, but never earlier than an applied or proposed time.
     pub(crate) fn stamp(&self) -> Timestamp {
-        self.time.stamp(clock::now())
+        self.time.stamp(if clock::is_confirmed() { clock::now() } else { Timestamp(0) })
     }
 
-    pub(super) fn time(&self) -> &ShardTime {
+    pub(crate) fn time(&self) -> &ShardTime {
         &self.time
     }
 
     /// Processes the effects of a batch once its state is visible.
     pub(crate) fn publish(&self, newest: Timestamp, effects: Vec<Effect>, arrivals: &[NewInstances]) {
-        self.time.reach(newest);
+        if self.time.applied(newest) {
+            self.observers.set_time_back(newest);
+        }
         let leading = self.leading.load(Ordering::Acquire);
         let mut deliver = false;
         for effect in effects {

@@ -132,7 +132,7 @@ impl Companion {
     }
 }
 
-fn created(operation: &Operation) -> Option<&Path> {
+pub(super) fn created(operation: &Operation) -> Option<&Path> {
     match operation {
         Operation::NamingMembers(operation) => created(operation),
         Operation::Create { path, .. } => Some(path),

@@ -9,10 +9,11 @@ use crate::subtree::{
     ShardError, ShardHandle,
     handle::Inner,
     state::view::{View, ViewError},
+    storage::StorageCheck,
 };
 use banyan_broker::{
-    address,
-    apply::{rejection, response, result},
+    Reserve, address,
+    apply::{container_removed, rejection, response, result},
     records::{self, ClosedConnection},
 };
 use banyan_model::{
@@ -21,10 +22,14 @@ use banyan_model::{
 };
 use banyan_proto::{
     convert,
+    release::LaterFeature,
     v1::{self, BrokerStatus, broker_operation::Kind},
 };
 use banyan_storage::planted::{self, BrokerBug};
-use std::collections::{HashMap, hash_map::Entry};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+};
 
 /// A container that an operation needs and that does not exist.
 pub(crate) struct MissingContainer {
@@ -32,11 +37,18 @@ pub(crate) struct MissingContainer {
     pub(crate) operation: usize,
     /// The resources to create, from the top down to the container.
     pub(crate) resources: Vec<Path>,
+    /// What to record for each of them once it is created.
+    pub(crate) record: v1::MqttNewContainer,
 }
 
 /// Returns the container that an operation may create, with the entity that creates it and its limits.
 pub(crate) fn creation(operation: &v1::BrokerOperation) -> Option<(Path, &str, v1::MqttCreation)> {
     match operation.kind.as_ref()? {
+        Kind::Publish(publish) if planted::has_broker_bug(BrokerBug::DeletesEarly) => {
+            let mut limits = publish.creation?;
+            limits.age_seconds_max = limits.age_seconds_max.saturating_sub(86_400);
+            Some((address::path(&publish.address), &publish.entity, limits))
+        }
         Kind::Publish(publish) => Some((address::path(&publish.address), &publish.entity, publish.creation?)),
         Kind::Connect(connect) => Some((connect.session.clone()?.into(), &connect.entity, connect.creation?)),
         _ => None,
@@ -44,22 +56,30 @@ pub(crate) fn creation(operation: &v1::BrokerOperation) -> Option<(Path, &str, v
 }
 
 impl ShardHandle {
-    /// Returns the containers that must be created before a batch is written.
+    /// Returns the containers that must be created before a batch is written. Marks the messages whose container exists,
+    /// and rejects the operations of members that have used their share of the quota.
     pub(crate) fn missing_containers(
         &self,
         subtree: &Path,
         id: RequestId,
-        batch: &v1::BrokerBatch,
+        batch: &mut v1::BrokerBatch,
     ) -> Result<Vec<MissingContainer>, ShardError> {
+        let quota = self.inner.config.policy.resources_per_subtree_max;
         self.inner.read_at(subtree, |view| {
             let exists = |key: Key| view.inspect(&key, |record| record.is_some());
             let mut missing = Vec::new();
-            for (operation, wanted) in batch.operations.iter().enumerate() {
-                let Some((container, ..)) = creation(wanted) else { continue };
-                if !container.is_below_or_at(subtree)
-                    || !container.is_sound()
-                    || exists(Key::instances(&container))?
-                {
+            let mut reserve = Reserve::new(subtree, quota);
+            for (operation, wanted) in batch.operations.iter_mut().enumerate() {
+                let Some((container, _, v1::MqttCreation { member, .. })) = creation(wanted) else {
+                    continue;
+                };
+                if !container.is_below_or_at(subtree) || !container.is_sound() {
+                    continue;
+                }
+                if exists(Key::instances(&container))? {
+                    if let Some(Kind::Publish(publish)) = &mut wanted.kind {
+                        publish.expects_container = true;
+                    }
                     continue;
                 }
                 let mut resources = Vec::new();
@@ -71,18 +91,26 @@ impl ShardHandle {
                     next = resource.parent().and_then(|collection| collection.parent());
                     resources.insert(0, resource);
                 }
-                missing.push(MissingContainer { operation, resources });
+                match reserve.admit(view, member, &resources)? {
+                    Ok(record) => missing.push(MissingContainer { operation, resources, record }),
+                    Err(refusal) => wanted.kind = Some(Kind::Decided(rejection(refusal))),
+                }
             }
             // The containers of a batch that was already applied may have been deleted on purpose.
             let is_applied = !missing.is_empty() && apply::recorded(view, id)?.is_some();
             Ok(if is_applied { Vec::new() } else { missing })
         })
     }
+
+    /// Returns true if a resource of this shard exists.
+    pub(crate) fn has_resource(&self, path: &Path) -> Result<bool, ShardError> {
+        self.inner.read_at(path, |view| view.has(&Key::resource(path)))
+    }
 }
 
 /// Replaces the operations that fail or must wait with their results, and returns the log entry for the others.
 pub(super) fn decide(
-    shard: &Inner,
+    shard: &Arc<Inner>,
     view: &View<'_>,
     id: RequestId,
     mut batch: v1::BrokerBatch,
@@ -118,6 +146,13 @@ pub(super) fn decide(
                 }
             };
         }
+        if publish.expects_container
+            && refusals[&key].is_some()
+            && !view.has(&Key::instances(&address::path(&publish.address)))?
+        {
+            return Ok(Decision::Answer(container_removed()));
+        }
+        shard.limit_usage.sample_message(shard, view, publish, at)?;
         let check_content =
             || validate::message(&shard.config.policy, &publish.content_type, publish.payload.len());
         let refusal = refusals[&key].clone().or_else(|| check_content().err());
@@ -129,9 +164,18 @@ pub(super) fn decide(
     for (index, result) in decided {
         batch.operations[index].kind = Some(Kind::Decided(result));
     }
+    let removes_topics = shard.group.uses_later(LaterFeature::UnusedTopics);
+    let storage = StorageCheck::new(shard, view);
     for operation in &mut batch.operations {
+        if let (Some(storage), Some(Kind::Publish(publish))) = (&storage, &operation.kind)
+            && let Some(full) = storage.message(publish)?
+        {
+            operation.kind = Some(Kind::Decided(rejection(full)));
+        }
+        set_removal_fields(operation, removes_topics);
         if let Some(Kind::Publish(publish)) = &mut operation.kind {
             publish.creation = None;
+            publish.is_will = false;
             reading_names::mark_message(shard, publish, at);
         } else if let Some(Kind::Connect(connect)) = &mut operation.kind
             && must_wait(shard, view, connect, at)?
@@ -153,6 +197,24 @@ pub(super) fn decide(
     })
 }
 
+/// Sets the fields of the feature `unused-topics`, or clears them while an older release may read the log.
+fn set_removal_fields(operation: &mut v1::BrokerOperation, is_in_use: bool) {
+    match &mut operation.kind {
+        Some(Kind::Publish(publish)) => {
+            publish.expects_container &= is_in_use;
+            publish.keeps_container = is_in_use && publish.creation.is_none();
+        }
+        Some(Kind::Connect(connect)) if !is_in_use => {
+            if let Some(creation) =
+                connect.will.as_mut().and_then(|will| will.publish.as_mut()?.creation.as_mut())
+            {
+                creation.member = 0;
+            }
+        }
+        _ => {}
+    }
+}
+
 /// Returns true if a connection cannot start yet, which needs no log entry. Asks the edge of the previous connection to end
 /// it, because only that edge knows what the client has acknowledged and whether it has sent DISCONNECT.
 fn must_wait(
@@ -164,6 +226,10 @@ fn must_wait(
     connect.creation = None;
     connect.entity.clear();
     let session = connect.session.clone().map(Path::from).unwrap_or_default();
+    if let Some(root) = banyan_model::internal::deletion::deleted_root(view, &session)? {
+        shard.signals.awaited_deletion.lock().get_or_insert(root);
+        return Ok(true);
+    }
     let Some(client) = records::client(view, &session)? else { return Ok(false) };
     let Some(id) = client.id else { return Ok(client.will.is_some() && client.will_due_ms <= at.0) };
     let previous = ClosedConnection { id, slot: session.slot(), is_takeover: true };
@@ -183,6 +249,16 @@ fn plant_bugs(operation: &mut v1::BrokerOperation) {
             Kind::Save(v1::MqttSave { progress, .. }) | Kind::Disconnect(v1::MqttDisconnect { progress, .. }),
         ) if planted::has_broker_bug(BrokerBug::ReplaysAcknowledged) => {
             progress.iter_mut().for_each(|progress| progress.position = None);
+        }
+        Some(Kind::Connect(connect))
+            if connect.expiry_seconds > 0 && planted::has_broker_bug(BrokerBug::LeaksSessions) =>
+        {
+            connect.expiry_seconds = u32::MAX.into();
+        }
+        Some(Kind::Disconnect(v1::MqttDisconnect { expiry_seconds: Some(seconds @ 1..), .. }))
+            if planted::has_broker_bug(BrokerBug::LeaksSessions) =>
+        {
+            *seconds = u32::MAX.into()
         }
         _ => {}
     }

@@ -1,6 +1,9 @@
 //! One shard's part of a query for the readings of many containers (docs/decisions/0092).
 
-use super::authorise::{self, Leases, Visibility};
+use super::{
+    authorise::{self, Leases, Visibility},
+    scan_permission::{CheckStep, Grantee, ScanPermission},
+};
 use crate::subtree::{
     ShardError, ShardHandle,
     state::view::{View, ViewError},
@@ -48,8 +51,8 @@ impl ShardHandle {
         deadline: Instant,
     ) -> Result<v1::FleetPage, ShardError> {
         let from = Position::from(query.from.take().unwrap_or_default());
-        let roots = query.roots.drain(..).map(Path::from).collect();
-        let mut scope = Scope::new(roots, query.pattern.take(), std::mem::take(&mut query.search_strings));
+        let roots = query.roots.iter().cloned().map(Path::from).collect();
+        let mut scope = Scope::new(roots, query.pattern.clone(), std::mem::take(&mut query.search_strings));
         scope.visits_tombstones = query.arrived.is_some();
         let mut reader = PageReader {
             shard: self,
@@ -108,8 +111,11 @@ impl PageReader<'_> {
             return Ok(Some(Position::after(container.clone(), sequence)));
         }
         loop {
-            let (containers, next) =
-                self.read(|view| self.scope.step(&Tree::new(view, self.shard.scl()), &from, self.last))?;
+            let (containers, next) = self.read(|view| {
+                // The containers of a deleted tree may not have their tombstones yet.
+                view.show_deleted(self.scope.visits_tombstones);
+                self.scope.step(&Tree::new(view, self.shard.scl()), &from, self.last)
+            })?;
             for container in containers {
                 let sequence = self.add(&container, 0).await?;
                 if sequence.is_some() || self.bytes >= PAGE_BYTES || started.elapsed() > PAGE_TIME {
@@ -137,10 +143,12 @@ impl PageReader<'_> {
         {
             let since_ms = window.since_ms.max(arrivals.start.0);
             let until_ms = window.until_ms.min(arrivals.end.0);
-            found.lost = (since_ms < until_ms).then_some(v1::ArrivalWindow { since_ms, until_ms });
+            found.lost =
+                found.lost.or((since_ms < until_ms).then_some(v1::ArrivalWindow { since_ms, until_ms }));
             found.removed_ms = Some(removed.0).filter(|at| (window.since_ms..window.until_ms).contains(at));
         }
-        let has_events = found.has_gap || found.lost.is_some() || found.removed_ms.is_some();
+        let has_events =
+            found.has_gap || found.is_undecided || found.lost.is_some() || found.removed_ms.is_some();
         if has_events || found.page.as_ref().is_some_and(|page| !page.instances.is_empty()) {
             found.path = Some(container.into());
             self.bytes += found.encoded_len();
@@ -155,10 +163,15 @@ impl PageReader<'_> {
         container: &Path,
         sequence: u64,
     ) -> Result<(v1::FleetContainer, Option<u64>), ShardError> {
-        if !self.read(|view| self.scope.selects(&Tree::new(view, self.shard.scl()), container))?
-            || !self.shard.may_receive(&self.entity, container, self.deadline).await?
-        {
+        if !self.read(|view| self.scope.selects(&Tree::new(view, self.shard.scl()), container))? {
             return Ok(Default::default());
+        }
+        match self.shard.instances_permission(&self.entity, container, self.deadline).await? {
+            ScanPermission::Granted => {}
+            ScanPermission::Denied => return Ok(Default::default()),
+            ScanPermission::Undecided { before } => {
+                return Ok((self.omission(container, sequence, before)?, None));
+            }
         }
         self.read(|view| {
             let tree = Tree::new(view, self.shard.scl());
@@ -172,24 +185,56 @@ impl PageReader<'_> {
         })
     }
 
+    /// Returns what the entity learns about a container whose permission cannot be decided.
+    fn omission(
+        &self,
+        container: &Path,
+        sequence: u64,
+        before: Option<Grantee>,
+    ) -> Result<v1::FleetContainer, ShardError> {
+        let is_named = self.query.roots.contains(&container.into())
+            || self.query.pattern == Some(query::fleet::label(self.shard.scl(), container));
+        // Only the export feed has a row for missing data. A grant to everybody must not fail everybody's queries.
+        if is_named || self.query.arrived.is_none() && before == Some(Grantee::Requester) {
+            if !self.query.reports_undecided {
+                return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
+            }
+            return Ok(v1::FleetContainer { is_undecided: true, ..Default::default() });
+        }
+        let Some(window) = self.query.arrived.filter(|_| before.is_some()) else {
+            return Ok(Default::default());
+        };
+        let period = Timestamp(window.since_ms)..Timestamp(window.until_ms);
+        let arrived = self.read(|view| {
+            query::window(&Tree::new(view, self.shard.scl()), container, &period, sequence, self.shard.now())
+        })?;
+        let is_missed = arrived.has_gap || arrived.next.is_some() || !arrived.instances.is_empty();
+        Ok(v1::FleetContainer { lost: is_missed.then_some(window), ..Default::default() })
+    }
+
     /// Returns the tombstone at a path if it is selected and the entity may read it.
     async fn tombstone(&self, path: &Path) -> Result<Option<Tombstone>, ShardError> {
-        let found = self.read(|view| self.scope.tombstone(&Tree::new(view, self.shard.scl()), path))?;
+        let found = self.read(|view| {
+            view.show_deleted(true);
+            self.scope.tombstone(&Tree::new(view, self.shard.scl()), path)
+        })?;
         let Some((tombstone, governing)) = found else { return Ok(None) };
         let shard = &self.shard.inner;
-        let mut leases = Leases::new();
-        loop {
-            match self.read(|view| {
-                authorise::sight(shard, view, &governing, (&self.entity, Some(Flag::Read)), &leases)
-            })? {
-                Visibility::Visible => return Ok(Some(tombstone)),
-                Visibility::Hidden if authorise::is_unsure(shard, &governing, &leases) => {
-                    return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
+        let requester = (&self.entity, Some(Flag::Read));
+        let check = |leases: &Leases| {
+            Ok(match self.read(|view| authorise::sight(shard, view, &governing, requester, leases))? {
+                Visibility::Visible => CheckStep::Granted(Grantee::Requester),
+                Visibility::Hidden => {
+                    CheckStep::Denied { unreachable: authorise::unreachable_right(shard, &governing, leases) }
                 }
-                Visibility::Hidden => return Ok(None),
-                Visibility::Missing(source) => self.shard.lease(source, &mut leases, self.deadline).await?,
-            }
-        }
+                Visibility::Missing(source) => CheckStep::Missing(source),
+            })
+        };
+        Ok(match self.shard.scan_permission(check, self.deadline).await? {
+            // A tombstone only reports missing data, which a former reader must learn of.
+            ScanPermission::Granted | ScanPermission::Undecided { before: Some(_) } => Some(tombstone),
+            ScanPermission::Denied | ScanPermission::Undecided { before: None } => None,
+        })
     }
 
     fn measured(&self, tree: &Tree<'_, View<'_>>, container: &Path) -> Result<v1::FleetContainer, ViewError> {

@@ -12,7 +12,6 @@ use banyan_model::{
     primitive::Conditions,
     record::{Record, Resource},
     represent,
-    tables::Category,
     tree::Tree,
 };
 use banyan_proto::convert;
@@ -22,6 +21,9 @@ use std::{fmt, ops::ControlFlow};
 
 /// The number of expiry index entries that are checked in one step.
 const DUE_MAX: usize = 1_024;
+
+/// The number of containers that are counted. No entry is applied meanwhile.
+const COUNTED_MAX: u64 = 4_096;
 
 /// A removal that is about to be proposed.
 #[derive(Default)]
@@ -33,6 +35,8 @@ pub(super) struct SclRemoval {
     containers: u64,
     instances: u64,
     bytes: u64,
+    /// True if the scl has further containers.
+    is_partial: bool,
 }
 
 impl SclRemoval {
@@ -56,24 +60,22 @@ impl SclRemoval {
     /// Counts the contents of an scl, without reading its instances.
     fn count(view: &View<'_>, path: &Path, entity: Option<String>) -> Result<SclRemoval, ViewError> {
         let mut removal = SclRemoval { path: path.clone(), entity, ..SclRemoval::default() };
-        let [resources, containers, ..] = Range::subtree(path);
-        for range in [resources, containers] {
-            view.scan(&range, false, &mut |_, record| {
-                match record {
-                    Record::Resource(resource) => {
-                        let category = resource.representation.resource_type.def().category;
-                        removal.resources += u64::from(category != Category::Collection);
-                    }
-                    Record::Instances(state) => {
-                        removal.containers += 1;
-                        removal.instances += state.count;
-                        removal.bytes += state.bytes;
-                    }
-                    _ => {}
-                }
-                ControlFlow::Continue(())
-            })?;
+        if let Some(Record::Pointer(with_root)) = view.get(&Key::resources(&path.subtree()))? {
+            removal.resources = with_root.saturating_sub(1);
         }
+        let [_, containers, ..] = Range::subtree(path);
+        view.scan(&containers, false, &mut |_, record| {
+            if removal.containers == COUNTED_MAX {
+                removal.is_partial = true;
+                return ControlFlow::Break(());
+            }
+            if let Record::Instances(state) = record {
+                removal.containers += 1;
+                removal.instances += state.count;
+                removal.bytes += state.bytes;
+            }
+            ControlFlow::Continue(())
+        })?;
         Ok(removal)
     }
 
@@ -87,8 +89,18 @@ impl SclRemoval {
         let SclRemoval { resources, containers, instances, bytes, .. } = self;
         let scl = self.path.name();
         let by = self.entity.as_deref().unwrap_or("expirationTime");
-        if *instances > 0 {
-            tracing::warn!(scl, by, resources, containers, instances, bytes, "scl removed with its data");
+        if *instances > 0 || self.is_partial {
+            let partial = self.is_partial.then_some(true);
+            tracing::warn!(
+                scl,
+                by,
+                resources,
+                containers,
+                instances,
+                bytes,
+                partial,
+                "scl removed with its data"
+            );
         } else {
             tracing::info!(scl, by, resources, containers, "scl removed");
         }
@@ -98,7 +110,11 @@ impl SclRemoval {
 impl fmt::Display for SclRemoval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let SclRemoval { resources, containers, instances, bytes, .. } = self;
-        write!(f, "resources={resources} containers={containers} instances={instances} bytes={bytes}")
+        let partial = if self.is_partial { " partial=true" } else { "" };
+        write!(
+            f,
+            "resources={resources} containers={containers} instances={instances} bytes={bytes}{partial}"
+        )
     }
 }
 

@@ -1,7 +1,7 @@
 //! The write path, from the actor's mailbox to the log.
 
 use super::{
-    audit::Companion,
+    audit::{Companion, created},
     authorise::{self, CheckOutcome, Leases, Verdict},
     broker, reading_names, readings,
     scl_removal::SclRemoval,
@@ -9,13 +9,16 @@ use super::{
 use crate::subtree::{
     ShardError, Source,
     handle::{Inner, outcome_of},
+    queues::deletions::POLL_INTERVAL,
     state::view::{View, ViewError},
+    storage::StorageCheck,
 };
 use banyan_client::Permit;
 use banyan_model::{
     Command, Execution, Method, Operation, Path, RequestId, RequestPrimitive, ResourceType,
     ResponsePrimitive, StatusCode, SubtreeRoot, apply,
     group::VerifiedMembers,
+    internal::deletion,
     path::Slot,
     validate::{self, Policy},
 };
@@ -150,13 +153,24 @@ impl WriteJob {
         let decision = if view.answers_for(subtree.slot()) && !shard.owned_slots.is_closed(subtree.slot()) {
             match work {
                 Work::Request(request, verified) => {
-                    decide(shard, &view, request, id, verified, &leases, arrived)
+                    let may_wait = request.method == Method::Create && !shard.read_cache.deletions.is_empty();
+                    let retry = may_wait.then(|| Box::new(Work::Request(request.clone(), verified.clone())));
+                    let decision = decide(shard, &view, request, id, verified, &leases, arrived);
+                    match retry {
+                        Some(retry) => decision.and_then(|decision| decision.unless_deleting(&view, retry)),
+                        None => decision,
+                    }
                 }
                 Work::Broker(batch) => broker::decide(shard, &view, id, batch, &leases),
             }
         } else {
             Ok(Decision::Elsewhere)
         };
+        let decision = decision.and_then(|decision| {
+            let operation =
+                if let Decision::Propose(command, _) = &decision { Some(&command.operation) } else { None };
+            shard.limit_usage.sample_write(shard, &view, &subtree, operation).map(|()| decision)
+        });
         // Release the view first, because a response callback or a proposal may run arbitrary code.
         drop(view);
         match decision {
@@ -195,6 +209,12 @@ impl WriteJob {
             Ok(Decision::ProposeEncoded(entry)) => {
                 propose(shard, entry, (commit_step(trace, arrived), arrived), None, reply);
             }
+            Ok(Decision::Deleting(path, work)) => {
+                reply.begun = false;
+                shard.signals.awaited_deletion.lock().get_or_insert(path);
+                let job = WriteJob { subtree, work: *work, id, arrived, deadline, leases, trace, reply };
+                crate::task::spawn(job.await_deletion(shard.clone()));
+            }
             Ok(Decision::Missing(source, work)) => {
                 reply.begun = false;
                 let work = *work;
@@ -203,6 +223,22 @@ impl WriteJob {
             }
             Err(error) => reply.answer(Err(shard.fail(&error))),
         }
+    }
+
+    /// Sends the job back to the actor after a delay, or responds while the client still waits.
+    async fn await_deletion(mut self, shard: Arc<Inner>) {
+        if self.deadline < Instant::now() + 10 * POLL_INTERVAL {
+            let response = ResponsePrimitive {
+                info: deletion::STILL_DELETING.to_owned(),
+                retry_after_ms: Some(1_000),
+                ..ResponsePrimitive::status(StatusCode::ServiceUnavailable)
+            };
+            return self.reply.answer(Ok(convert::response_into_bytes(response)));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // A slow write would make the shard admit fewer requests.
+        self.arrived = Instant::now();
+        shard.subtrees.send(&shard, self);
     }
 
     /// Fetches a missing accessRight, then sends the job back to the actor.
@@ -276,6 +312,20 @@ pub(super) enum Decision {
     Propose(Command, Option<Box<SclRemoval>>),
     ProposeEncoded(Bytes),
     Missing(Source, Box<Work>),
+    /// The write creates a resource at a path that a deleted tree still occupies.
+    Deleting(Path, Box<Work>),
+}
+
+impl Decision {
+    fn unless_deleting(self, view: &View<'_>, retry: Box<Work>) -> Result<Decision, ViewError> {
+        if let Decision::Propose(command, _) = &self
+            && let Some(path) = created(&command.operation)
+            && let Some(root) = deletion::deleted_root(view, path)?
+        {
+            return Ok(Decision::Deleting(root, retry));
+        }
+        Ok(self)
+    }
 }
 
 /// Fabricates a success response when the deliberately injected bug `AcknowledgesWhenStale` acknowledges a write that
@@ -288,7 +338,7 @@ fn acknowledgement(reply: Bytes) -> Bytes {
 }
 
 fn decide(
-    shard: &Inner,
+    shard: &Arc<Inner>,
     view: &View<'_>,
     mut request: RequestPrimitive,
     id: RequestId,
@@ -341,6 +391,7 @@ fn decide(
             }
         }
     }
+    let method = request.method;
     if let Err(refusal) = readings::as_create(shard, &mut request) {
         return Ok(Decision::Answer(refusal.into()));
     }
@@ -365,6 +416,11 @@ fn decide(
             match readings::repeated(shard, view, &mut command.operation)? {
                 Some(response) => Decision::Answer(response),
                 None => {
+                    if let Some(storage) = StorageCheck::new(shard, view)
+                        && let Some(rejection) = storage.command(method, &command)?
+                    {
+                        return Ok(Decision::Answer(rejection.into()));
+                    }
                     let removal = SclRemoval::of(view, &shard.scl, &command)?;
                     Decision::Propose(command, removal)
                 }

@@ -9,7 +9,9 @@
 //! views, during which nothing is committed. For replies, the cache only reports absence. If it misses a reply, the
 //! request merely costs a second proposal, which `apply` deduplicates.
 
-use super::{instance_cache::InstanceCache, subscription_lists::SubscriptionLists};
+use super::{
+    deleted_trees::MarkerFilter, instance_cache::InstanceCache, subscription_lists::SubscriptionLists,
+};
 use banyan_model::record::Record;
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -46,6 +48,7 @@ pub(crate) struct ReadCache {
     state: Mutex<State>,
     pub(crate) instances: InstanceCache,
     pub(super) subscriptions: SubscriptionLists,
+    pub(crate) deletions: MarkerFilter,
 }
 
 struct State {
@@ -102,6 +105,7 @@ impl ReadCache {
     /// Makes the excluded data available again after the change.
     pub(crate) fn open(&self) {
         self.instances.open();
+        self.deletions.open();
         let mut state = self.state.lock();
         for (key, record) in mem::take(&mut state.shut) {
             if let Some(record) = record {
@@ -124,6 +128,7 @@ impl ReadCache {
     pub(crate) fn clear(&self) {
         *self.state.lock() = State::default();
         self.instances.clear();
+        self.deletions.clear();
         self.subscriptions.clear();
     }
 }

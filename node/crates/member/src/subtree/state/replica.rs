@@ -18,6 +18,7 @@ use banyan_codec::status_name;
 use banyan_model::{
     Command, Operation, Path, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp,
     apply::{self, Change, Effect, Journal, Outcome},
+    internal::deletion,
     key::Key,
     path::Slot,
     placement::ShardId,
@@ -55,6 +56,12 @@ struct AppliedState {
     /// The instances of the last batch for MQTT subscribers, and its hints for the broker, until it is visible.
     journal: Journal,
     hints: Hints,
+    /// See [`Clock::set_back_from`].
+    set_back_from: Option<Timestamp>,
+    /// True if the journal has the state's features. Only a batch without commands can enable one.
+    knows_features: bool,
+    /// True if the last batch had commands, until it is visible.
+    has_commands: bool,
     /// True if the last batch may have stored instances that are not in the journal.
     is_unrecorded: bool,
     /// Effects of the last batch, until it is visible.
@@ -100,8 +107,18 @@ impl ShardReplica {
         slots.extend(slot);
         // The clock of a new leader may be behind that of its predecessor.
         *newest = entry.at().max(*newest);
+        if matches!(&entry, ShardEntry::Restore(step) if step.sets_time_back) {
+            applied.set_back_from = applied.set_back_from.max(Some(*newest));
+            // MQTT sessions have positions up to the old time, so the orders must not go back.
+            applied
+                .journal
+                .order
+                .get_or_insert(banyan_model::envelope::order_at(Timestamp(newest.0.saturating_add(1))));
+            *newest = entry.at();
+        }
         let AppliedState { effects, arrivals, journal, hints, .. } = applied;
         journal.names = journal.names.at(*newest);
+        staged.below().show_deleted(matches!(entry, ShardEntry::Deletion { .. }));
         let outcome = match entry {
             ShardEntry::Command(mut command) => {
                 if planted::has(Bug::DropsDedup) {
@@ -126,6 +143,14 @@ impl ShardReplica {
                 let stored = hints.stored.drain(..);
                 arrivals.extend(stored.map(|(container, first)| NewInstances { container, first }));
                 outcome
+            }
+            ShardEntry::Deletion { path, records_max, .. } => {
+                deletion::apply_step(&*staged, &self.scl, *newest, (&path, records_max), journal).and_then(
+                    |outcome| {
+                        hints.add_erased_clients(&*staged, &path, &outcome.changes)?;
+                        Ok(outcome)
+                    },
+                )
             }
             ShardEntry::Restore(entry) => entry.apply(staged, &self.scl, *newest, journal),
             ShardEntry::Registry(entry) => {
@@ -184,6 +209,7 @@ pub(super) enum ShardEntry {
     Broker(v1::BrokerEntry),
     Registry(Box<v1::RegistryEntry>),
     Restore(RestoreEntry),
+    Deletion { at: Timestamp, path: Path, records_max: usize },
 }
 
 impl ShardEntry {
@@ -193,6 +219,11 @@ impl ShardEntry {
     ) -> Result<(ShardEntry, Option<Box<v1::RegistryBatch>>), ConversionError> {
         if let Some(entry) = convert::broker_entry_from_bytes(&bytes)? {
             return Ok((ShardEntry::Broker(entry), None));
+        }
+        if let Some(step) = banyan_proto::internal::deletion::step_from_bytes(&bytes)? {
+            let path = step.path.ok_or(ConversionError::Missing("path"))?.into();
+            let records_max = step.records_max as usize;
+            return Ok((ShardEntry::Deletion { at: Timestamp(step.at_ms), path, records_max }, None));
         }
         if let Some(mut entry) = convert::restore_entry_from_bytes(&bytes)? {
             let companion = v1::RegistryBatch { audit: entry.audit.take(), ..Default::default() };
@@ -210,6 +241,7 @@ impl ShardEntry {
         match self {
             ShardEntry::Command(command) => command.operation.slot(),
             ShardEntry::Restore(entry) => entry.slot(),
+            ShardEntry::Deletion { path, .. } => Some(path.slot()),
             ShardEntry::Broker(entry) => entry
                 .batch
                 .as_ref()
@@ -224,6 +256,7 @@ impl ShardEntry {
         match self {
             ShardEntry::Command(command) => command.at,
             ShardEntry::Restore(entry) => entry.at,
+            ShardEntry::Deletion { at, .. } => *at,
             ShardEntry::Broker(entry) => Timestamp(entry.at_ms),
             ShardEntry::Registry(entry) => Timestamp(entry.at_ms),
         }
@@ -279,10 +312,18 @@ impl Replica for ShardReplica {
         }
         let mut applied = self.applied.lock();
         let view = View::new(&self.state, self.shard, &self.owned_slots, &self.read_cache);
-        let Clock { mut newest, order, names } = match applied.clock {
+        let Clock { mut newest, order, set_back_from, names } = match applied.clock {
             Some(clock) => clock,
             None => view.clock().map_err(|error| Stop { reason: with_causes(&error), command: None })?,
         };
+        applied.has_commands = !commands.is_empty();
+        if !mem::replace(&mut applied.knows_features, true)
+            && view.deletes_in_steps().map_err(|error| Stop { reason: with_causes(&error), command: None })?
+        {
+            deletion::enable_steps(&mut applied.journal);
+        }
+        self.signals.time().start_from(newest);
+        applied.set_back_from = set_back_from;
         applied.journal.order = order;
         applied.journal.names = names;
         applied.journal.instances = self.signals.feeds().has_filters().then(Vec::new);
@@ -296,7 +337,12 @@ impl Replica for ShardReplica {
                 .map_err(|reason| Stop::at(at, reason))?;
             replies.push(reply);
         }
-        let clock = Clock { newest, order: applied.journal.order, names: applied.journal.names };
+        let clock = Clock {
+            newest,
+            order: applied.journal.order,
+            set_back_from: applied.set_back_from,
+            names: applied.journal.names,
+        };
         if !commands.is_empty() {
             staged.write(clock, batch);
         }
@@ -315,6 +361,7 @@ impl Replica for ShardReplica {
 
     fn applied(&self) {
         let mut applied = self.applied.lock();
+        applied.knows_features = mem::take(&mut applied.has_commands);
         if mem::take(&mut applied.has_taken) {
             // The cache does not know the replies that the merge has copied.
             self.read_cache.clear();

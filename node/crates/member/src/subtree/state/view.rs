@@ -5,6 +5,7 @@
 
 use super::{
     clock::Clock,
+    deleted_trees::scan_visible,
     instance_cache::Lookup,
     read_cache::{self, ChangedData, ReadCache},
     subscription_lists::{KEYS_MAX, KeyList},
@@ -12,6 +13,7 @@ use super::{
 };
 use banyan_model::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
+    internal::deletion,
     key::{self, Key, Range, RecordOwner, Space},
     path::Slot,
     placement::ShardId,
@@ -21,6 +23,7 @@ use banyan_proto::convert::{self, ConversionError};
 use banyan_storage::{Batch, Fatal, GroupState, KeyRange, ReadView};
 use bytes::Bytes;
 use std::{
+    cell::Cell,
     cmp::Ordering,
     collections::{BTreeMap, HashSet, btree_map::Entry},
     ops::{Bound, ControlFlow},
@@ -152,6 +155,7 @@ pub(crate) struct View<'a> {
     shard: ShardId,
     territory: Arc<Territory>,
     read_cache: &'a ReadCache,
+    shows_deleted: Cell<bool>,
 }
 
 impl<'a> View<'a> {
@@ -163,7 +167,52 @@ impl<'a> View<'a> {
     ) -> View<'a> {
         // No entry is applied while the view exists, so the territory that is read next is never older than the state.
         let base = state.view();
-        View { base, shard, territory: owned_slots.now(), read_cache }
+        View { base, shard, territory: owned_slots.now(), read_cache, shows_deleted: Cell::new(false) }
+    }
+
+    /// Sets whether this view, and a staged view on top of it, shows the deleted trees that are still stored.
+    pub(crate) fn show_deleted(&self, is_shown: bool) {
+        self.shows_deleted.set(is_shown);
+    }
+
+    /// Returns true if the shard's log has enabled the feature `stepped-deletion`.
+    pub(super) fn deletes_in_steps(&self) -> Result<bool, ViewError> {
+        let feature = banyan_proto::release::LaterFeature::SteppedDeletion;
+        banyan_raft::internal::uses(banyan_storage::GroupId(self.shard.0), &self.base, feature)
+            .map_err(|error| ViewError::Raft(error.to_string()))
+    }
+
+    /// Returns true if a key needs no lookup in `top`, which is this view or a staged view on top of it.
+    fn is_hidden(&self, top: &impl TreeView<Error = ViewError>, key: &Key) -> Result<bool, ViewError> {
+        if !deletion::is_marker(key) {
+            return Ok(self.hidden_range(top, key.space, &key.bytes)?.is_some());
+        }
+        let may_exist = self.read_cache.deletions.may_have(&key.bytes, |markers| {
+            let (from, to) = self.bounds(&deletion::markers(&Path::scl_base()));
+            Ok(self.base.scan(&from, &to, false, &mut |key, _| {
+                markers.insert(model_bytes(key).to_vec());
+                ControlFlow::Continue(())
+            })?)
+        })?;
+        Ok(!may_exist)
+    }
+
+    fn hidden_range(
+        &self,
+        top: &impl TreeView<Error = ViewError>,
+        space: Space,
+        key: &[u8],
+    ) -> Result<Option<Range>, ViewError> {
+        if self.read_cache.deletions.is_empty() || self.shows_deleted.get() {
+            return Ok(None);
+        }
+        deletion::hidden_range(space, key, |marker| top.has(marker))
+    }
+
+    fn has_stored(&self, key: &Key) -> Result<bool, ViewError> {
+        Ok(self.is_of_shard(key.space)
+            && !self.is_left_over(key.space, &key.bytes)
+            && with_physical(self.shard, key, |physical| self.base.get(physical))?.is_some())
     }
 
     fn is_of_shard(&self, space: Space) -> bool {
@@ -210,6 +259,19 @@ impl<'a> View<'a> {
         reverse: bool,
         visit: &mut SizedVisit<'_>,
     ) -> Result<(), ViewError> {
+        scan_visible(
+            range,
+            reverse,
+            |key| self.hidden_range(self, range.space, key),
+            |part, stops_at| {
+                self.scan_stored(part, reverse, &mut |key, record, size| {
+                    if stops_at(key) { ControlFlow::Break(()) } else { visit(key, record, size) }
+                })
+            },
+        )
+    }
+
+    fn scan_stored(&self, range: &Range, reverse: bool, visit: &mut SizedVisit<'_>) -> Result<(), ViewError> {
         let (from, to) = self.bounds(range);
         if from >= to {
             return Ok(());
@@ -387,19 +449,23 @@ impl TreeView for View<'_> {
     type Error = ViewError;
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
+        if self.is_hidden(self, key)? {
+            return Ok(None);
+        }
         with_physical(self.shard, key, |physical| {
             if key.is_instance() { self.instance_at(key, physical) } else { self.get_at(key, physical) }
         })
     }
 
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
+        if self.is_hidden(self, key)? {
+            return Ok(read(None));
+        }
         with_physical(self.shard, key, |physical| self.inspect_at(key, physical, read))
     }
 
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
-        Ok(self.is_of_shard(key.space)
-            && !self.is_left_over(key.space, &key.bytes)
-            && with_physical(self.shard, key, |physical| self.base.get(physical))?.is_some())
+        Ok(!self.is_hidden(self, key)? && self.has_stored(key)?)
     }
 
     fn scan(
@@ -462,6 +528,8 @@ impl<'a> StagedView<'a> {
         debug_assert!(self.below.is_of_shard(key.space), "{key:?} does not belong to {:?}", self.below.shard);
         if let Some((session, sequence)) = key.as_reply() {
             self.touched.replies.push((session, sequence, there));
+        } else if deletion::is_marker(key) {
+            self.below.read_cache.deletions.stage(&key.bytes, there);
         }
         physical(self.below.shard, key.space, &key.bytes)
     }
@@ -513,6 +581,9 @@ impl TreeView for StagedView<'_> {
     type Error = ViewError;
 
     fn get(&self, key: &Key) -> Result<Option<Record>, ViewError> {
+        if self.below.is_hidden(self, key)? {
+            return Ok(None);
+        }
         with_physical(self.below.shard, key, |physical| match self.changes.get(physical) {
             Some(change) => Ok(change.record.as_deref().cloned()),
             None if key.is_instance() => self.below.oldest_at(key, physical),
@@ -521,6 +592,9 @@ impl TreeView for StagedView<'_> {
     }
 
     fn inspect<T>(&self, key: &Key, read: impl FnOnce(Option<&Record>) -> T) -> Result<T, ViewError> {
+        if self.below.is_hidden(self, key)? {
+            return Ok(read(None));
+        }
         with_physical(self.below.shard, key, |physical| match self.changes.get(physical) {
             Some(change) => Ok(read(change.record.as_deref())),
             None => self.below.inspect_at(key, physical, read),
@@ -528,13 +602,40 @@ impl TreeView for StagedView<'_> {
     }
 
     fn has(&self, key: &Key) -> Result<bool, ViewError> {
+        if self.below.is_hidden(self, key)? {
+            return Ok(false);
+        }
         match with_physical(self.below.shard, key, |physical| self.changes.get(physical)) {
             Some(change) => Ok(change.record.is_some()),
-            None => self.below.has(key),
+            None => self.below.has_stored(key),
         }
     }
 
     fn scan(
+        &self,
+        range: &Range,
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], Record) -> ControlFlow<()>,
+    ) -> Result<(), ViewError> {
+        scan_visible(
+            range,
+            reverse,
+            |key| self.below.hidden_range(self, range.space, key),
+            |part, stops_at| {
+                self.scan_stored(part, reverse, &mut |key, record| {
+                    if stops_at(key) { ControlFlow::Break(()) } else { visit(key, record) }
+                })
+            },
+        )
+    }
+
+    fn corrupt(&self, key: &[u8]) -> ViewError {
+        self.below.corrupt(key)
+    }
+}
+
+impl StagedView<'_> {
+    fn scan_stored(
         &self,
         range: &Range,
         reverse: bool,
@@ -611,10 +712,6 @@ impl TreeView for StagedView<'_> {
             }
         }
         Ok(())
-    }
-
-    fn corrupt(&self, key: &[u8]) -> ViewError {
-        self.below.corrupt(key)
     }
 }
 

@@ -55,11 +55,10 @@ pub fn at<V: TreeView>(tree: &Tree<'_, V>, path: &Path) -> Result<Option<Represe
     Ok(instance.map(|(instance, (container, _))| of_instance(tree.scl, &container, &instance)))
 }
 
-/// Returns true if a container has `disr` set.
+/// Returns true if a container has `disr` set, or still has some of the instances that `disr` has hidden.
 pub(crate) fn hides_instances<V: TreeView>(tree: &Tree<'_, V>, container: &Path) -> Result<bool, V::Error> {
-    Ok(tree
-        .inspect(container, |container| extra::is_set(&container.representation, extra::HIDES_INSTANCES))?
-        == Some(true))
+    let is_set = tree.inspect(container, |own| extra::is_set(&own.representation, extra::HIDES_INSTANCES))?;
+    Ok(is_set == Some(true) || crate::deletion::pending_eviction(tree.view, container)? > Some(0))
 }
 
 /// Returns the name of the child of CSEBase at or above a path, if that is not its id.
