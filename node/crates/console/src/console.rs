@@ -203,6 +203,7 @@ impl<D: SclHandler> Console<D> {
                 self.questions.overview(&selection).await
             }
             "edges" => self.questions.edges().await,
+            "usage" => self.questions.usage().await,
             "stored" => self.questions.stored().await,
             "subscriptions" => match query.get("below").map(|below| scl.local_path(below)) {
                 Some(None) => {

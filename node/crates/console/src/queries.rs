@@ -10,12 +10,14 @@ use crate::{
 use banyan_client::{
     Client,
     cluster::{self, Cluster},
+    internal::{USAGE_TIMEOUT, UsageReport},
     stored,
 };
 use banyan_http::Response;
 use banyan_model::{Entity, Path, Scl, Timestamp};
 use banyan_proto::v1::{
-    DirectoryState, ExplainRequest, Method, StoredQuestion, SubscriptionsQuestion, admin_client::AdminClient,
+    DirectoryState, ExplainRequest, Method, StoredQuestion, SubscriptionsQuestion, UsageRequest,
+    admin_client::AdminClient,
 };
 use http::StatusCode;
 use serde_json::{Value, json as value};
@@ -32,6 +34,10 @@ const CACHE_TTL_PER_GROUP: Duration = Duration::from_micros(100);
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for explaining an access decision, which may need a shard leader and accessRights from other SCLs.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(12);
+/// Number of subtrees in the list of storage usage.
+const USAGE_LINES: u32 = 100;
+/// The storage usage is cached for this multiple of the time that it took to measure.
+const USAGE_TTL_FACTOR: u32 = 20;
 
 /// The status of the cluster.
 struct Status {
@@ -45,6 +51,7 @@ pub(crate) struct ClusterQueries {
     status: Cache<Status>,
     edges: Cache<Value>,
     stored: Cache<Value>,
+    usage: Cache<UsageReport>,
     subscriptions: Cache<Value>,
 }
 
@@ -55,6 +62,7 @@ impl ClusterQueries {
             status: Cache::default(),
             edges: Cache::default(),
             stored: Cache::default(),
+            usage: Cache::default(),
             subscriptions: Cache::default(),
         }
     }
@@ -82,6 +90,25 @@ impl ClusterQueries {
     pub(crate) async fn edges(&self) -> Response {
         let client = self.client.clone();
         cached(&self.edges, async move { value!({ "edges": client.edges(MEMBER_TIMEOUT).await }) }).await
+    }
+
+    /// Returns the output of `banyan ctl usage -o json`.
+    pub(crate) async fn usage(&self) -> Response {
+        let status = self.status.get_or_fetch(|before| fetch_status(self.client.clone(), before)).await;
+        let Some(shards) = status.directory.as_ref().map(|directory| directory.shards.len()) else {
+            return refusal(StatusCode::BAD_GATEWAY, "no cluster member is responding");
+        };
+        let client = self.client.clone();
+        let fetch = async move {
+            let begin = Instant::now();
+            let query = |mut admin: AdminClient<Channel>| async move {
+                admin.usage(UsageRequest { subtrees_max: USAGE_LINES }).await
+            };
+            let responses = client.ask_members(USAGE_TIMEOUT, query).await;
+            let report = UsageReport::of(responses.into_iter().flatten(), shards, USAGE_LINES);
+            (report, (begin.elapsed() * USAGE_TTL_FACTOR).clamp(CACHE_TTL, USAGE_TIMEOUT))
+        };
+        json(StatusCode::OK, &*self.usage.get_or_fetch(|_| fetch).await)
     }
 
     /// Returns the requests stored for other SCLs.

@@ -45,6 +45,8 @@ pub struct Groups {
     first_leaders: Mutex<BTreeMap<GroupId, NodeId>>,
     /// See [`Groups::hold_logs`].
     pub(crate) held_logs: Mutex<BTreeMap<GroupId, u64>>,
+    /// See [`crate::disk_space::record_shipped`].
+    pub(crate) shipped: Mutex<BTreeMap<GroupId, u64>>,
     /// Limits how many groups elect their first leader concurrently.
     start_permits: Arc<Semaphore>,
     closed: AtomicBool,
@@ -86,6 +88,7 @@ impl Groups {
             votes_from: Mutex::default(),
             first_leaders: Mutex::default(),
             held_logs: Mutex::default(),
+            shipped: Mutex::default(),
             start_permits: Arc::new(Semaphore::new(STARTING_MAX)),
             closed: AtomicBool::new(false),
             emptied: OnceLock::new(),
@@ -93,6 +96,8 @@ impl Groups {
             me: me.clone(),
         });
         groups.links.set_owner(groups.me.clone() as Weak<dyn RequestHandler>);
+        let disk = groups.links.disk.get_or_init(|| banyan_storage::internal::disk_gauge(&groups.store));
+        task::spawn(crate::disk_space::purge_while_tight(groups.me.clone(), disk.clone()));
         task::spawn(Groups::reclaim_logs(groups.me.clone()));
         if !groups.config.hibernate_after.is_zero() {
             task::spawn(Groups::manage_hibernation(groups.me.clone(), groups.config.clone()));
@@ -230,7 +235,7 @@ impl Groups {
         &self.store
     }
 
-    fn running(&self) -> Vec<Group> {
+    pub(crate) fn running(&self) -> Vec<Group> {
         let groups = self.groups.read();
         groups
             .values()
@@ -315,8 +320,10 @@ impl Groups {
             if group.status().voters.len() > 1 {
                 group.step_down(|voter| self.links.is_up(voter), Instant::now() + within).await;
             } else {
-                // Fails only if the replica has stopped, and then no election is needed.
-                let _ = group.inner.raft.trigger().elect(false).await;
+                // A leader ignores the trigger for an election, but campaigns when a transfer finds no successor. The
+                // call fails only if the replica has stopped.
+                group.wake().await;
+                let _ = group.inner.raft.trigger().transfer_leader(self.node).await;
                 tokio::time::sleep(CAMPAIGN_STAGGER).await;
             }
         })

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use banyan_model::placement::NodeId;
 use banyan_proto::v1;
 use banyan_proto::v1::raft_message::Body;
 use banyan_storage::GroupId;
+use banyan_storage::internal::{DiskGauge, DiskLevel};
 use futures_util::Stream;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, oneshot};
@@ -40,6 +41,8 @@ pub(crate) trait RequestHandler: Send + Sync {
 
 /// All links of a node to its peers.
 pub struct Links {
+    /// See [`crate::reversion::log_reversions`].
+    pub(crate) log_reversions: AtomicU64,
     queue_bytes_max: usize,
     connections: RwLock<HashMap<NodeId, Arc<Connection>>>,
     owner: RwLock<Option<Weak<dyn RequestHandler>>>,
@@ -47,6 +50,8 @@ pub struct Links {
     streams: AtomicU64,
     /// Notified whenever a link is attached.
     arrived: Notify,
+    /// This node's disk, whose level every frame reports.
+    pub(crate) disk: OnceLock<DiskGauge>,
 }
 
 impl Links {
@@ -54,12 +59,14 @@ impl Links {
     /// [`crate::Config::link_queue_bytes_max`]).
     pub fn new(queue_bytes_max: usize) -> Arc<Links> {
         Arc::new(Links {
+            log_reversions: AtomicU64::new(0),
             queue_bytes_max,
             connections: RwLock::default(),
             owner: RwLock::default(),
             next: AtomicU64::new(1),
             streams: AtomicU64::new(1),
             arrived: Notify::new(),
+            disk: OnceLock::new(),
         })
     }
 
@@ -71,6 +78,7 @@ impl Links {
             peer,
             queue_bytes_max: self.queue_bytes_max,
             heard: Mutex::new(Instant::now()),
+            disk_level: AtomicU32::new(0),
             state: Mutex::default(),
         });
         let older = self.connections.write().insert(peer, connection.clone());
@@ -122,6 +130,23 @@ impl Links {
             }
         };
         tokio::time::timeout(limit, attached).await.ok()
+    }
+
+    /// Returns the level of this node's disk.
+    pub(crate) fn disk_level(&self) -> DiskLevel {
+        self.disk.get().map_or(DiskLevel::Available, DiskGauge::level)
+    }
+
+    /// Returns true if neither this node nor a connected peer uses its disk reserve.
+    pub(crate) fn are_disks_available(&self) -> bool {
+        self.disk_level() == DiskLevel::Available
+            && self.connections.read().values().all(|peer| peer.disk_level() == DiskLevel::Available)
+    }
+
+    /// Sends a frame to every peer.
+    pub(crate) fn ping_all(&self) {
+        let connections: Vec<_> = self.connections.read().values().cloned().collect();
+        connections.iter().for_each(|connection| connection.ping());
     }
 
     pub(crate) fn set_owner(&self, owner: Weak<dyn RequestHandler>) {
@@ -195,8 +220,9 @@ impl Stream for FrameStream {
             return Poll::Pending;
         }
         self.yielded = false;
-        let (frame, room) = state.cut(connection.queue_bytes_max);
+        let (mut frame, room) = state.cut(connection.queue_bytes_max);
         drop(state);
+        frame.disk_level = self.end.links.disk_level() as u32;
         room.into_iter().for_each(Waker::wake);
         Poll::Ready(Some(frame))
     }
@@ -214,6 +240,7 @@ impl FrameSink {
     pub fn received(&self, frame: v1::RaftFrame) -> bool {
         let connection = &self.end.connection;
         *connection.heard.lock() = Instant::now();
+        connection.disk_level.store(frame.disk_level, Ordering::Relaxed);
         let mut owner = None;
         for message in frame.messages {
             let Some(body) = message.body else {
@@ -270,6 +297,8 @@ pub(crate) struct Connection {
     queue_bytes_max: usize,
     /// Time at which the last frame arrived.
     heard: Mutex<Instant>,
+    /// The level of the peer's disk in the last frame.
+    disk_level: AtomicU32,
     state: Mutex<State>,
 }
 
@@ -327,7 +356,7 @@ impl State {
         }
         let room =
             if self.bulk_bytes < queue_bytes_max { std::mem::take(&mut self.room) } else { Vec::new() };
-        (v1::RaftFrame { hello: None, messages }, room)
+        (v1::RaftFrame { hello: None, messages, ..v1::RaftFrame::default() }, room)
     }
 }
 
@@ -360,6 +389,11 @@ impl Connection {
     /// Sends a one-way message.
     pub(crate) fn tell(&self, group: GroupId, body: Body) {
         self.send(v1::RaftMessage { group: group.0, correlation: 0, reply: false, body: Some(body) });
+    }
+
+    /// Returns the level of the peer's disk.
+    pub(crate) fn disk_level(&self) -> DiskLevel {
+        DiskLevel::from_number(self.disk_level.load(Ordering::Relaxed))
     }
 
     /// Sends a liveness probe.
@@ -544,7 +578,8 @@ mod tests {
             let body = Some(Body::Refused(format!("to {correlation}")));
             v1::RaftMessage { group: 1, correlation, reply: true, body }
         };
-        let frame = v1::RaftFrame { hello: None, messages: vec![answer(1), answer(2)] };
+        let frame =
+            v1::RaftFrame { hello: None, messages: vec![answer(1), answer(2)], ..v1::RaftFrame::default() };
         assert!(link.incoming.received(frame));
         let second = second.expect("the link lives").await;
         assert_eq!(second, Some(Body::Refused("to 2".to_owned())));

@@ -53,6 +53,10 @@ pub(crate) trait LogEngine: Send + Sync + 'static {
     ) -> Result<Vec<(u64, Bytes)>, EngineError>;
     /// Frees the space of compacted entries. Runs concurrently with `write`.
     fn reclaim(&self) -> Result<(), EngineError>;
+    /// Frees more than `reclaim`, by copying at most `free_bytes`. Must not run concurrently with `reclaim`.
+    fn shrink(&self, _free_bytes: u64) -> Result<(), EngineError> {
+        Ok(())
+    }
 }
 
 /// One change of the state.
@@ -75,6 +79,11 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
     fn enable_compression(&self) {}
     /// Returns when everything written before is on disk.
     fn sync(&self) -> Result<(), EngineError>;
+    /// Returns the space of deleted keys to the file system, in short steps while `may_continue` returns true. Runs
+    /// concurrently with `write`.
+    fn shrink(&self, _may_continue: &dyn Fn() -> bool) -> Result<(), EngineError> {
+        Ok(())
+    }
     /// Returns the error, if one of the engine's background threads has failed.
     fn check(&self) -> Result<(), EngineError>;
 }

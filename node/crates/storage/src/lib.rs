@@ -17,6 +17,7 @@
 
 pub use renamed::*;
 
+mod ballast;
 mod config;
 mod disk;
 mod engine;
@@ -27,6 +28,7 @@ mod header;
 mod log;
 mod progress;
 mod snapshot;
+mod space;
 mod state;
 mod stats;
 mod store;
@@ -48,3 +50,10 @@ pub use store::Store;
 mod renamed;
 #[cfg(test)]
 mod tests;
+
+/// Items for the other crates of this workspace. The compatibility promise does not cover them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::space::{DiskGauge, DiskLevel};
+    pub use crate::store::disk_gauge;
+}

@@ -3,11 +3,13 @@
 //! ```text
 //! lock         held by the process that uses the directory
 //! FORMAT       format and identity, see `header.rs`
+//! ballast      space that is freed to start on a full disk, see `ballast.rs`
 //! log/         raft-engine: the logs of all groups, and the node's own values
 //! state/       sled: the applied state
 //! snapshots/   snapshots in transfer to or from other nodes; nothing in it outlives a transfer
 //! ```
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::mem;
@@ -22,6 +24,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
+use crate::ballast;
 use crate::disk;
 use crate::engine::{self, Change, EngineError, LogEngine, RaftLog, SledState, StateEngine};
 use crate::failure::FailureLatch;
@@ -29,6 +32,7 @@ use crate::header::{self, Header, corrupt, io};
 use crate::log::{self, GroupIndex, LogQueue};
 use crate::progress::EngineProgress;
 use crate::snapshot::{self, Permits};
+use crate::space::{self, DiskGauge, DiskLevel};
 use crate::state::{self, Overlay, OverlayBudget};
 use crate::{
     Config, DiskHealth, DiskReserve, Fatal, GroupId, GroupLog, GroupState, Histograms, OpenError, Stats,
@@ -45,6 +49,10 @@ const IDENTITY_KEY: &[u8] = b"\xff/identity";
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for the threads to exit after storage has failed.
 const CLOSE_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Bytes of log entries after which the free space is measured again, so that fast writers cannot outrun the check.
+const MEASURE_AFTER_BYTES: u64 = 512 << 10;
+/// Free space that a step of shrinking the state may need.
+const SHRINK_STEP_BYTES: u64 = 4 << 20;
 /// Polling interval while waiting for a thread to exit.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -67,6 +75,7 @@ pub(crate) struct StoreContext {
     pub(crate) budget: OverlayBudget,
     pub(crate) permits: Permits,
     pub(crate) snapshot_dir: PathBuf,
+    gauge: DiskGauge,
     dir: PathBuf,
     identity: u64,
     logs: Mutex<BTreeMap<GroupId, Arc<GroupIndex>>>,
@@ -103,7 +112,10 @@ impl Store {
                 return Err(corrupt(dir, &format!("{} is missing", folder.display())));
             }
         }
-        let log = RaftLog::open(&log_dir, &config);
+        ballast::release_if_needed(dir, config.free_bytes_min)
+            .map_err(|source| io("delete the ballast file in", dir, source))?;
+        let available_bytes = disk::free_bytes(dir).map_or(u64::MAX, |free| free.saturating_add(size(dir)));
+        let log = RaftLog::open(&log_dir, &space::fit_log(&config, available_bytes));
         let log = log.map_err(|error| refused(dir, &log_dir, "cannot open the log", &*error))?;
         let state = SledState::open(&state_dir, &config);
         let state = state.map_err(|error| refused(dir, &state_dir, "cannot open the state", &*error))?;
@@ -123,12 +135,19 @@ impl Store {
         if !header.ready {
             Header { ready: true, ..header }.write(dir)?;
         }
+        shared.measure_free_bytes();
         let store = Store::without_threads(shared);
         let threads = &store.threads;
         threads.start("log-writer", |shared| {
             let StoreContext { log_queue, log_engine, progress, budget, config, .. } = shared;
+            let measured_at = Cell::new(0);
             log::run(log_queue, &**log_engine, progress, config.log_cache_bytes_max, &|| {
-                budget.schedule_round()
+                budget.schedule_round();
+                let written = log_queue.counters().entry_bytes.load(Ordering::Relaxed);
+                if written - measured_at.get() >= MEASURE_AFTER_BYTES {
+                    measured_at.set(written);
+                    shared.measure_free_bytes();
+                }
             });
         })?;
         threads.start("state-writer", |shared| {
@@ -196,6 +215,7 @@ impl Store {
             log_engine,
             state_engine,
             snapshot_dir,
+            gauge: DiskGauge::default(),
             dir: dir.to_owned(),
             identity: header.identity,
             logs: Mutex::new(logs),
@@ -285,7 +305,7 @@ impl Store {
             overlay_bytes: budget.bytes() as u64,
             overlay_waits: of(&state.waits),
             state_disk_bytes: size(&dir.join("state")),
-            disk_bytes: size(dir),
+            disk_bytes: size(dir).saturating_sub(ballast::bytes(dir)),
             free_bytes: disk::free_bytes(dir),
         }
     }
@@ -304,12 +324,12 @@ impl Store {
     /// Returns the health of the disk. Queries the file system. A failure in the state engine's background maintenance
     /// becomes [fatal](Store::fatal) here, because an idle node would otherwise detect it only at its next write.
     pub fn disk(&self) -> DiskHealth {
-        let StoreContext { log_queue, budget, config, dir, state_engine, failure, .. } = &*self.shared;
+        let StoreContext { log_queue, budget, config, state_engine, failure, .. } = &*self.shared;
         if let Err(error) = state_engine.check() {
             failure.record("maintain the state in the background", error);
         }
         let busy = [log_queue.counters().busy.elapsed(), budget.counters.busy.elapsed()];
-        disk::classify(disk::free_bytes(dir), config.free_bytes_min, busy)
+        disk::classify(self.shared.measure_free_bytes(), config.free_bytes_min, busy)
     }
 
     /// Returns the measurement of CPU contention, which the log writer keeps up to date.
@@ -346,6 +366,11 @@ impl Store {
         // Mark the directory as if it had never been ready.
         Header { ready: false, identity: self.shared.identity }.write(&self.shared.dir)
     }
+}
+
+/// Returns the gauge of a store's free space, which [`Store::disk`] and the log writer keep up to date.
+pub fn disk_gauge(store: &Store) -> DiskGauge {
+    store.shared.gauge.clone()
 }
 
 /// Classifies an engine error: the directory is corrupt, unless the operating system caused the error.
@@ -433,7 +458,43 @@ impl StoreContext {
         self.log_queue.record_rounds()
     }
 
+    /// Queries the file system, and updates the gauge.
+    fn measure_free_bytes(&self) -> Option<u64> {
+        // Read first, so that changes that are being written count twice rather than not at all.
+        let unwritten = self.budget.bytes() as u64;
+        let free = disk::free_bytes(&self.dir)?;
+        self.gauge.set_level(DiskLevel::of(free.saturating_sub(unwritten), self.config.free_bytes_min));
+        Some(free)
+    }
+
+    /// Shrinks the log, and the state for at most one interval, if the disk is about to reach its reserve.
+    fn shrink_if_tight(&self) -> Result<(), EngineError> {
+        let is_tight = !self.room().has(size(&self.dir.join("log")));
+        self.gauge.set_tight(is_tight);
+        if !is_tight {
+            return Ok(());
+        }
+        // The other half remains for concurrent writes.
+        self.log_engine.shrink(self.measure_free_bytes().unwrap_or_default() / 2)?;
+        let begin = Instant::now();
+        self.state_engine.shrink(&|| {
+            begin.elapsed() < self.config.log_reclaim_interval
+                && self.measure_free_bytes().is_some_and(|free| free >= SHRINK_STEP_BYTES)
+                && !*self.closing.lock()
+        })
+    }
+
+    /// Returns true if the ballast needs no further attempt.
+    fn allocate_ballast(&self, uptime: Duration) -> bool {
+        ballast::allocate_if_due(&self.dir, self.config.free_bytes_min, uptime).unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to allocate the ballast file; the node may not start on a full disk");
+            true
+        })
+    }
+
     fn reclaim(&self) {
+        let started = Instant::now();
+        let mut is_ballast_done = self.allocate_ballast(Duration::ZERO);
         let mut closing = self.closing.lock();
         while !*closing {
             self.close.wait_for(&mut closing, self.config.log_reclaim_interval);
@@ -443,7 +504,10 @@ impl StoreContext {
             parking_lot::MutexGuard::unlocked(&mut closing, || {
                 if let Err(error) = self.log_engine.reclaim() {
                     self.failure.record("reclaim log files", error);
+                } else if let Err(error) = self.shrink_if_tight() {
+                    self.failure.record("shrink its files", error);
                 }
+                is_ballast_done = is_ballast_done || self.allocate_ballast(started.elapsed());
             });
         }
     }

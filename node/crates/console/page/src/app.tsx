@@ -9,6 +9,7 @@ import { Recorder } from "./pages/recorder";
 import { Request } from "./pages/request";
 import { Search } from "./pages/search";
 import { SignIn } from "./pages/sign-in";
+import { Storage } from "./pages/storage";
 import { Stored } from "./pages/stored";
 import { Subscriptions } from "./pages/subscriptions";
 import { Tree } from "./pages/tree";
@@ -31,6 +32,7 @@ const views = [
   ["devices", "Devices", "d", Devices],
   ["subscriptions", "Subscriptions", "n", Subscriptions],
   ["stored", "Store and forward", "f", Stored],
+  ["storage", "Storage", "u", Storage],
   ["recorder", "Recorder", "r", Recorder],
   ["why", "Why denied", "w", Why],
   ["request", "Request", "e", Request],

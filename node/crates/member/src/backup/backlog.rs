@@ -1,6 +1,7 @@
 //! Keeps unshipped entries in the logs of all replicas, as long as there is room for them.
 
 use super::{Backups, Config};
+use banyan_raft::internal::record_shipped;
 use banyan_storage::GroupId;
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -26,6 +27,7 @@ impl Backups {
         };
         let mut backlogs: Vec<_> = self.state.lock().cursors.iter().map(backlog).collect();
         backlogs.sort_unstable();
+        record_shipped(groups, backlogs.iter().map(|(_, group, index)| (*group, *index)).collect());
         let has_room = self.node.store.room().has(HEADROOM_BYTES);
         let mut total = 0;
         let mut held = BTreeMap::new();

@@ -30,10 +30,17 @@ macro_rules! section {
     (@type u32) => { ValueType::Integer };
     (@type u64) => { ValueType::Integer };
     (@type bool) => { ValueType::Boolean };
+    // The module's `Config` has no field for this key, so `ValidConfig` holds it.
+    (@set $config:ident, $value:expr,) => {};
+    (@set $config:ident, $value:expr, $($to:ident).+) => {
+        if let Some(value) = $value {
+            $config.$($to).+ = Setting::new(value).into();
+        }
+    };
     (
         $(#[$outer:meta])*
         $name:ident = $room:path {
-            $($(#[doc = $comment:literal])* $key:ident: $kind:ident $($to:ident).+),* $(,)?
+            $($(#[doc = $comment:literal])* $key:ident: $kind:ident $($to:ident).*),* $(,)?
         }
     ) => {
         $(#[$outer])*
@@ -52,9 +59,7 @@ macro_rules! section {
             }),*];
 
             pub(super) fn over(&self, mut room: $room) -> $room {
-                $(if let Some(value) = self.$key {
-                    room.$($to).+ = Setting::new(value).into();
-                })*
+                $(section!(@set room, self.$key, $($to).*);)*
                 room
             }
         }
@@ -173,8 +178,8 @@ section! {
         log_file_bytes: u64 log_file_bytes,
         /// Maximum size of all log files in bytes. Default 512 MiB.
         log_bytes_max: u64 log_bytes_max,
-        /// Minimum free disk space in bytes; below it, the node gives up its leaderships. 0: disables the check.
-        /// Default 256 MiB.
+        /// Minimum free disk space in bytes; below it, the node gives up its leaderships, and a shard with too few
+        /// other nodes rejects new data. 0: disables the check. Default 256 MiB.
         free_bytes_min: u64 free_bytes_min,
         /// Size of the state's page cache in bytes. Default 32 MiB.
         state_cache_bytes: u64 state_cache_bytes,
@@ -225,6 +230,8 @@ section! {
         subscriptions_per_resource_max: u32 subscriptions_per_resource_max,
         /// Maximum number of resources in one subtree, not counting contentInstances. Default 1,000,000.
         resources_per_subtree_max: u64 resources_per_subtree_max,
+        /// Storage quota of each application, scl or other subtree, in bytes. Default 0: no limit.
+        subtree_bytes_max: u64,
         /// Maximum number of searchStrings of one resource. Default 100.
         search_strings_max: u32 search_strings_max,
         /// Maximum size of one searchString in bytes. Default 256.

@@ -1,9 +1,12 @@
 //! Monitors the disk. A node whose disk is nearly full or hangs reports the problem and gives up its leaderships until
 //! the disk recovers. The node stays a follower so that its groups keep their quorum, and exits only when a write
-//! fails.
+//! fails. If too many other disks are full as well, no node can replace it, so it keeps serving.
 
-use crate::directory::Directory;
-use banyan_raft::Groups;
+use crate::{
+    directory::Directory,
+    subtree::{ShardHandle, Shards},
+};
+use banyan_raft::{Groups, internal::exchange_disk_levels};
 use banyan_storage::{DiskHealth, Store};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::{
@@ -29,6 +32,7 @@ const MORE_SPACE: &str = "free disk space, or lower storage.free_bytes_min";
 pub(super) async fn monitor(
     store: Store,
     groups: Arc<Groups>,
+    shards: Shards,
     directory: Directory,
     seen: watch::Sender<DiskHealth>,
 ) -> Infallible {
@@ -39,6 +43,8 @@ pub(super) async fn monitor(
         let was_well = before == DiskHealth::Well;
         let is_well = disk == DiskHealth::Well;
         directory.set_unwell(!is_well);
+        exchange_disk_levels(&groups);
+        let keeps_serving = keeps_serving(disk, &shards);
         if was_well && !is_well {
             match disk {
                 DiskHealth::Short { free_bytes } => {
@@ -53,18 +59,27 @@ pub(super) async fn monitor(
                 _ => tracing::error!("the disk is unresponsive"),
             }
             // Transfer leaderships immediately; the metadata group does not move them back.
-            if !directory.peers().borrow().is_empty() {
+            if !keeps_serving && !directory.peers().borrow().is_empty() {
                 let groups_led = groups.step_down_all(TRANSFER_TIMEOUT).await;
                 tracing::info!(left = groups_led, "transferred leaderships because the disk is unhealthy");
             }
             handed_over = Instant::now();
-        } else if !is_well && handed_over.elapsed() >= TRANSFER_RETRY_INTERVAL {
+        } else if !keeps_serving && handed_over.elapsed() >= TRANSFER_RETRY_INTERVAL {
             groups.hand_over_what_can(TRANSFER_RETRY_TIMEOUT).await;
             handed_over = Instant::now();
         } else if is_well && !was_well {
             tracing::info!("the disk is healthy again");
         }
         tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Returns false if the node should leave its clients to the other nodes.
+pub(super) fn keeps_serving(disk: DiskHealth, shards: &Shards) -> bool {
+    match disk {
+        DiskHealth::Well => true,
+        DiskHealth::Short { .. } => shards.all().iter().any(ShardHandle::is_full),
+        DiskHealth::Silent => false,
     }
 }
 

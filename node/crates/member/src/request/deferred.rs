@@ -68,6 +68,11 @@ impl RequestRouter {
             Ok(None) => {}
             Err(error) => return answer(responsible.encode(Err(error))),
         }
+        if !matches!(request.method, Method::Retrieve | Method::Delete)
+            && let Err(full) = shard.check_disk_space()
+        {
+            return answer(response_of(&full.into()));
+        }
         let Some(ticket) = self.register(place.slot(), deadline, Kind::Write, answer) else { return };
         name_child(&mut request);
         let now = clock::now();

@@ -50,6 +50,7 @@ const KEYS_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct Service {
     pub(super) operator: Arc<dyn Operator>,
     pub(super) client: Client,
+    pub(super) shards: crate::subtree::Shards,
     pub(super) directory: Directory,
     pub(super) guard: Guard,
     /// Allows one snapshot download at a time, held until its last byte, because followers that need a snapshot have
@@ -107,6 +108,11 @@ impl Admin for Service {
             Err(error @ ChangeRefused::Unknown(_)) => return Err(Status::unavailable(error.to_string())),
         };
         Ok(Response::new(response))
+    }
+
+    async fn usage(&self, request: Request<v1::UsageRequest>) -> Result<Response<v1::UsageResponse>, Status> {
+        self.guard.role(&request)?;
+        Ok(Response::new(self.shards.usage(request.into_inner().subtrees_max as usize).await))
     }
 
     async fn stored(

@@ -57,7 +57,7 @@ pub(super) fn greeting(directory: &Directory, to: Option<NodeId>) -> v1::RaftFra
         release: directory.info().version,
         to: to.map_or(0, |node| node.0),
     };
-    v1::RaftFrame { hello: Some(hello), messages: Vec::new() }
+    v1::RaftFrame { hello: Some(hello), messages: Vec::new(), ..v1::RaftFrame::default() }
 }
 
 /// Reads the peer's Hello frame. Accepts only a node of the same cluster with a compatible protocol version.

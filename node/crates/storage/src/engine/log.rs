@@ -8,8 +8,11 @@ use std::error::Error;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use protobuf::well_known_types::BytesValue;
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
@@ -18,7 +21,15 @@ use crate::GroupId;
 
 pub(crate) struct RaftLog {
     engine: Engine,
+    /// True if entries may have been removed since the log was last shrunk.
+    has_garbage: AtomicBool,
+    next_shrink: Mutex<Instant>,
 }
+
+/// Smaller rewrite files are not shrunk.
+const SHRINK_BYTES_MIN: u64 = 2 << 20;
+/// The delay after shrinking, as a multiple of its duration.
+const SHRINK_DELAY_FACTOR: u32 = 20;
 
 /// Prefix of our keys; raft-engine uses keys of its own.
 const KEY: &[u8] = b"v:";
@@ -110,7 +121,7 @@ impl RaftLog {
         for folder in [Some(dir), dir.parent()].into_iter().flatten() {
             File::open(folder)?.sync_all()?;
         }
-        Ok(RaftLog { engine })
+        Ok(RaftLog { engine, has_garbage: AtomicBool::new(true), next_shrink: Mutex::new(Instant::now()) })
     }
 }
 
@@ -137,7 +148,9 @@ impl LogEngine for RaftLog {
 
     fn write(&self, writes: Vec<LogWrite>) -> Result<(), EngineError> {
         let mut batch = LogBatch::with_capacity(writes.len());
+        let mut removes_entries = false;
         for write in writes {
+            removes_entries |= matches!(write, LogWrite::Compact { .. } | LogWrite::Clean { .. });
             match write {
                 LogWrite::Append { group, entries } => {
                     let entries: Vec<_> =
@@ -157,6 +170,7 @@ impl LogEngine for RaftLog {
         }
         contain(|| {
             self.engine.write(&mut batch, true)?;
+            self.has_garbage.fetch_or(removes_entries, Ordering::AcqRel);
             Ok(())
         })
     }
@@ -174,6 +188,27 @@ impl LogEngine for RaftLog {
             Ok(())
         })?;
         entries.into_iter().map(decode).collect()
+    }
+
+    /// The engine compacts its rewrite files by the number of removed entries, so a few large ones would stay there.
+    fn shrink(&self, free_bytes: u64) -> Result<(), EngineError> {
+        let mut bytes = 0;
+        for file in fs::read_dir(self.engine.path())? {
+            let file = file?;
+            if file.path().extension().is_some_and(|extension| extension == "rewrite") {
+                bytes += file.metadata()?.len();
+            }
+        }
+        let begin = Instant::now();
+        let is_due = bytes > SHRINK_BYTES_MIN && bytes < free_bytes && begin >= *self.next_shrink.lock();
+        if !is_due || !self.has_garbage.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
+        contain(|| {
+            self.engine.purge_manager().must_rewrite_rewrite_queue();
+            *self.next_shrink.lock() = Instant::now() + begin.elapsed() * SHRINK_DELAY_FACTOR;
+            Ok(())
+        })
     }
 
     fn reclaim(&self) -> Result<(), EngineError> {

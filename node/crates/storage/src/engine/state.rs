@@ -25,6 +25,7 @@ mod deflate;
 mod mounted;
 mod read;
 mod segments;
+mod shrink;
 mod small_table;
 mod write;
 
@@ -50,6 +51,8 @@ const CHUNK_BYTES: usize = 4 << 10;
 const HEAD: u8 = 0;
 const CHUNK: u8 = 1;
 const BLOCK: u8 = 2;
+/// The only key of its kind, which [`shrink`] writes and nothing reads.
+const PADDING: u8 = 3;
 
 /// The value itself.
 const WHOLE: u8 = 0;
@@ -204,6 +207,10 @@ impl StateEngine for SledState {
             self.db.flush()?;
             self.sync_blobs()
         })
+    }
+
+    fn shrink(&self, may_continue: &dyn Fn() -> bool) -> Result<(), EngineError> {
+        contain(|| Ok(shrink::shrink(&self.db, may_continue)?))
     }
 
     fn check(&self) -> Result<(), EngineError> {

@@ -1,6 +1,7 @@
 //! Requests that change devices and presets.
 
 use super::{DevicesApi, Failure, Outcome, bad, json, query::Query};
+use banyan_model::internal::Reason;
 use banyan_proto::v1::{self, DeviceValue, PutMode, RegistryStatus};
 use banyan_registry::{
     apply::is_change,
@@ -53,7 +54,9 @@ impl DevicesApi {
         let file = import::read(file, &options, &self.scl).map_err(bad)?;
         let summary = self.registry.import(file, "", (mode, is_dry_run), drop).await?;
         let mut response = json(&summary.to_json());
-        if !summary.rejected.is_empty() {
+        if summary.rejected.iter().any(|line| Reason::DiskFull.matches(&line.reason)) {
+            *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+        } else if !summary.rejected.is_empty() {
             // The other lines are stored, but a client that checks only the status must notice.
             *response.status_mut() = http::StatusCode::UNPROCESSABLE_ENTITY;
         }
