@@ -1,8 +1,12 @@
 //! Tests on the reference installation, which has only the settings that an operator gets (docs/gateway.md).
 
+mod clocks;
 mod forwarding;
+mod full_storage;
 mod identity;
+mod large_deletion;
 mod listeners;
+mod neighbors;
 mod presence;
 mod provisioning;
 mod story;

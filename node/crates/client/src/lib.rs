@@ -40,9 +40,13 @@ mod request;
 mod route;
 mod session;
 pub mod stored;
+mod usage;
 
+#[doc(hidden)]
+pub mod internal;
 mod link;
 mod map;
+mod remote_clock;
 mod renamed;
 mod transport;
 

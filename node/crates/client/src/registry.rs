@@ -3,6 +3,7 @@
 //! This file has the lookups of single devices, and the writes that everything else is made of. `changes` has what an
 //! operator does to a device or a preset, `import` adds devices, and `search` reads all shards.
 
+pub(crate) mod access;
 mod changes;
 mod import;
 mod search;

@@ -8,10 +8,12 @@
 
 mod connector;
 mod failover;
+mod forward_failure;
 mod response_stream;
 mod transport;
 mod uplink;
 
+pub use forward_failure::forward_failure;
 pub use transport::Transport;
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
 

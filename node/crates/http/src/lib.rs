@@ -45,6 +45,7 @@ mod upgrade;
 pub mod channel_http;
 pub mod handler;
 pub mod identity;
+pub mod memory;
 pub mod polled;
 pub mod ready;
 pub mod request;
@@ -55,6 +56,7 @@ pub use channel_message::{OutgoingChannelRequest, channel_response, request_noti
 pub use channel_request::{ReceivedChannelRequest, asked};
 pub use client::{
     AnswerBody, Client, ClientConfig, ConnectFuture, Reach, SendError, Transport, UPLINK_TIMEOUT, Uplink,
+    forward_failure,
 };
 pub use handler::Handler;
 pub use intake::{BufferedBody, RequestBody};

@@ -180,7 +180,7 @@ fn methods(allow: &str) -> Vec<Method> {
 pub(super) fn with_query(uri: &str, query: &str) -> Result<Uri, Refusal> {
     let joint = if uri.contains('?') { "&" } else { "?" };
     let text = if query.is_empty() { uri.to_owned() } else { format!("{uri}{joint}{query}") };
-    text.parse().map_err(|failure| refuse(&format!("{uri}: {failure}")))
+    text.parse().map_err(|failure| refuse(&format!("the address of the next hop: {failure}")))
 }
 
 fn document(body: &Body, format: Format) -> Result<Option<(String, Bytes)>, Refusal> {

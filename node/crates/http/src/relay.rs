@@ -4,7 +4,7 @@
 use crate::{
     Client, Response, SendError, channel_http,
     channel_message::{OutgoingChannelRequest, request_notify},
-    events, names,
+    events, forward_failure, names,
     outgoing::Caller,
     request::{criteria, target},
     response::{ResponseContext, absolute, challenge, sandbox, set},
@@ -101,7 +101,7 @@ impl Relay {
                 SendError::Timeout { .. } => StatusCode::GatewayTimeout,
                 _ => StatusCode::BadGateway,
             };
-            Refusal::new(status, failure.to_string())
+            Refusal::new(status, forward_failure(&failure))
         })
     }
 
@@ -128,8 +128,9 @@ impl Relay {
     }
 
     fn request(&self, hop: &Hop, original: RelayRequest<'_>) -> Result<Request<Bytes>, Refusal> {
-        let impossible =
-            |why: &dyn std::fmt::Display| Refusal::new(StatusCode::BadGateway, format!("{}: {why}", hop.uri));
+        let impossible = |why: &dyn std::fmt::Display| {
+            Refusal::new(StatusCode::BadGateway, format!("cannot address the next hop: {why}"))
+        };
         let uri = match target::without_target_id(original.head.uri.query().unwrap_or_default()) {
             query if query.is_empty() => hop.uri.clone(),
             query => format!("{}?{query}", hop.uri),

@@ -20,8 +20,9 @@
 //! The dispatchers also execute asynchronous requests. Execution needs no edge; only sending the response to a contact
 //! does.
 //!
-//! Invariants: at most one delivery per queue is in flight, and at most [`Config::deliveries_max`] per node. Memory
-//! holds only the path and a counter for each queue; the entries stay in the outbox.
+//! Invariants: at most one delivery per queue is in flight, and at most [`Config::deliveries_max`] per node. No tenant and no
+//! host gets all of them. Memory holds only the path, the claim to a slot and a counter for each queue; the entries stay in
+//! the outbox.
 //!
 //! Standard: ETSI TS 102 690 and TS 102 921, resource `subscription` and primitive notify.
 
@@ -29,6 +30,8 @@ pub use crate::renamed::delivery::*;
 
 mod announcement;
 mod attempt;
+mod blocked;
+mod claim;
 mod copies;
 mod counters;
 mod deferred;
@@ -132,7 +135,11 @@ impl Delivery {
     /// them, but outbox entries are delivered only by [`Delivery::run`].
     pub fn new(config: Config, shards: Shards, router: RequestRouter, client: Client) -> Delivery {
         let context = DispatcherContext::new(config.clone());
-        router.connect(Arc::new(EdgeOutboundClient { edges: context.edges.clone(), config }));
+        router.connect(Arc::new(EdgeOutboundClient {
+            edges: context.edges.clone(),
+            config,
+            client: client.clone(),
+        }));
         Delivery { shards, router, client, context: Arc::new(context) }
     }
 

@@ -39,6 +39,7 @@ mod response_lists;
 mod revocation;
 mod rights;
 mod saf;
+mod slot_pool;
 pub mod uplink;
 mod waiting_changes;
 
@@ -49,10 +50,11 @@ pub use call::{Exchange, OutboundClient};
 pub use config::{Config, ConfigError};
 pub(crate) use deferred::tolerated;
 pub use observe::TooManyObservers;
-pub(crate) use registry::Failure as RegistryFailure;
+pub(crate) use registry::{Failure as RegistryFailure, SubscriberAccess};
 pub use revocation::CheckedPage;
 pub use rights::RightsCache;
 pub use saf::ForwardOutcome;
+pub(crate) use slot_pool::{SlotClaim, SlotPermit, SlotPool};
 
 use crate::{
     directory::View,
@@ -102,7 +104,7 @@ struct Inner {
     waking: Arc<Semaphore>,
     fan_outs: Arc<FanOutRegistry>,
     /// Limits concurrent subrequests across all fan-outs.
-    fan_out_permits: Semaphore,
+    fan_out_permits: SlotPool,
     /// Limits waiting long polls.
     polls: FairPool,
     /// Limits watches.
@@ -181,7 +183,7 @@ impl RequestRouter {
         let pending = PendingRequests::new(config.requests_max);
         let waking = Arc::new(Semaphore::new(config.requests_max.min(Semaphore::MAX_PERMITS)));
         let fan_outs = FanOutRegistry::new(config.fan_outs_max);
-        let fan_out_permits = Semaphore::new(config.fan_out_node_concurrency);
+        let fan_out_permits = SlotPool::new(config.fan_out_node_concurrency);
         let polls = FairPool::new(config.polls_max);
         let observers = FairPool::new(config.observers_max);
         let outside = rights::OutboundClientCell::default();

@@ -168,6 +168,19 @@ fn a_deleted_device_keeps_neither_secrets_nor_labels() {
 }
 
 #[test]
+fn the_time_of_a_deletion_outlives_it_if_the_leader_has_it_recorded() {
+    for (records_time, successor, is_kept) in
+        [(true, Protocol::Http, true), (false, Protocol::Http, false), (true, Protocol::Tr069, false)]
+    {
+        let mut shard = Shard::default();
+        shard.put("a", Protocol::Mqtt, "x", PutMode::Import);
+        shard.run("a", Kind::Delete(v1::DeleteDevice { entity: None, records_time }));
+        shard.put("a", successor, "y", PutMode::Import);
+        assert_eq!(shard.record("a").deleted_ms != 0, is_kept, "{records_time} {successor}");
+    }
+}
+
+#[test]
 fn a_device_cannot_report_a_label() {
     let mut shard = Shard::default();
     shard.put("a", Protocol::Mqtt, "x", PutMode::Import);

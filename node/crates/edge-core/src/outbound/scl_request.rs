@@ -22,6 +22,7 @@ impl Sender {
         limit: Duration,
     ) -> Result<(ResponsePrimitive, &'static str), ConversionError> {
         let request = convert::request_from_bytes(request)?;
+        let is_own = self.caller.absolute(&request.requesting_entity.0) == self.from;
         let hop = match &self.cluster {
             // A gateway's default route would send the request to the NSCL.
             Some(cluster)
@@ -69,7 +70,8 @@ impl Sender {
                     SendError::Address { .. } => (StatusCode::BadGateway, "undeliverable"),
                     _ => (StatusCode::BadGateway, "unanswered"),
                 };
-                (Refusal::new(status, failure.to_string()).into(), label)
+                let why = if is_own { failure.to_string() } else { binding::forward_failure(&failure) };
+                (Refusal::new(status, why).into(), label)
             }
         })
     }

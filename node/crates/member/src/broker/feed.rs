@@ -210,18 +210,18 @@ impl Feed {
         let mut last = None;
         for route in &routes {
             let is_allowed = match last {
-                Some((entity, is_allowed)) if entity == &route.entity => is_allowed,
+                Some((checked, is_allowed)) if checked == (&route.entity, route.kind) => is_allowed,
                 _ => {
                     let now = Instant::now();
                     let deadline = if now < self.rights_paused_until { now } else { now + RIGHTS_TIMEOUT };
-                    let is_allowed = shard.may_receive(&route.entity, &container, deadline).await;
+                    let is_allowed = shard.may_receive(&route.entity, &container, route.kind, deadline).await;
                     if matches!(is_allowed, Err(ShardError::Busy { .. })) && deadline > now {
                         self.rights_paused_until = now + RIGHTS_PAUSE;
                     }
                     is_allowed.ok()
                 }
             };
-            last = Some((&route.entity, is_allowed));
+            last = Some(((&route.entity, route.kind), is_allowed));
             match is_allowed {
                 Some(true) => permitted.filters.push(route.filter),
                 Some(false) => {}

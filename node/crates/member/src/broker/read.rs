@@ -1,7 +1,7 @@
 //! Reads stored messages page by page, as fast as the subscriber takes them.
 
 use super::Broker;
-use crate::subtree::{ShardError, ShardHandle};
+use crate::subtree::{ShardError, ShardHandle, TopicFilter};
 use banyan_broker::{
     Slots, address,
     search::{Merge, Query, Source, Walk},
@@ -72,14 +72,18 @@ impl Reader {
     ) -> Reader {
         let split = |one: v1::TopicSelector| ((one.pattern, one.after.as_ref().into()), Entity(one.entity));
         let (patterns, entities) = selectors.into_iter().map(split).unzip();
-        Reader { shard, query: Query { slots, patterns, until, is_retained }, entities, merge: None }
+        let query = Query { slots, patterns, until, is_retained, ahead_until: None };
+        Reader { shard, query, entities, merge: None }
     }
 
     /// Returns the next messages that the entities may read.
     pub(super) async fn page(&mut self) -> Result<v1::TopicPage, ShardError> {
         let mut merge = match self.merge.take() {
             Some(merge) => merge,
-            None => self.find_containers().await?,
+            None => {
+                self.query.ahead_until = self.shard.orders_ahead_until()?;
+                self.find_containers().await?
+            }
         };
         let mut permissions = HashMap::new();
         let mut messages = Vec::new();
@@ -115,7 +119,8 @@ impl Reader {
 
     async fn may_receive(&self, source: &Source) -> Result<bool, ShardError> {
         let deadline = Instant::now() + RIGHTS_TIMEOUT;
-        self.shard.may_receive(&self.entities[source.pattern], &source.container, deadline).await
+        let filter = TopicFilter::of(&self.query.patterns[source.pattern].0);
+        self.shard.may_receive(&self.entities[source.pattern], &source.container, filter, deadline).await
     }
 
     /// Returns one message, if it still exists and the entity with this index may read it.
@@ -126,7 +131,10 @@ impl Reader {
     ) -> Result<Option<v1::TopicMessage>, ShardError> {
         let Some(entity) = self.entities.get(index) else { return Ok(None) };
         let container = address::path(&instance.address);
-        let is_allowed = self.shard.may_receive(entity, &container, Instant::now() + RIGHTS_TIMEOUT).await?;
+        // The subscriber may already have received the message, so its delivery must be completed.
+        let filter = TopicFilter::Literal;
+        let is_allowed =
+            self.shard.may_receive(entity, &container, filter, Instant::now() + RIGHTS_TIMEOUT).await?;
         if is_allowed { self.shard.message(instance) } else { Ok(None) }
     }
 }

@@ -1,7 +1,7 @@
 //! One attempt to deliver the head of a queue.
 
 use super::{
-    announcement,
+    announcement, blocked,
     counters::CountedOutcome,
     deferred, dependent,
     dispatcher::DispatcherContext,
@@ -11,6 +11,7 @@ use super::{
     source::{Source, SourceError},
     tries::FailedAttempts,
 };
+use crate::request::SlotClaim;
 use banyan_model::{
     Body, Operation, Path, StatusCode,
     internal::is_container_contact,
@@ -167,6 +168,11 @@ async fn notify<S: Source>(
         source.operate(Operation::EndSubscription { path, final_status }).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     }
+    if let Some(creator) = notify.creator.as_deref().filter(|_| !is_last)
+        && let Some(next) = blocked::withhold(source, context, queue, creator, head, tries).await?
+    {
+        return Ok(next);
+    }
     if let Some(pause) = still_collecting(source, context, queue, entries)? {
         return Ok(QueueAction::Again(pause));
     }
@@ -174,7 +180,7 @@ async fn notify<S: Source>(
     let notify = members::listed(source, context, queue, head.at, notify).await;
     let subscriber = Subscriber::of(&notify);
     let due = held_until.map_or(head.at, |until| until.max(head.at));
-    let verdict = send_to_contact(source, context, queue, entries, notify).await;
+    let verdict = send_to_contact(source, context, queue, entries, notify, tries).await;
     let mut is_overdue =
         source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
     let mut outlasts_rejections = false;
@@ -265,6 +271,7 @@ async fn send_to_contact<S: Source>(
     queue: &Path,
     entries: &[OutboxEntry],
     notify: outbox::Notify,
+    tries: FailedAttempts,
 ) -> Verdict {
     let covered = entries.iter().take_while(|entry| entry.sequence <= notify.up_to);
     let cause = covered.filter_map(|entry| entry.trace).last();
@@ -300,7 +307,8 @@ async fn send_to_contact<S: Source>(
         creator: notify.creator.unwrap_or_default(),
         ..DeliveryJob::default()
     };
-    let verdict = run_on_edge(context, job).await;
+    let claim = SlotClaim::new(source.scl(), &job.creator, &job.contact).after_failures(tries.failed);
+    let verdict = run_on_edge(context, claim, job).await;
     if let (Some(step), Verdict::Gone(why) | Verdict::Failed(Failure { why, .. })) = (&mut step, &verdict) {
         step.fail(why.clone());
     }
@@ -308,13 +316,13 @@ async fn send_to_contact<S: Source>(
 }
 
 /// Runs a job on an edge with the configured timeout.
-pub(super) async fn run_on_edge(context: &DispatcherContext, job: DeliveryJob) -> Verdict {
+pub(super) async fn run_on_edge(context: &DispatcherContext, claim: SlotClaim, job: DeliveryJob) -> Verdict {
     let timeout = context.config.timeout;
     let job = DeliveryJob { timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX), ..job };
-    match context.edges.deliver(&job, timeout + EDGE_SLACK).await {
-        Some(result) => judge(result),
-        None => unanswered(),
-    }
+    let permit = context.edges.slots().acquire(claim).await;
+    let verdict = context.edges.deliver(&job, timeout + EDGE_SLACK).await.map_or_else(unanswered, judge);
+    permit.release(matches!(verdict, Verdict::Taken));
+    verdict
 }
 
 /// Returns the verdict for a job that no edge responded to.

@@ -20,6 +20,7 @@ use super::{
     source::{Source, SourceError},
     tries::FailedAttempts,
 };
+use crate::request::SlotClaim;
 use crate::request::tolerated;
 use banyan_codec::{Format, response_notify_body};
 use banyan_http::response_notify;
@@ -66,6 +67,10 @@ pub(super) async fn carry_out<S: Source>(
         let delay = source.until(start);
         if !delay.is_zero() {
             return Ok(QueueAction::Held(delay));
+        }
+        // The retry period starts with the first attempt, however long the cluster was down before it.
+        if entry.at < start && source.start_request(entry, start).await? {
+            return Ok(QueueAction::Again(Duration::ZERO));
         }
         // This entry changes nothing. Once it is applied, so is every recall that came in time.
         source.operate(Operation::Acknowledge { queue: place.clone(), up_to: 0 }).await?;
@@ -163,7 +168,7 @@ pub(super) async fn send<S: Source>(
         is_overdue = !outage::crosses_mid(source, contact, Some(entity)).await?;
     }
     let verdict = match (place, deferred) {
-        (Some(place), Some(deferred)) => send_to_contact(source, context, &place, deferred).await,
+        (Some(place), Some(deferred)) => send_to_contact(source, context, &place, deferred, tries).await,
         _ => Verdict::Hopeless("no response is stored"),
     };
     let shard = source.shard().0;
@@ -205,15 +210,18 @@ async fn send_to_contact<S: Source>(
     context: &DispatcherContext,
     place: &Path,
     deferred: DeferredRequest,
+    tries: FailedAttempts,
 ) -> Verdict {
     let DeferredRequest { entity, contact: Some(contact), media, answer: Some(answer), note, .. } = deferred
     else {
         return Verdict::Hopeless("no contact or no response is stored");
     };
+    let claim = SlotClaim::new(source.scl(), &entity, &contact).after_failures(tries.failed);
     if !note.is_empty() {
         let what = Some(delivery_job::What::Result(v1::OneM2mResult { note, answer }));
         return run_on_edge(
             context,
+            claim,
             DeliveryJob { what, contact, needs: EdgeAbility::Onem2m.into(), ..DeliveryJob::default() },
         )
         .await;
@@ -229,7 +237,7 @@ async fn send_to_contact<S: Source>(
         what: Some(delivery_job::What::Answer(answer)),
         ..DeliveryJob::default()
     };
-    run_on_edge(context, job).await
+    run_on_edge(context, claim, job).await
 }
 
 /// Sends the response to a local contact as the request's requestingEntity. The SCL itself may write anywhere, so

@@ -3,13 +3,18 @@
 use super::{
     Config, Counters, DeliveryFailures, Edges,
     attempt::{QueueAction, attempt},
+    claim,
     counters::Queues,
     source::{LeaderState, Source},
     tries::FailedAttempts,
 };
-use crate::subtree::Due;
+use crate::{
+    request::{SlotClaim, SlotPermit, SlotPool},
+    subtree::Due,
+};
 use banyan_model::{Path, deferred, dependent::Dependent};
 use banyan_program::backoff;
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     future::pending,
@@ -17,8 +22,8 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::{Id, JoinError, JoinSet},
+    sync::watch,
+    task::{Id, JoinError, JoinSet, consume_budget},
     time::{Instant, sleep_until},
 };
 
@@ -37,18 +42,18 @@ pub(super) struct DispatcherContext {
     pub(super) edges: Edges,
     pub(super) counters: Arc<Counters>,
     pub(super) failures: Arc<DeliveryFailures>,
-    notifies: Arc<Semaphore>,
-    messages: Arc<Semaphore>,
-    requests: Arc<Semaphore>,
+    notifies: SlotPool,
+    messages: SlotPool,
+    requests: SlotPool,
 }
 
 impl DispatcherContext {
     pub(super) fn new(config: Config) -> DispatcherContext {
         let edges = Edges::default();
         DispatcherContext {
-            notifies: Arc::new(Semaphore::new(config.deliveries_max.clamp(1, Semaphore::MAX_PERMITS))),
-            messages: Arc::new(Semaphore::new(MESSAGES_MAX)),
-            requests: Arc::new(Semaphore::new(config.carry_out_max.clamp(1, Semaphore::MAX_PERMITS))),
+            notifies: SlotPool::new(config.deliveries_max),
+            messages: SlotPool::new(MESSAGES_MAX),
+            requests: SlotPool::new(config.carry_out_max),
             failures: edges.failures(),
             edges,
             counters: Arc::default(),
@@ -72,6 +77,8 @@ pub(super) struct Dispatcher<S> {
     notifies: BTreeSet<(Instant, Path)>,
     messages: BTreeSet<(Instant, Path)>,
     requests: BTreeSet<(Instant, Path)>,
+    /// Due queues that wait for a slot.
+    claiming: FuturesUnordered<BoxFuture<'static, (Path, SlotPermit)>>,
     running: JoinSet<QueueAction>,
     paths: HashMap<Id, Path>,
     /// When to retry listing the queues, if they could not be listed before.
@@ -88,11 +95,33 @@ struct Queue {
     hastened: u32,
     /// When the last attempt failed. `None` if the contact specified a retry delay.
     failed: Option<Instant>,
+    /// The claim of the last attempt.
+    claim: Option<SlotClaim>,
+    /// True while the queue waits for a slot or holds one.
     running: bool,
     /// Due time of the entries that were added during a delivery, or during the interval between two notifications.
     more: Option<Due>,
     /// Time of the next attempt, and the reason for waiting.
     waits: Option<(Instant, WaitReason)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum QueueKind {
+    Notification,
+    Message,
+    Request,
+}
+
+impl QueueKind {
+    /// A message queue has the path of a root collection or belongs to a dependent shard.
+    fn of(path: &Path) -> QueueKind {
+        match path.segments().len() {
+            1 => QueueKind::Message,
+            _ if Dependent::of_queue(path).is_some() => QueueKind::Message,
+            _ if deferred::is_place(path) => QueueKind::Request,
+            _ => QueueKind::Notification,
+        }
+    }
 }
 
 /// Reason why a queue waits.
@@ -115,6 +144,7 @@ impl<S: Source> Dispatcher<S> {
             notifies: BTreeSet::new(),
             messages: BTreeSet::new(),
             requests: BTreeSet::new(),
+            claiming: FuturesUnordered::new(),
             running: JoinSet::new(),
             paths: HashMap::new(),
             look: None,
@@ -150,27 +180,16 @@ impl<S: Source> Dispatcher<S> {
                 .filter_map(|queues| queues.first().map(|(at, _)| *at).filter(|at| *at > now))
                 .chain(self.look)
                 .min();
-            let for_notifies = self.context.notifies.clone();
-            let for_messages = self.context.messages.clone();
-            let for_requests = self.context.requests.clone();
             tokio::select! {
                 changed = deliveries.changed() => match changed {
                     Ok(()) => self.wake(),
                     Err(_) => return,
                 },
                 Some(result) = self.running.join_next_with_id(), if !self.running.is_empty() => self.finish(result),
-                Ok(permit) = for_messages.acquire_owned(), if message => {
-                    let next = self.messages.pop_first();
-                    self.start(next, permit);
-                }
-                Ok(permit) = for_requests.acquire_owned(), if request => {
-                    let next = self.requests.pop_first();
-                    self.start(next, permit);
-                }
-                Ok(permit) = for_notifies.acquire_owned(), if notify => {
-                    let next = self.notifies.pop_first();
-                    self.start(next, permit);
-                }
+                () = consume_budget(), if message => self.claim_slot(QueueKind::Message),
+                () = consume_budget(), if request => self.claim_slot(QueueKind::Request),
+                () = consume_budget(), if notify => self.claim_slot(QueueKind::Notification),
+                Some((path, permit)) = self.claiming.next(), if !stop => self.start(path, permit, has_edge),
                 Ok(queues) = returns.recv() => self.try_again(&queues),
                 _ = edges.changed() => {}
                 // A dropped sender counts as a stop, too.
@@ -250,7 +269,7 @@ impl<S: Source> Dispatcher<S> {
     fn schedule(&mut self, at: Instant, path: Path, waits: WaitReason) {
         let Some(queue) = self.queues.get_mut(&path) else { return };
         let before = queue.waits.replace((at, waits));
-        let queues = self.queues_like(&path);
+        let queues = self.schedule_of(QueueKind::of(&path));
         let mut waiting = (at, path);
         if let Some((before, _)) = before {
             waiting.0 = before;
@@ -280,28 +299,54 @@ impl<S: Source> Dispatcher<S> {
         }
     }
 
-    /// Returns the schedule for this kind of queue. A message queue has the path of a root collection or belongs to a
-    /// dependent shard.
-    fn queues_like(&mut self, path: &Path) -> &mut BTreeSet<(Instant, Path)> {
-        match path.segments().len() {
-            1 => &mut self.messages,
-            _ if Dependent::of_queue(path).is_some() => &mut self.messages,
-            _ if deferred::is_place(path) => &mut self.requests,
-            _ => &mut self.notifies,
+    fn schedule_of(&mut self, kind: QueueKind) -> &mut BTreeSet<(Instant, Path)> {
+        match kind {
+            QueueKind::Notification => &mut self.notifies,
+            QueueKind::Message => &mut self.messages,
+            QueueKind::Request => &mut self.requests,
         }
     }
 
-    fn start(&mut self, next: Option<(Instant, Path)>, permit: OwnedSemaphorePermit) {
-        let Some((_, path)) = next else { return };
+    /// Makes the first queue of a schedule wait for a slot.
+    fn claim_slot(&mut self, kind: QueueKind) {
+        let Some((_, path)) = self.schedule_of(kind).pop_first() else { return };
         let queue = self.queues.entry(path.clone()).or_default();
-        (queue.running, queue.more, queue.waits, queue.failed) = (true, None, None, None);
+        (queue.running, queue.waits, queue.failed) = (true, None, None);
+        // The contact may have changed, which matters once it fails.
+        if queue.claim.is_none() || queue.tries.failed > 0 {
+            // If the queue is unreadable, the attempt gets the same error and handles it.
+            queue.claim = claim::of_queue(&*self.source, &path).ok();
+        }
+        let claim = queue.claim.clone().unwrap_or_else(|| claim::of_subtree(&*self.source, &path));
+        let claim = claim.after_failures(queue.tries.failed);
+        let pool = match kind {
+            QueueKind::Notification => self.context.notifies.clone(),
+            QueueKind::Message => self.context.messages.clone(),
+            QueueKind::Request => self.context.requests.clone(),
+        };
+        self.claiming.push(async move { (path, pool.acquire(claim).await) }.boxed());
+    }
+
+    fn start(&mut self, path: Path, permit: SlotPermit, has_edge: bool) {
+        let queue = self.queues.entry(path.clone()).or_default();
+        queue.more = None;
+        if !has_edge && QueueKind::of(&path) == QueueKind::Notification {
+            queue.running = false;
+            return self.schedule(Instant::now(), path, WaitReason::Turn);
+        }
         let tries = queue.tries;
         let source = self.source.clone();
         let context = self.context.clone();
         let queue = path.clone();
         let task = crate::task::spawn_in(&mut self.running, async move {
             let next = attempt(&*source, &context, &queue, tries).await;
-            drop(permit);
+            match next {
+                QueueAction::Again(_) => permit.release(true),
+                QueueAction::Tried(_) | QueueAction::Failed { .. } | QueueAction::Refused { .. } => {
+                    permit.release(false);
+                }
+                QueueAction::Rest | QueueAction::Held(_) | QueueAction::Lost => drop(permit),
+            }
             next
         });
         self.paths.insert(task.id(), path);

@@ -7,6 +7,7 @@
 mod holder;
 
 use super::DeliveryFailures;
+use crate::request::SlotPool;
 use banyan_proto::{
     convert,
     v1::{ConnectedEdge, DeliveryJob, DeliveryResult, EdgeAbility, EdgeReport, EgressReady},
@@ -38,6 +39,7 @@ struct Inner {
     state: Mutex<State>,
     /// Notified when a slot becomes free.
     slot_free: Notify,
+    slots: SlotPool,
     count: watch::Sender<usize>,
     failures: Arc<DeliveryFailures>,
 }
@@ -111,13 +113,26 @@ impl Edges {
                 unanswered: HashMap::new(),
             };
             state.edges.insert(id, edge);
-            self.inner.count.send_replace(state.edges.len());
+            self.publish(&state);
             id
         };
         self.inner.slot_free.notify_waiters();
         tracing::info!(edge = ready.edge, slots, "edge connected for deliveries");
         let end = |_| End { edges: self.clone(), id };
         (Jobs { receiver, _end: end(()) }, Results { end: end(()) })
+    }
+
+    /// Publishes the number of edges and of their slots. Without edges, no job waits for a slot, so that each can fail.
+    fn publish(&self, state: &State) {
+        self.inner.count.send_replace(state.edges.len());
+        let slots = state.edges.values().map(|edge| edge.slots as usize).reduce(usize::saturating_add);
+        self.inner.slots.resize(slots.unwrap_or(usize::MAX));
+    }
+
+    /// Returns the slots of all edges. A job for an address that a client has chosen holds one during
+    /// [`Edges::deliver`].
+    pub(super) fn slots(&self) -> &SlotPool {
+        &self.inner.slots
     }
 
     /// Returns the failure records of the queues.
@@ -210,7 +225,7 @@ impl Edges {
         let edge = {
             let mut state = self.inner.state.lock();
             let edge = state.edges.remove(&id);
-            self.inner.count.send_replace(state.edges.len());
+            self.publish(&state);
             edge
         };
         if let Some(edge) = edge {

@@ -2,13 +2,14 @@
 
 use super::{
     attempt::{self, ATTEMPTS_MIN, Failure, QueueAction, Verdict},
-    copies,
+    blocked, copies,
     counters::CountedOutcome,
     dispatcher::DispatcherContext,
     failures::Subscriber,
     source::{Source, SourceError},
     tries::FailedAttempts,
 };
+use crate::request::SlotClaim;
 use banyan_model::{
     Operation, Path, StatusCode,
     onem2m::{
@@ -43,8 +44,9 @@ pub(super) async fn deliver<S: Source>(
         source.operate(acknowledgement).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     };
+    let claim = SlotClaim::new(source.scl(), &first.subscriber, &first.target).after_failures(tries.failed);
     if changed_by(first).is_some() {
-        let verdict = send(context, first, &batch, head).await;
+        let verdict = send(context, claim, first, &batch, head).await;
         return copies::settle(source, context, (head, first), tries, verdict).await;
     }
     let subscription =
@@ -56,6 +58,12 @@ pub(super) async fn deliver<S: Source>(
         source.operate(Operation::EndSubscription { path: subscription, final_status }).await?;
         return Ok(QueueAction::Again(Duration::ZERO));
     }
+    if first.kind != EventKind::End
+        && let Some(next) =
+            blocked::withhold(source, context, &subscription, &first.subscriber, head, tries).await?
+    {
+        return Ok(next);
+    }
     let has_rate_limit = first.kind != EventKind::End && first.subscription.get(extra::PAUSE).is_some();
     let window_opens = if has_rate_limit { source.rate_window_opens(&subscription, queue)? } else { None };
     if let Some(delay) = window_opens.map(|at| source.until(at)).filter(|delay| !delay.is_zero()) {
@@ -65,7 +73,7 @@ pub(super) async fn deliver<S: Source>(
     let due = batch.open_until.unwrap_or(head.at);
     let is_overdue =
         source.since(due) >= context.config.give_up_after && tries.failed.saturating_add(1) >= ATTEMPTS_MIN;
-    let why = match send(context, first, &batch, head).await {
+    let why = match send(context, claim, first, &batch, head).await {
         Verdict::Taken => {
             context.counters.count(CountedOutcome::Confirmed);
             context.failures.contact_is_back(&subscriber);
@@ -110,7 +118,13 @@ fn pause(event: &Event) -> Duration {
     )
 }
 
-async fn send(context: &DispatcherContext, first: &Event, batch: &Batch<'_>, head: &OutboxEntry) -> Verdict {
+async fn send(
+    context: &DispatcherContext,
+    claim: SlotClaim,
+    first: &Event,
+    batch: &Batch<'_>,
+    head: &OutboxEntry,
+) -> Verdict {
     let events = batch.events.iter().map(|&event| event.into()).collect();
     let job = DeliveryJob {
         what: Some(What::Events(v1::Events { events, is_batch: batch.is_aggregated })),
@@ -120,5 +134,5 @@ async fn send(context: &DispatcherContext, first: &Event, batch: &Batch<'_>, hea
         creator: first.subscriber.clone(),
         ..DeliveryJob::default()
     };
-    attempt::run_on_edge(context, job).await
+    attempt::run_on_edge(context, claim, job).await
 }

@@ -3,7 +3,7 @@
 use super::source::{LeaderState, NotifyTiming, Source, SourceError};
 use crate::{
     clock,
-    request::{CheckedPage, ForwardOutcome, RequestRouter},
+    request::{CheckedPage, ForwardOutcome, RequestRouter, SubscriberAccess},
     subtree::{Due, ShardError, ShardHandle},
 };
 use banyan_client::Client;
@@ -64,6 +64,10 @@ impl Source for ShardSource {
         self.handle.outbox(queue, max).map_err(from_shard)
     }
 
+    fn head(&self, queue: &Path) -> Result<Option<OutboxEntry>, SourceError> {
+        self.handle.outbox_head(queue).map_err(from_shard)
+    }
+
     fn final_notify(&self, queue: &Path) -> Result<Option<u64>, SourceError> {
         self.handle.final_notify(queue).map_err(from_shard)
     }
@@ -113,6 +117,15 @@ impl Source for ShardSource {
 
     async fn may_notify(&self, subscription: &Path) -> Result<bool, SourceError> {
         self.router.may_notify(subscription).await.map_err(failed)
+    }
+
+    async fn subscriber_access(&self, subscriber: &str) -> Result<SubscriberAccess, SourceError> {
+        self.router.subscriber_access(self.scl(), subscriber).await.map_err(failed)
+    }
+
+    fn creation_time(&self, subscription: &Path) -> Result<Option<Timestamp>, SourceError> {
+        let resource = self.handle.resource(subscription).map_err(from_shard)?;
+        Ok(resource.and_then(|resource| resource.representation.datetime("creationTime")))
     }
 
     async fn check(&self, right: Option<&Path>, after: Option<&[u8]>) -> Result<CheckedPage, SourceError> {
@@ -209,6 +222,18 @@ impl Source for ShardSource {
         deadline: std::time::Instant,
     ) -> ForwardOutcome {
         self.router.forward(id, request, forwarding, forced, deadline).await
+    }
+
+    async fn start_request(&self, entry: &OutboxEntry, scheduled: Timestamp) -> Result<bool, SourceError> {
+        use banyan_proto::{release::LaterFeature, v1};
+        self.handle.group().wake().await;
+        if !self.handle.group().uses_later(LaterFeature::ClockRepair) {
+            return Ok(false);
+        }
+        let place = Some((&entry.queue).into());
+        let started = v1::StartedRequest { place, sequence: entry.sequence, scheduled_ms: scheduled.0 };
+        let step = v1::RestoreEntry { started_request: Some(started), ..Default::default() };
+        done(&self.handle.apply_step(step).await.map_err(from_shard)?).map(|()| true)
     }
 
     async fn operate(&self, operation: Operation) -> Result<(), SourceError> {

@@ -1,7 +1,7 @@
 //! The interface between a dispatcher and its shard. Tests implement it with a mock.
 
 use crate::{
-    request::{CheckedPage, ForwardOutcome},
+    request::{CheckedPage, ForwardOutcome, SubscriberAccess},
     subtree::Due,
 };
 use banyan_model::{
@@ -44,6 +44,11 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns the oldest entries of a queue, at most `max`.
     fn entries(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, SourceError>;
 
+    /// Returns the oldest entry of a queue, which may lack the resource that it refers to.
+    fn head(&self, queue: &Path) -> Result<Option<OutboxEntry>, SourceError> {
+        Ok(self.entries(queue, 1)?.pop())
+    }
+
     /// Returns the sequence of a queue's newest entry if that is a final notification, which means that the
     /// subscription has ended.
     fn final_notify(&self, queue: &Path) -> Result<Option<u64>, SourceError>;
@@ -78,6 +83,19 @@ pub(super) trait Source: Send + Sync + 'static {
 
     /// Returns whether the subscriber may still receive notifications about the resource.
     fn may_notify(&self, subscription: &Path) -> impl Future<Output = Result<bool, SourceError>> + Send;
+
+    /// Returns the state of a subscriber in the device registry.
+    fn subscriber_access(
+        &self,
+        _subscriber: &str,
+    ) -> impl Future<Output = Result<SubscriberAccess, SourceError>> + Send {
+        async { Ok(SubscriberAccess::default()) }
+    }
+
+    /// Returns the creationTime of a subscription; `None` if the subscription is gone.
+    fn creation_time(&self, _subscription: &Path) -> Result<Option<Timestamp>, SourceError> {
+        Ok(None)
+    }
 
     /// Checks one page of subscriptions and ends those whose subscribers may no longer read. If `right` is set, only
     /// subscriptions to resources that it governs are checked. `after` is the end of the previous page.
@@ -164,6 +182,15 @@ pub(super) trait Source: Send + Sync + 'static {
 
     /// Applies an operation in this shard.
     fn operate(&self, operation: Operation) -> impl Future<Output = Result<(), SourceError>> + Send;
+
+    /// Gives the entry of a scheduled request the time of its first attempt. Returns false if the source cannot record it.
+    fn start_request(
+        &self,
+        _entry: &OutboxEntry,
+        _scheduled: Timestamp,
+    ) -> impl Future<Output = Result<bool, SourceError>> + Send {
+        std::future::ready(Ok(false))
+    }
 
     /// Applies an operation in the subtree of a path, in whichever shard that is.
     fn operate_at(

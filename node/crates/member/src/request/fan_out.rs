@@ -13,8 +13,8 @@
 pub(super) mod delayed;
 
 use super::{
-    OpenRequest, RequestRouter, aggregation::Aggregation, call::Location, fan_out_registry::FanOutStart,
-    response_of,
+    OpenRequest, RequestRouter, SlotClaim, aggregation::Aggregation, call::Location,
+    fan_out_registry::FanOutStart, response_of,
 };
 use crate::subtree::ShardHandle;
 use banyan_codec::{Format, encode_body, entity_tag, error_info, status_name};
@@ -23,6 +23,7 @@ use banyan_model::{
     Value, admit::Target, group, internal::Reason, onem2m::remote, primitive::NotifyMedia, tables::Mode,
     value::Struct,
 };
+use banyan_net::tenant;
 use banyan_proto::{convert, v1::answer::What};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -38,6 +39,7 @@ const IDENTIFIER_MAX: usize = 128;
 /// A fan-out in progress.
 struct FanOut<'a> {
     router: &'a RequestRouter,
+    tenant: &'a str,
     group: &'a Path,
     members: &'a [String],
     part: MemberRequest<'a>,
@@ -116,7 +118,8 @@ impl RequestRouter {
             Some(identifier) => identifier,
             None => format!("{:032x}", rand::random::<u128>()),
         };
-        if let Err(refusal) = self.inner.fan_outs.expand(group, &identifier, open.id, open.deadline) {
+        let owner = tenant(open.shard.scl(), &open.request.requesting_entity);
+        if let Err(refusal) = self.inner.fan_outs.expand(owner, group, &identifier, open.id, open.deadline) {
             return refusal.into();
         }
         open.request.group_request = Some(identifier);
@@ -133,6 +136,7 @@ impl RequestRouter {
         let deletes = request.method == Method::Delete && suffix.is_empty() && !has_names;
         let fan_out = FanOut {
             router: self,
+            tenant: tenant(shard.scl(), &request.requesting_entity),
             group,
             members: group::members(representation),
             part: MemberRequest::new(request, suffix),
@@ -208,11 +212,17 @@ impl FanOut<'_> {
             // Requests that expand another group acquire no permit: they wait for subrequests that need one, which
             // could deadlock.
             let expands = self.router.local(&uri).is_some_and(|path| group::leads_to_members(&path));
-            let _room = if expands { None } else { self.router.inner.fan_out_permits.acquire().await.ok() };
+            let claim = SlotClaim::of_tenant(self.tenant, &uri);
+            let permit =
+                if expands { None } else { Some(self.router.inner.fan_out_permits.acquire(claim).await) };
             let id = group::part_id(self.id, self.group, member);
             let mut request = self.part.request.clone();
             self.aggregation.for_member(&mut request, &self.router.reach(&uri));
-            self.router.call_as(&uri, id, request, self.deadline).await
+            let response = self.router.call_as(&uri, id, request, self.deadline).await;
+            if let Some(permit) = permit {
+                permit.release_after(response.status);
+            }
+            response
         };
         match tokio::time::timeout_at(self.deadline.into(), exchange).await {
             Ok(answer) => answer,

@@ -7,6 +7,7 @@
 
 use super::fan_out::delayed::UnfinishedFanOuts;
 use banyan_model::{Path, Refusal, RequestId, StatusCode, internal::Reason};
+use banyan_net::{FairPermit, FairPool};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{
@@ -23,6 +24,7 @@ const RESPONSES_BYTES_MAX: usize = 32 << 20;
 
 pub(super) struct FanOutRegistry {
     max: usize,
+    identifiers: FairPool,
     records: Mutex<FanOutRecords>,
     pub(super) unfinished: UnfinishedFanOuts,
 }
@@ -31,7 +33,7 @@ pub(super) struct FanOutRegistry {
 struct FanOutRecords {
     answers: HashMap<(u64, u64), Answer>,
     answers_bytes: usize,
-    expanded: HashMap<(Path, String), RequestId>,
+    expanded: HashMap<(Path, String), (RequestId, FairPermit)>,
     /// Keys of `answers` and `expanded`, ordered by expiry time.
     forget: BTreeMap<(Instant, u64), Key>,
     next: u64,
@@ -63,7 +65,12 @@ pub(super) struct FanOutWaiter(Answer);
 impl FanOutRegistry {
     /// Creates a registry for at most `max` identifiers and `max` responses.
     pub(super) fn new(max: usize) -> Arc<FanOutRegistry> {
-        Arc::new(FanOutRegistry { max, records: Mutex::default(), unfinished: UnfinishedFanOuts::default() })
+        Arc::new(FanOutRegistry {
+            max,
+            identifiers: FairPool::new(max),
+            records: Mutex::default(),
+            unfinished: UnfinishedFanOuts::default(),
+        })
     }
 
     /// Starts a fan-out with this id, or finds the existing one.
@@ -85,6 +92,7 @@ impl FanOutRegistry {
     /// Another request has already expanded the group for the same identifier, or too many fan-outs are in progress.
     pub(super) fn expand(
         &self,
+        tenant: &str,
         group: &Path,
         identifier: &str,
         id: RequestId,
@@ -94,17 +102,17 @@ impl FanOutRegistry {
         records.forget_until(Instant::now());
         let key = (group.clone(), identifier.to_owned());
         match records.expanded.get(&key) {
-            Some(before) if id.session != 0 && same(*before, id) => return Ok(()),
+            Some((before, _)) if id.session != 0 && same(*before, id) => return Ok(()),
             Some(_) => {
                 let why = "this group has already handled a request with this identifier";
                 return Err(Reason::RepeatedGroupRequest.with(why));
             }
             None => {}
         }
-        if records.expanded.len() >= self.max {
+        let Some(permit) = self.identifiers.take(tenant, 1) else {
             return Err(Refusal::new(StatusCode::ServiceUnavailable, "too many fan-outs at this node"));
-        }
-        records.expanded.insert(key.clone(), id);
+        };
+        records.expanded.insert(key.clone(), (id, permit));
         records.forget_at(deadline + KEEP, Key::Expanded(key));
         Ok(())
     }
@@ -211,16 +219,17 @@ mod tests {
         let g = Path::parse("groups/g").unwrap();
         let h = Path::parse("groups/h").unwrap();
         let soon = Instant::now() + Duration::from_secs(10);
-        assert_eq!(fanned.expand(&g, "a1", id(1), soon), Ok(()));
-        assert_eq!(fanned.expand(&g, "a1", id(1), soon), Ok(()), "sent again");
-        let refused = fanned.expand(&g, "a1", id(2), soon).unwrap_err();
+        assert_eq!(fanned.expand("bob", &g, "a1", id(1), soon), Ok(()));
+        assert_eq!(fanned.expand("bob", &g, "a1", id(1), soon), Ok(()), "sent again");
+        let refused = fanned.expand("bob", &g, "a1", id(2), soon).unwrap_err();
         assert_eq!(refused.status, StatusCode::BadRequest);
-        assert_eq!(fanned.expand(&h, "a1", id(2), soon), Ok(()), "another group");
-        let full = fanned.expand(&h, "a2", id(3), soon).unwrap_err();
+        assert!(fanned.expand("bob", &h, "a1", id(2), soon).is_err(), "the rest is for other tenants");
+        assert_eq!(fanned.expand("alice", &h, "a1", id(2), soon), Ok(()), "another group");
+        let full = fanned.expand("carol", &h, "a2", id(3), soon).unwrap_err();
         assert_eq!(full.status, StatusCode::ServiceUnavailable);
 
         let past = FanOutRegistry::new(1);
-        assert_eq!(past.expand(&g, "a1", id(1), Instant::now() - 2 * KEEP), Ok(()));
-        assert_eq!(past.expand(&g, "a1", id(2), soon), Ok(()), "the identifier has expired");
+        assert_eq!(past.expand("bob", &g, "a1", id(1), Instant::now() - 2 * KEEP), Ok(()));
+        assert_eq!(past.expand("bob", &g, "a1", id(2), soon), Ok(()), "the identifier has expired");
     }
 }

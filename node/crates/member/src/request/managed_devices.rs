@@ -137,7 +137,10 @@ impl RequestRouter {
         let name = request.target.name().unwrap_or_default();
         let entity = shard.scl().address(&request.target);
         if self.has_registry() {
-            let delete = registry_operation::Kind::Delete(v1::DeleteDevice { entity: Some(entity.clone()) });
+            let delete = registry_operation::Kind::Delete(v1::DeleteDevice {
+                entity: Some(entity.clone()),
+                ..Default::default()
+            });
             if let Err(error) = self.registry().apply(name, delete).await {
                 warn!(device = %request.target, %error, "failed to revoke credentials; the device was not deleted");
                 return Ok(Some(busy(

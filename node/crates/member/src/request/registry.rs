@@ -4,9 +4,11 @@
 
 mod presence;
 mod query;
+mod subscribers;
 mod write;
 
 pub(crate) use presence::Presence;
+pub(crate) use subscribers::SubscriberAccess;
 
 use super::{RequestRouter, ResponsibleShard, response_of};
 use crate::{
@@ -39,6 +41,7 @@ pub(super) struct RegistryState {
     /// The request for the presets that is in flight. All who need them wait for it.
     presets_request: Mutex<Arc<OnceCell<Option<Arc<Presets>>>>>,
     leaders: Mutex<HashMap<ShardId, Arc<Mutex<LeaderState>>>>,
+    subscribers: subscribers::AccessCache,
     pub(super) reads: RegistryReads,
 }
 

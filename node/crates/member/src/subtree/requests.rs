@@ -7,6 +7,8 @@ pub(super) mod broker;
 mod onem2m;
 pub(super) mod read;
 pub(super) mod registry;
+pub(super) mod scan_permission;
+pub(super) mod topics;
 pub(super) mod write;
 
 mod actor;
@@ -18,6 +20,6 @@ mod fleet;
 mod reading_names;
 mod readings;
 mod scl_removal;
-mod topics;
+mod time_repair;
 
 pub use explain::Explanation;

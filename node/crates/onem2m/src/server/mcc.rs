@@ -8,7 +8,7 @@ use super::{
     parameters::Operation,
 };
 use banyan_codec::onem2m::verbatim;
-use banyan_http::SendError;
+use banyan_http::{SendError, forward_failure};
 use banyan_model::{
     Body, Path, Representation, StatusCode, Uri,
     onem2m::{extra, generic, id, remote},
@@ -147,8 +147,8 @@ impl Cse {
         let to = to.ok_or_else(|| OneM2mResponse::bad_request("the address is malformed or too long"))?;
         let _permit = self
             .calling
-            .try_acquire()
-            .map_err(|_| OneM2mResponse::busy("too many requests are being forwarded"))?;
+            .take(&hop.id, 1)
+            .ok_or_else(|| OneM2mResponse::busy("too many requests are being forwarded"))?;
         let mut points = hop.points.iter().map(|point| split_credentials(point));
         let Some((first, authorization)) = points.next() else {
             let channel = hop.channel.as_ref().ok_or_else(|| {
@@ -172,7 +172,7 @@ impl Cse {
                     Code::TIMEOUT,
                     format!("/{}: {error}; the request may have been executed", hop.id),
                 ),
-                error => unreachable(&error.to_string()),
+                error => unreachable(&forward_failure(&error)),
             })?;
         let number = |name: &str| response.headers().get(name)?.to_str().ok()?.trim().parse::<usize>().ok();
         let code = number("x-m2m-rsc").and_then(|code| u16::try_from(code).ok());

@@ -103,6 +103,7 @@ impl<V: TreeView> Context<'_, V> {
             created_ms: before.created_ms,
             is_blocked: true,
             is_deleted: true,
+            deleted_ms: if delete.records_time { self.now() } else { 0 },
             ..v1::DeviceRecord::default()
         };
         self.store(Some(&before), after, Some(v1::DeviceNotice { revokes_all: true, ..closing() }))

@@ -27,6 +27,9 @@ impl<V: TreeView> Context<'_, V> {
             Ok(notice) => notice,
             Err(why) => return Ok(rejection(why)),
         };
+        if let Some(before) = before.as_ref().filter(|before| device::path(before) == device::path(&after)) {
+            after.deleted_ms = before.deleted_ms;
+        }
         notice.accepts |= before.as_ref().is_some_and(|record| record.is_deleted);
         let had_credentials = existing.is_some_and(device::has_credentials);
         notice.closes &= had_credentials;

@@ -73,6 +73,7 @@ fn device() -> v1::DeviceRecord {
         }],
         published: 8,
         created_ms: AT.0 - 2,
+        deleted_ms: 0,
         contact_ms: AT.0 - 3,
     }
 }

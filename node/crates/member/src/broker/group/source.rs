@@ -58,7 +58,9 @@ impl Source {
                 ShardEvent::Matches(matches) if is_synced => {
                     for one in matches {
                         let deadline = Instant::now() + RIGHTS_TIMEOUT;
-                        if self.shard.may_receive(&one.routes[0].entity, &one.container, deadline).await? {
+                        let route = &one.routes[0];
+                        if self.shard.may_receive(&route.entity, &one.container, route.kind, deadline).await?
+                        {
                             self.send(one.message).await;
                         }
                     }

@@ -116,6 +116,20 @@ impl RequestRouter {
                     ))
                 })
             }
+            Query::Access(name) => {
+                let record = shard.read_records(device::slot(&name), |view| records::device(view, &name))?;
+                record.map(|v1::DeviceRecord { protocol, is_blocked, is_deleted, deleted_ms, .. }| {
+                    let record = v1::DeviceRecord {
+                        name,
+                        protocol,
+                        is_blocked,
+                        is_deleted,
+                        deleted_ms,
+                        ..Default::default()
+                    };
+                    Response::Device(Box::new(v1::DeviceView { record: Some(record), ..Default::default() }))
+                })
+            }
             Query::Search(search) => {
                 reads.searches.inc();
                 Some(Response::Devices(self.search_devices(shard, slot, search).await?))

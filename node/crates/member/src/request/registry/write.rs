@@ -8,9 +8,12 @@ use crate::{
     request::{Kind, RequestRouter, pending, response_of},
     subtree::{ShardError, ShardHandle},
 };
-use banyan_model::{Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, placement::ShardId};
+use banyan_model::{
+    Body, Entity, Method, Path, RequestId, RequestPrimitive, StatusCode, internal::Reason, placement::ShardId,
+};
 use banyan_proto::{
     convert,
+    release::LaterFeature,
     v1::{
         self, RegistryStatus, answer::What, keys_question, new_secret, registry_operation::Kind as Operation,
     },
@@ -66,12 +69,26 @@ impl RequestRouter {
     ) -> Result<Vec<v1::RegistryResult>, Failure> {
         self.check_registry(shard)?;
         let operations = &mut batch.operations;
+        for operation in operations.iter_mut() {
+            if let Some(Operation::Delete(delete)) = &mut operation.kind {
+                delete.records_time = shard.group().uses_later(LaterFeature::SubscriberAccess);
+            }
+        }
         let recorded = shard.recorded(id)?;
         self.seal_secrets(operations, deadline).await?;
         let mut results = match recorded {
             Some(recorded) => results_of(recorded)?,
             None => {
-                let expected = shard.try_operations(operations.clone())?;
+                let mut expected = shard.try_operations(operations.clone())?;
+                for (operation, result) in operations.iter_mut().zip(&mut expected) {
+                    if matches!(operation.kind, Some(Operation::Put(_) | Operation::Claim(_)))
+                        && result.status() == RegistryStatus::Created
+                        && let Err(full) = shard.check_disk_space()
+                    {
+                        *result = rejection(full.info);
+                        operation.kind = Some(Operation::Decided(result.clone()));
+                    }
+                }
                 if batch.is_dry_run {
                     return Ok(expected);
                 }
@@ -165,6 +182,9 @@ impl RequestRouter {
                 &mut operation.kind,
             ) {
                 (Ok(()), Some(Operation::Put(put))) => put.created_scl = true,
+                (Err(full), kind) if Reason::DiskFull.matches(&full.info) => {
+                    *kind = Some(Operation::Decided(rejection(full.info)));
+                }
                 (Err(refusal), kind) => {
                     // A concurrent attempt of the same batch may have created it.
                     if refusal.status != StatusCode::Conflict

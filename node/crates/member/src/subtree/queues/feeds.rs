@@ -7,7 +7,7 @@
 //! served is detached, never skipped, so that it reads what it has missed.
 
 use super::shard_time::ShardTime;
-use crate::subtree::{ShardError, ShardHandle};
+use crate::subtree::{ShardError, ShardHandle, TopicFilter};
 use banyan_broker::{
     Slots, Trie, address,
     records::{ClosedConnection, Hints},
@@ -71,6 +71,7 @@ struct Consumer {
 pub(crate) struct Route {
     consumer: u64,
     pub(crate) filter: u64,
+    pub(crate) kind: TopicFilter,
     /// The entity that must be allowed to read the container.
     pub(crate) entity: Arc<Entity>,
 }
@@ -317,9 +318,15 @@ impl Attachment {
         for v1::TopicSelector { pattern, entity, .. } in selectors {
             // No container is nested this deeply, and the trie's recursion must be limited.
             if address::names(&pattern).count() <= banyan_model::path::SEGMENTS_MAX {
-                state
-                    .trie
-                    .insert(&pattern, Route { consumer: self.id, filter, entity: Arc::new(Entity(entity)) });
+                state.trie.insert(
+                    &pattern,
+                    Route {
+                        consumer: self.id,
+                        filter,
+                        kind: TopicFilter::of(&pattern),
+                        entity: Arc::new(Entity(entity)),
+                    },
+                );
                 patterns.push(pattern.into());
             }
         }

@@ -7,7 +7,7 @@
 //! Invariants: a watch stores one position per container, however many instances are new; without watches, an instance
 //! costs nothing here; a watch that is reported complete up to a time was sent every earlier instance that it may read.
 
-use crate::subtree::{ShardError, ShardHandle, handle::Inner, state::view::View};
+use crate::subtree::{ShardError, ShardHandle, TopicFilter, handle::Inner, state::view::View};
 use banyan_model::{
     Entity, Path, Timestamp,
     query::{self, ArrivalsPage, Beginning},
@@ -145,6 +145,12 @@ impl WatchRegistry {
 
     fn scopes(&self) -> Vec<Path> {
         self.state.lock().by_scope.keys().cloned().map(Path::from_segments).collect()
+    }
+
+    /// Ends the watches, whose positions are in the future after the shard's time was set back.
+    pub(crate) fn set_time_back(&self, newest: Timestamp) {
+        self.announced.store(newest.0, Ordering::Release);
+        self.release();
     }
 
     /// Records that the instances of all entries up to this time were announced.
@@ -400,8 +406,13 @@ impl Observer {
 
     /// Returns the next instances of a container; `None` if the container is gone, or the entity may not read it.
     async fn read(&mut self, container: &Path, sequence: u64) -> Result<Option<ArrivalsPage>, ShardError> {
-        let instances = container.child("contentInstances");
-        if !self.shard.may_read(&self.entity, &instances, Instant::now() + RIGHTS_TIMEOUT).await? {
+        let deadline = Instant::now() + RIGHTS_TIMEOUT;
+        let may_read = if *container == self.scope {
+            self.shard.may_read(&self.entity, &container.child("contentInstances"), deadline).await?
+        } else {
+            self.shard.may_receive(&self.entity, container, TopicFilter::Wildcard, deadline).await?
+        };
+        if !may_read {
             return Ok(None);
         }
         let inner = &self.shard.inner;

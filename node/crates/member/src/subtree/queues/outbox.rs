@@ -164,6 +164,11 @@ impl ShardHandle {
         Ok(entry.map(|entry| entry.sequence))
     }
 
+    /// Returns the oldest entry of a queue as it is stored.
+    pub(crate) fn outbox_head(&self, queue: &Path) -> Result<Option<OutboxEntry>, ShardError> {
+        self.inner.read(|view| waiting::entry(view, queue, waiting::sequences(view, queue)?.start))
+    }
+
     /// Returns the head of a queue, with the resource of the first entry in its current state: at most `max` entries,
     /// and not much more than `Config::outbox_bytes_max`, but at least one.
     ///

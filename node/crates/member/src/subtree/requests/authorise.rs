@@ -63,8 +63,8 @@ pub(crate) struct Grounds<'a> {
     /// The accessRight that `governing` names.
     pub(crate) resolved: Option<&'a Representation>,
     pub(crate) because: DecisionReason<'a>,
-    /// True if the accessRight or one of its holders is on another SCL that did not respond.
-    pub(crate) is_unsure: bool,
+    /// The URI of the accessRight or of one of its holders, if it is on another SCL that did not respond.
+    pub(crate) unreachable: Option<String>,
 }
 
 pub(crate) fn authorise(
@@ -103,7 +103,8 @@ pub(crate) fn judge(
         Err(Lookup::Missing(source)) => return Ok(Verdict::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
-    let mut is_unsure = resolved.is_none() && is_unsure(shard, &governing, leases);
+    let mut unreachable =
+        if resolved.is_none() { unreachable_right(shard, &governing, leases) } else { None };
     let decision = access::judge_attributes(
         &shard.scl,
         &governing,
@@ -112,8 +113,11 @@ pub(crate) fn judge(
         (admission.flag, options::attributes(request)),
         &mut |asked| {
             let holder = find(shard, view, asked, leases)?;
-            is_unsure |= holder.is_none()
-                && matches!(asked, HolderLookup::At(uri) if is_unreachable(shard, uri, leases));
+            if let (None, HolderLookup::At(uri)) = (&holder, asked)
+                && is_unreachable(shard, uri, leases)
+            {
+                unreachable = Some(uri.trim().to_owned());
+            }
             Ok(holder)
         },
     );
@@ -127,7 +131,7 @@ pub(crate) fn judge(
         governing: &governing,
         resolved: resolved.as_deref(),
         because,
-        is_unsure,
+        unreachable,
     })?;
     Ok(match (outcome, method) {
         // The edge decides whether an originator without any permission learns that the resource exists.
@@ -372,9 +376,16 @@ fn resolve(
     Ok((governing, resolved))
 }
 
-/// Returns true if the governing accessRight is on another SCL that did not respond.
-pub(crate) fn is_unsure(shard: &Inner, governing: &GoverningRight, leases: &Leases) -> bool {
-    governing.access_right_uri().is_some_and(|uri| is_unreachable(shard, uri, leases))
+/// Returns the URI of the governing accessRight if it is on another SCL that did not respond.
+pub(crate) fn unreachable_right(
+    shard: &Inner,
+    governing: &GoverningRight,
+    leases: &Leases,
+) -> Option<String> {
+    governing
+        .access_right_uri()
+        .filter(|uri| is_unreachable(shard, uri, leases))
+        .map(|uri| uri.trim().to_owned())
 }
 
 /// Returns true if the resource is on another SCL that did not respond.

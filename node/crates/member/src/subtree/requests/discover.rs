@@ -3,7 +3,10 @@
 //! A step reads a bounded part of the index and then yields, so it can run on the caller's thread. The accessRights
 //! that a step needs from other shards are deduplicated and fetched concurrently.
 
-use super::authorise::{self, Leases, Visibility};
+use super::{
+    authorise::{self, Leases, Visibility},
+    scan_permission::FailingScl,
+};
 use crate::subtree::{
     ShardError, ShardHandle, Source,
     state::view::{View, ViewError},
@@ -135,7 +138,7 @@ impl ShardHandle {
                 Ok(())
             })?;
             let fetched = missing.into_iter().map(|source| async move {
-                let lease = self.fetch(&source, deadline).await?;
+                let lease = self.fetch_for_scan(&source, FailingScl::Skip, deadline).await?;
                 Ok::<_, ShardError>((source, lease))
             });
             let fetched: Leases = stream::iter(fetched).buffer_unordered(RIGHTS_MAX).try_collect().await?;

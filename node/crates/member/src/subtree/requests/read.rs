@@ -25,6 +25,7 @@ use banyan_model::{
     tree::Tree,
     value::NamedReference,
 };
+use banyan_net::tenant;
 use bytes::Bytes;
 use std::{
     panic::{self, AssertUnwindSafe},
@@ -121,7 +122,7 @@ impl ShardHandle {
         request: RequestPrimitive,
         leases: Leases,
     ) -> Result<Step<ResponsePrimitive>, ShardError> {
-        let Ok(permit) = self.inner.listings.clone().try_acquire_owned() else {
+        let Some(permit) = self.inner.listings.take(tenant(self.scl(), &request.requesting_entity), 1) else {
             self.inner.metrics.refused.listings.inc();
             return Err(ShardError::busy("too many concurrent listings"));
         };
@@ -155,7 +156,7 @@ impl ShardHandle {
                 }
                 let mut is_unsure = false;
                 let verdict = authorise::judge(&self.inner, view, &request, &leases, |grounds| {
-                    is_unsure = grounds.is_unsure;
+                    is_unsure = grounds.unreachable.is_some();
                     Ok(())
                 })?;
                 Ok(match verdict {

@@ -3,7 +3,7 @@
 //! They need no confirmed leadership, so they do not wake a sleeping shard: a subscriber reads only up to an order that the
 //! shard has reached, and gets everything later from its feed.
 
-use super::authorise::{self, Leases, Verdict};
+use super::scan_permission::{Grantee, ScanPermission};
 use crate::subtree::{
     ShardError, ShardHandle,
     state::view::{View, ViewError},
@@ -13,7 +13,7 @@ use banyan_broker::{
     records::{self, Connection},
     search::{self, Merge, Query, Source, Walk},
 };
-use banyan_model::{Entity, Method, Path, RequestPrimitive, Timestamp, envelope, tree::Tree};
+use banyan_model::{Entity, Path, Timestamp, envelope, tree::Tree};
 use banyan_proto::v1;
 use banyan_storage::planted::{self, BrokerBug};
 use std::{ops::ControlFlow, time::Instant};
@@ -23,6 +23,20 @@ use std::{ops::ControlFlow, time::Instant};
 pub(crate) struct DueTimers {
     pub(crate) timers: Vec<(v1::MqttTimer, Option<v1::MqttPublish>)>,
     pub(crate) next: Option<Timestamp>,
+}
+
+/// The kind of filter with which a subscriber has selected a container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TopicFilter {
+    Literal,
+    Wildcard,
+}
+
+impl TopicFilter {
+    pub(crate) fn of(pattern: &str) -> TopicFilter {
+        let has_wildcard = address::names(pattern).any(|name| matches!(name, address::ONE | address::REST));
+        if has_wildcard { TopicFilter::Wildcard } else { TopicFilter::Literal }
+    }
 }
 
 impl ShardHandle {
@@ -63,35 +77,22 @@ impl ShardHandle {
         self.inner.signals.feeds().order()
     }
 
-    /// Returns true if an entity may read the instances of a container.
+    /// Returns true if an entity may read the instances of a container. While that cannot be decided, a subscriber that
+    /// names the container or is a known reader gets an error, so that its messages wait. All others skip the container.
     pub(crate) async fn may_receive(
         &self,
         entity: &Entity,
         container: &Path,
+        filter: TopicFilter,
         deadline: Instant,
     ) -> Result<bool, ShardError> {
-        if entity.0 == self.inner.scl.base {
-            return Ok(true);
-        }
-        let request =
-            RequestPrimitive::new(Method::Retrieve, container.child("contentInstances"), entity.clone());
-        let mut leases = Leases::new();
-        loop {
-            let mut is_unsure = false;
-            let verdict = self.read_slots(Slots::only(container.slot()), |view| {
-                authorise::judge(&self.inner, view, &request, &leases, |grounds| {
-                    is_unsure = grounds.is_unsure;
-                    Ok(())
-                })
-            })?;
-            match verdict {
-                Verdict::Granted(_) => return Ok(true),
-                Verdict::Refused(_) if is_unsure => {
-                    return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
-                }
-                Verdict::Refused(_) => return Ok(false),
-                Verdict::Missing(source) => self.lease(source, &mut leases, deadline).await?,
+        match self.instances_permission(entity, container, deadline).await? {
+            ScanPermission::Undecided { before }
+                if filter == TopicFilter::Literal || before == Some(Grantee::Requester) =>
+            {
+                Err(ShardError::busy("cannot fetch an accessRight from another SCL"))
             }
+            permission => Ok(permission == ScanPermission::Granted),
         }
     }
 

@@ -10,6 +10,7 @@ use banyan_model::{
     readings::{ReadingsOrder, ReadingsPage, ReadingsQuery},
 };
 use banyan_proto::{convert::ConversionError, v1};
+use prost::Message as _;
 use std::{collections::VecDeque, ops::Range};
 use tokio::time::Instant;
 
@@ -45,6 +46,8 @@ pub(super) struct Pages {
     /// `None` after the last page.
     next: Option<v1::FleetPlace>,
     fetched: VecDeque<v1::FleetContainer>,
+    /// The size of the last page, in bytes.
+    pub(super) page_bytes: usize,
 }
 
 impl Pages {
@@ -60,6 +63,7 @@ impl Pages {
             pattern: selection.pattern.clone(),
             search_strings: selection.search_strings.clone(),
             measured: Some((&oldest_first).into()),
+            reports_undecided: true,
             ..v1::FleetQuery::default()
         };
         let mut select_newest = |count: u32, within_ms: Option<u64>| {
@@ -86,7 +90,14 @@ impl Pages {
                 query.arrived = Some(v1::ArrivalWindow { since_ms: window.start.0, until_ms: window.end.0 })
             }
         }
-        Pages { requester, query, roots, next: Some(v1::FleetPlace::default()), fetched: VecDeque::new() }
+        Pages {
+            requester,
+            query,
+            roots,
+            next: Some(v1::FleetPlace::default()),
+            fetched: VecDeque::new(),
+            page_bytes: 0,
+        }
     }
 
     /// Returns true if there is a further container with selected instances.
@@ -97,6 +108,16 @@ impl Pages {
             let deadline = Instant::now() + self.requester.timeout;
             let page =
                 self.requester.client.fleet_page(query, deadline).await.map_err(|error| failure(&error))?;
+            if let Some(container) = page.containers.iter().find(|container| container.is_undecided) {
+                let path = container.path.clone().map(Path::from).unwrap_or_default();
+                let info = format!(
+                    "the permissions for {} are at an SCL that does not respond, so the result would be incomplete; \
+                     retry later, or select other containers",
+                    self.requester.scl.address(&path)
+                );
+                return Err(Refusal::new(StatusCode::ServiceUnavailable, info).into());
+            }
+            self.page_bytes = page.encoded_len();
             (self.fetched, self.next) = (page.containers.into(), page.next);
         }
         Ok(!self.fetched.is_empty())
@@ -114,6 +135,7 @@ impl Pages {
             name_times,
             lost,
             removed_ms,
+            is_undecided: _,
         }) = self.fetched.pop_front()
         else {
             return Ok(None);

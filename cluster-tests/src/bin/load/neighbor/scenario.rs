@@ -1,0 +1,271 @@
+//! The loads of the disturbing customer.
+
+use std::time::Duration;
+
+use cluster_tests::body;
+use cluster_tests::http::Connection;
+use cluster_tests::mqtt::QoS;
+use cluster_tests::reference::{Installation, TIMEOUT};
+use cluster_tests::subscriber::Subscriber;
+use futures_util::future::try_join_all;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::customer::{Customer, exchange};
+use super::{Fallible, Options};
+
+/// Slightly more than the defaults of `limits.connections_max`, and of `streams_max` and `polls_max`.
+const CONNECTIONS: usize = 10_300;
+const LONG_REQUESTS: usize = 8_400;
+const POLLS_PER_CHANNEL: usize = 4;
+const WEBHOOKS: usize = 1_000;
+const READINGS: usize = 190_000;
+const QUERIES: usize = 8;
+const WEBSOCKETS: usize = 600;
+const WEBSOCKET_MESSAGE_BYTES: usize = 900_000;
+const PUBLISHERS: usize = 128;
+const DELETION_TIMEOUT: Duration = Duration::from_secs(3600);
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(super) enum Scenario {
+    /// Delete a tree of MQTT topics.
+    Deletion,
+    /// Notify a server that never responds.
+    Webhooks,
+    /// Fill the HTTP listener with idle connections.
+    Connections,
+    /// Fill the pool of live streams.
+    Streams,
+    /// Fill the pool of long polls.
+    Polls,
+    /// Repeat queries that each buffer many rows.
+    Queries,
+    /// Send a large message over each of many oneM2M WebSockets.
+    Websockets,
+}
+
+pub(super) struct Neighbor<'a> {
+    pub(super) site: &'a Installation,
+    pub(super) options: &'a Options,
+    pub(super) customer: &'a Customer,
+    pub(super) measured: &'a Customer,
+}
+
+impl Neighbor<'_> {
+    /// Stores what a scenario needs. For webhooks, returns their server.
+    pub(super) async fn prepare(&self, scenario: Scenario) -> Fallible<Option<Subscriber>> {
+        match scenario {
+            Scenario::Deletion => {
+                try_join_all((0..PUBLISHERS).map(|first| self.publish(first))).await?;
+            }
+            Scenario::Webhooks => {
+                let server = Subscriber::start().await;
+                let subscriptions = (0..self.scaled(WEBHOOKS)).map(|number| {
+                    body::subscription(&format!("s{number}"), &server.contact(&format!("/{number}")))
+                });
+                let collection = "/containers/c/contentInstances/subscriptions";
+                create(self.customer, collection, "application/xml", subscriptions).await?;
+                server.respond_after(TIMEOUT);
+                return Ok(Some(server));
+            }
+            Scenario::Polls => {
+                let count = self.scaled(LONG_REQUESTS).div_ceil(POLLS_PER_CHANNEL);
+                for (customer, count) in [(self.customer, count), (self.measured, 1)] {
+                    let channels = (0..count).map(|number| {
+                        json!({"notificationChannel": {"id": format!("n{number}"), "channelType": "LONG_POLLING"}}).to_string()
+                    });
+                    create(customer, "/notificationChannels", "application/json", channels).await?;
+                }
+            }
+            Scenario::Queries => {
+                let rows: Vec<String> = (0..self.scaled(READINGS))
+                    .map(|second| format!("{},1\n", 1_700_000_000 + second))
+                    .collect();
+                let files = rows.chunks(10_000).map(|rows| format!("time,power\n{}", rows.concat()));
+                create(self.customer, "/containers/c/readings", "text/csv", files).await?;
+            }
+            Scenario::Connections | Scenario::Streams | Scenario::Websockets => {}
+        }
+        Ok(None)
+    }
+
+    /// Runs a scenario, and describes what the neighbor has achieved.
+    pub(super) async fn disturb(&self, scenario: Scenario) -> Fallible<String> {
+        match scenario {
+            Scenario::Deletion => self.delete().await,
+            Scenario::Webhooks => {
+                create(self.customer, "/containers/c/contentInstances", "text/plain", ["1".to_owned()])
+                    .await?;
+                sleep(self.duration()).await;
+                Ok(format!("{} queues wait", self.sum("banyan_outbox_queues").await?))
+            }
+            Scenario::Connections => {
+                self.hold(CONNECTIONS, Some(200), |customer, _| customer.get("/containers/c", "")).await
+            }
+            Scenario::Streams => {
+                let stream = |customer: &Customer, _| {
+                    customer.get("/containers/c/readings", "Accept: text/event-stream\r\n")
+                };
+                self.hold(LONG_REQUESTS, Some(200), stream).await
+            }
+            Scenario::Polls => {
+                let poll = |customer: &Customer, number| {
+                    customer.get(&format!("/notificationChannels/n{}/poll", number / POLLS_PER_CHANNEL), "")
+                };
+                self.hold(LONG_REQUESTS, None, poll).await
+            }
+            Scenario::Queries => {
+                let statuses = try_join_all((0..QUERIES).map(|_| self.query())).await?.concat();
+                let complete = statuses.iter().filter(|status| **status == 200).count();
+                Ok(format!("{complete} of {} queries complete", statuses.len()))
+            }
+            Scenario::Websockets => {
+                let mut sockets = Vec::new();
+                for _ in 0..self.scaled(WEBSOCKETS) {
+                    sockets.push(timeout(TIMEOUT, self.websocket()).await??);
+                }
+                sleep(self.duration()).await;
+                Ok(format!("{} open", sockets.len()))
+            }
+        }
+    }
+
+    fn scaled(&self, count: usize) -> usize {
+        (count * self.options.percent).div_ceil(100)
+    }
+
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.options.seconds)
+    }
+
+    async fn publish(&self, first: usize) -> Fallible<()> {
+        let mut connection = self.customer.connect_mqtt(&format!("p{first}")).await?;
+        for number in (first..self.options.topics).step_by(PUBLISHERS) {
+            let topic = format!("tree/g{}/t{number}", number / 1_000);
+            for _ in 0..self.options.messages {
+                timeout(TIMEOUT, connection.publish(&topic, "21.5", QoS::AtLeastOnce)).await??;
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete(&self) -> Fallible<String> {
+        let start = Instant::now();
+        self.customer.client.delete(&format!("{}/containers/tree", self.customer.path)).await.expect(204);
+        while start.elapsed() < DELETION_TIMEOUT {
+            sleep(Duration::from_secs(2)).await;
+            if self.sum("banyan_pending_deletions").await? == 0.0 {
+                let Options { topics, messages, .. } = self.options;
+                return Ok(format!(
+                    "{topics} topics of {messages} messages in {} s",
+                    start.elapsed().as_secs()
+                ));
+            }
+        }
+        Err("the deletion did not finish".into())
+    }
+
+    async fn sum(&self, metric: &str) -> Fallible<f64> {
+        let mut sum = 0.0;
+        for node in &self.site.nodes {
+            sum +=
+                node.metrics().await.sum(metric).ok_or_else(|| format!("a node does not export {metric}"))?;
+        }
+        Ok(sum)
+    }
+
+    /// Sends requests on connections that stay open, and checks that the measured customer can still do the same. `accepted`
+    /// is the status of an accepted request, if it has an immediate response.
+    async fn hold(
+        &self,
+        count: usize,
+        accepted: Option<u16>,
+        request: impl Fn(&Customer, usize) -> String,
+    ) -> Fallible<String> {
+        let mut sockets = Vec::new();
+        for number in 0..self.scaled(count) {
+            let mut socket = timeout(TIMEOUT, self.customer.connect()).await??;
+            socket.write_all(request(self.customer, number).as_bytes()).await?;
+            sockets.push(socket);
+            // The scenario exhausts a pool, not the CPU.
+            if number % 2 == 0 {
+                sleep(Duration::from_millis(1)).await;
+            }
+        }
+        let mut own = self.measured.connect().await?;
+        own.write_all(request(self.measured, 0).as_bytes()).await?;
+        sleep(Duration::from_secs(2)).await;
+        if !is_held(&own, accepted) {
+            return Err("the measured customer got no share of the pool".into());
+        }
+        let held = sockets.iter().filter(|socket| is_held(socket, accepted)).count();
+        sleep(self.duration()).await;
+        Ok(format!("{held} of {} held", sockets.len()))
+    }
+
+    /// Repeats a query, and returns the statuses.
+    async fn query(&self) -> Fallible<Vec<u16>> {
+        let request = self.customer.get("/readings?since=2020-01-01&every=1s&combine=sum&format=jsonl", "");
+        let start = Instant::now();
+        let mut statuses = Vec::new();
+        while start.elapsed() < self.duration() {
+            let mut connection = Connection::over(self.customer.connect().await?);
+            statuses.push(timeout(TIMEOUT, exchange(&mut connection, &request, &[200, 503])).await??);
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(statuses)
+    }
+
+    /// Opens a WebSocket and sends a large value to a missing container, which keeps the disks small.
+    async fn websocket(&self) -> Fallible<TcpStream> {
+        let name = &self.customer.name;
+        let headers = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+                       Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: oneM2M.json\r\n";
+        let mut socket = self.customer.connect().await?;
+        socket.write_all(self.customer.head("GET /", headers).as_bytes()).await?;
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(socket.read_u8().await?);
+        }
+        if !head.starts_with(b"HTTP/1.1 101") {
+            return Err(String::from_utf8_lossy(&head).into());
+        }
+        let content = json!({"m2m:cin": {"con": "a".repeat(WEBSOCKET_MESSAGE_BYTES)}});
+        let to = format!("cse-in/{name}/missing");
+        let message = json!({"op": 1, "ty": 4, "to": to, "fr": name, "rqi": "1", "rvi": "3", "pc": content})
+            .to_string();
+        // A text frame with a 64-bit length and a mask of zeros.
+        let length = (message.len() as u64).to_be_bytes();
+        socket.write_all(&[&[0x81, 0xff], &length[..], &[0; 4], message.as_bytes()].concat()).await?;
+        if socket.read_u8().await? == 0x81 { Ok(socket) } else { Err("the edge closed a WebSocket".into()) }
+    }
+}
+
+async fn create(
+    customer: &Customer,
+    collection: &str,
+    media: &str,
+    bodies: impl IntoIterator<Item = String>,
+) -> Fallible<()> {
+    let mut connection = Connection::over(customer.connect().await?);
+    for body in bodies {
+        timeout(TIMEOUT, exchange(&mut connection, &customer.post(collection, media, &body), &[201]))
+            .await??;
+    }
+    Ok(())
+}
+
+/// Returns true if a connection is open, and has received a response with this status, or nothing for `None`.
+fn is_held(socket: &TcpStream, status: Option<u16>) -> bool {
+    let mut received = Vec::with_capacity(4_096);
+    loop {
+        match socket.try_read_buf(&mut received) {
+            Ok(1..) => {}
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => break,
+            Ok(0) | Err(_) => return false,
+        }
+    }
+    status.map_or(received.is_empty(), |status| received.starts_with(format!("HTTP/1.1 {status}").as_bytes()))
+}

@@ -1,0 +1,312 @@
+//! One customer's gateway, webhook or subscription does not affect the other customers (docs/decisions/0117).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use banyan_model::Timestamp;
+use banyan_program::clock;
+use banyan_testkit::wait::eventually;
+use bytes::Bytes;
+use cluster_tests::body::{self, permission};
+use cluster_tests::fake::Server;
+use cluster_tests::mqtt::{Connection, QoS};
+use cluster_tests::reference::{Client, Installation, Options, TIMEOUT};
+use futures_util::{StreamExt, stream};
+use http::Response;
+use http_body_util::Full;
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::forwarding::create_container;
+use crate::support::beside;
+
+const LIMIT: Duration = Duration::from_secs(400);
+const ALICE: &str = "/m2m/applications/alice";
+const BOB: &str = "/m2m/applications/bob";
+const CAROL: &str = "/m2m/applications/carol";
+/// The status of a [`Remote`] that never responds.
+const HANGING: u16 = 0;
+
+#[test]
+#[ignore = "extended: gateways"]
+fn an_unreachable_access_right_affects_only_its_container() {
+    beside(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &["c"]).await;
+        let bob = customer(&site, "bob", &[]).await;
+        let carol = customer(&site, "carol", &["c"]).await;
+        // Only the leader that has seen the accessRight knows its readers.
+        wait_for_preferred_leaders(&site).await;
+        let holders = [BOB, CAROL].map(|holder| format!("{}{holder}", site.base().trim_end_matches("/m2m")));
+        let all = [permission("all", &["READ", "CREATE"], &[&holders[0], &holders[1]])];
+        let gateway = Remote::start(200, body::access_right(Some("a"), &all, &all)).await;
+        let right = gateway.uri("/gw/accessRights/a");
+        bob.post(&format!("{BOB}/containers"), body::container("c", Some(&right), None)).await.expect(201);
+        let since = Timestamp(clock::now_ms());
+        store(&site.administrator(), BOB, "c", "1").await;
+        store(&carol, CAROL, "c", "2").await;
+        assert!(carol.get("/m2m/readings").await.expect(200).text().contains("bob/c"));
+        let wildcard_subscriber = async |name: &str| {
+            let password = std::fs::read_to_string(site.path(format!("{name}.password"))).unwrap();
+            let mut mqtt = Connection::log_in(&mqtt_address(&site), name, password.trim()).await.unwrap();
+            mqtt.subscribe("$apps/+/c", QoS::AtLeastOnce).await.unwrap();
+            mqtt
+        };
+        let mut mqtt = wildcard_subscriber("alice").await;
+        let mut known_reader = wildcard_subscriber("carol").await;
+
+        // A registered gateway that is offline results in 503, which also rejects writes to the container.
+        for status in [503, HANGING] {
+            gateway.status.store(status, Ordering::Relaxed);
+            let requests = gateway.requests();
+            let incomplete = eventually(TIMEOUT, async || {
+                let reply = carol.get("/m2m/readings").await;
+                (reply.status == 503 && gateway.requests() > requests)
+                    .then_some(reply)
+                    .ok_or("the lease is valid")
+            })
+            .await;
+            let value = status.to_string();
+            if status == HANGING {
+                store(&site.administrator(), BOB, "c", "3").await;
+            }
+            store(&alice, ALICE, "c", &value).await;
+            let rows = alice.get("/m2m/readings").await.expect(200);
+            assert!(rows.text().contains("alice/c") && !rows.text().contains("bob"), "{rows:?}");
+            assert!(alice.get("/m2m/discovery").await.expect(200).text().contains("alice/containers/c"));
+            let message = timeout(TIMEOUT, mqtt.receive()).await.unwrap().unwrap();
+            assert_eq!(message.payload, value);
+            mqtt.acknowledge(&message).await.unwrap();
+
+            for reply in [incomplete, alice.get("/m2m/readings?container=bob/c").await.expect(503)] {
+                assert!(reply.text().contains("bob/containers/c"), "{reply:?}");
+            }
+            let window =
+                format!("/m2m/readings?arrivedSince={since}&arrivedUntil={}", Timestamp(clock::now_ms()));
+            assert!(!alice.get(&window).await.expect(200).text().contains("bob"));
+            let feed = carol.get(&window).await.expect(200);
+            assert!(feed.text().contains("carol/c") && feed.text().contains("gap"), "{feed:?}");
+            assert_eq!(feed.text().matches("bob/c").count(), 1, "only the gap is reported: {feed:?}");
+        }
+        assert!(sum(&site, "banyan_permissions_undecided_total").await > 0.0);
+        assert!(site.nodes.iter().any(|node| node.log().contains(&right)));
+
+        gateway.status.store(200, Ordering::Relaxed);
+        while timeout(TIMEOUT, known_reader.receive()).await.unwrap().unwrap().payload != "3" {}
+        eventually(TIMEOUT, async || {
+            let reply = carol.get("/m2m/readings").await;
+            (reply.status == 200 && reply.text().contains("bob/c")).then_some(()).ok_or("bob/c is missing")
+        })
+        .await;
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn a_hanging_webhook_leaves_slots_to_other_subscribers() {
+    /// The slots of both edges.
+    const SLOTS: usize = 512;
+    beside(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &["own"]).await;
+        let bob = customer(&site, "bob", &[]).await;
+        // Both containers are in one subtree, so one node delivers all notifications.
+        create_container(&alice, ALICE, "shared", &[ALICE, BOB]).await;
+        let webhook = Remote::start(HANGING, String::new()).await;
+        let contacts: Vec<String> =
+            (0..SLOTS + 50).map(|number| webhook.uri(&format!("/s{number}"))).collect();
+        stream::iter(&contacts).for_each_concurrent(16, |contact| subscribe(&bob, "shared", contact)).await;
+        subscribe(&alice, "own", &site.contact.uri("/alice")).await;
+        store(&alice, ALICE, "shared", "1").await;
+        eventually(TIMEOUT, async || {
+            (webhook.requests() >= SLOTS / 2).then_some(()).ok_or("too few requests")
+        })
+        .await;
+
+        store(&alice, ALICE, "own", "2").await;
+        wait_for(&site, "/alice", "2").await;
+        assert!(webhook.requests() < SLOTS, "the notification waited for {} others", webhook.requests());
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn a_block_pauses_the_subscriptions_of_a_device_and_a_deletion_ends_them() {
+    beside(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &[]).await;
+        let bob = customer(&site, "bob", &[]).await;
+        for container in ["busy", "idle"] {
+            create_container(&alice, ALICE, container, &[ALICE, BOB]).await;
+            subscribe(&bob, container, &site.contact.uri(&format!("/{container}"))).await;
+        }
+        subscribe(&alice, "busy", &site.contact.uri("/alice")).await;
+        let change = async |command: &str| {
+            site.ctl(command);
+            // A change takes effect within `request.rights_lease_ms`.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        let store_and_end = async |container: &str| {
+            store(&alice, ALICE, container, "secret").await;
+            let subscription = format!("{}/{container}", subscriptions(container));
+            eventually(TIMEOUT, async || {
+                let status = site.administrator().get(&subscription).await.status;
+                assert!(!received(&site, &format!("/{container}")).contains(&"secret".to_owned()));
+                (status == 404).then_some(()).ok_or("the subscription exists")
+            })
+            .await;
+        };
+
+        change("device block bob").await;
+        for value in ["1", "2", "3"] {
+            store(&alice, ALICE, "busy", value).await;
+            wait_for(&site, "/alice", value).await;
+        }
+        assert_eq!(received(&site, "/busy"), [""; 0]);
+        site.ctl("device unblock bob");
+        wait_for(&site, "/busy", "3").await;
+        assert_eq!(received(&site, "/busy"), ["1", "2", "3"]);
+
+        change("device delete bob").await;
+        store_and_end("busy").await;
+
+        // The next owner of the name does not revive the subscription that had nothing to notify in the meantime.
+        std::fs::remove_file(site.path("bob.password")).unwrap();
+        change("device add bob --protocol http --out bob.password").await;
+        subscribe(&customer(&site, "bob", &[]).await, "idle", &site.contact.uri("/successor")).await;
+        store_and_end("idle").await;
+        wait_for(&site, "/successor", "secret").await;
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn a_failed_forward_does_not_reveal_the_point_of_contact() {
+    beside(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &[]).await;
+        // The socket reserves a port on which nothing listens.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap().to_string();
+        let operator = site.administrator();
+        operator.post("/m2m/scls", body::scl("site", "http://site.invalid/m2m")).await.expect(201);
+        let point = json!({"m2mPoc": {"contactInfo": {"contactURI": format!("http://{address}")}}});
+        operator.post("/m2m/scls/site/m2mPocs", point).await.expect(201);
+
+        let reply = alice.get("/site/applications").await.expect(502);
+        assert!(reply.text().contains("failed to connect") && !reply.text().contains(&address), "{reply:?}");
+    });
+}
+
+/// A customer's server.
+struct Remote {
+    server: Server,
+    status: Arc<AtomicU16>,
+    requests: Arc<AtomicUsize>,
+}
+
+impl Remote {
+    async fn start(status: u16, document: String) -> Remote {
+        let status = Arc::new(AtomicU16::new(status));
+        let requests = Arc::new(AtomicUsize::new(0));
+        let current = Arc::clone(&status);
+        let counter = Arc::clone(&requests);
+        let server = Server::start(move |_| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            let status = current.load(Ordering::Relaxed);
+            let body = Bytes::from(if status == 200 { document.clone() } else { String::new() });
+            async move {
+                if status == HANGING {
+                    std::future::pending::<()>().await;
+                }
+                Response::builder()
+                    .status(status)
+                    .header("content-type", "application/xml")
+                    .body(Full::new(body))
+                    .expect("the status is valid")
+            }
+        });
+        Remote { server: server.await, status, requests }
+    }
+
+    fn uri(&self, path: &str) -> String {
+        format!("http://{}{path}", self.server.authority)
+    }
+
+    fn requests(&self) -> usize {
+        self.requests.load(Ordering::Relaxed)
+    }
+}
+
+/// Starts the cluster with a plain MQTT listener, because the test's client has no TLS.
+async fn start() -> Installation {
+    let mut site = Installation::init(Options::default()).await;
+    site.edges[0].edit_settings(|settings| {
+        settings.insert("plaintext_credentials".to_owned(), true.into());
+        settings["mqtt"]
+            .as_table_mut()
+            .expect("MQTT is enabled")
+            .insert("listen".to_owned(), mqtt_address(&site).into());
+    });
+    site.start_cluster().await;
+    site
+}
+
+/// Waits until the nodes lead the shards in turn, after which a new cluster transfers no leadership.
+async fn wait_for_preferred_leaders(site: &Installation) {
+    eventually(TIMEOUT, async || {
+        let output = site.try_banyan("ctl status -o json");
+        let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        // The metadata group comes first.
+        let groups = status["groups"].as_array().into_iter().flatten().skip(1);
+        let leaders: Vec<_> = groups.map(|group| group["leader_address"].as_str()).collect();
+        let take_turns = leaders.windows(4).all(|next| next[0] != next[1] && next[0] == next[3]);
+        (leaders.len() > 4 && take_turns && !leaders.contains(&None)).then_some(()).ok_or(status.to_string())
+    })
+    .await;
+}
+
+fn mqtt_address(site: &Installation) -> String {
+    format!("{}:1883", site.edges[0].host)
+}
+
+async fn customer(site: &Installation, name: &str, containers: &[&str]) -> Client {
+    let client = site.application(name);
+    client.register(name, containers).await;
+    client
+}
+
+async fn store(client: &Client, application: &str, container: &str, value: &str) {
+    client.post(&format!("{application}/containers/{container}/contentInstances"), value).await.expect(201);
+}
+
+fn subscriptions(container: &str) -> String {
+    format!("{ALICE}/containers/{container}/contentInstances/subscriptions")
+}
+
+/// Subscribes to a container of alice. The subscription is named after the last segment of its contact.
+async fn subscribe(client: &Client, container: &str, contact: &str) {
+    let id = contact.rsplit('/').next().expect("the contact has a path");
+    client.post(&subscriptions(container), body::subscription(id, contact)).await.expect(201);
+}
+
+fn received(site: &Installation, path: &str) -> Vec<String> {
+    site.contact.subscriber.received(path).iter().flat_map(|notification| notification.contents()).collect()
+}
+
+async fn wait_for(site: &Installation, path: &str, value: &str) {
+    eventually(TIMEOUT, async || {
+        received(site, path).contains(&value.to_owned()).then_some(()).ok_or(format!("{path} lacks {value}"))
+    })
+    .await;
+}
+
+async fn sum(site: &Installation, metric: &str) -> f64 {
+    let mut sum = 0.0;
+    for node in &site.nodes {
+        sum += node.metrics().await.sum(metric).expect("the node exports the metric");
+    }
+    sum
+}
