@@ -8,6 +8,7 @@ mod wait;
 mod client;
 mod site;
 
+mod memory;
 mod rows;
 
 use std::time::Duration;
@@ -68,6 +69,12 @@ fn limits_on_every_listener() {
 #[ignore = "gate"]
 fn pools_on_every_listener() {
     check(rows::pools);
+}
+
+#[test]
+#[ignore = "gate"]
+fn shares_on_every_listener() {
+    check(rows::shares);
 }
 
 #[test]

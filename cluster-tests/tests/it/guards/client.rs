@@ -190,7 +190,7 @@ impl Client {
             Protocol::Mqtt(mqtt) => mqtt.next().await,
             Protocol::Primitives(client) => client.next().await,
             Protocol::Coap(coap) => coap.next().await,
-            Protocol::Device(_) => unreachable!("{} has no persistent connection", self.column),
+            Protocol::Device(device) => Err(device.closed().await),
         }
     }
 

@@ -140,6 +140,13 @@ pub(crate) fn columns() -> impl Iterator<Item = Column> {
 }
 
 impl Column {
+    /// Returns the column of an access method on the first listener that offers it, which has no TLS.
+    pub(crate) fn first(role: Role, way: AccessMethod) -> Column {
+        columns()
+            .find(|column| column.role == role && column.way == way)
+            .expect("a listener offers the method")
+    }
+
     pub(crate) fn is_gateway(self) -> bool {
         self.role == Role::Gateway
     }

@@ -41,6 +41,8 @@ pub(crate) enum Guard {
     ConnectionsPerSource,
     PoolLimit,
     PoolShare,
+    ConnectionShare,
+    MemoryShare,
     Host,
     Origin,
     ExistenceHidden,

@@ -17,8 +17,10 @@ mod failed_logins;
 mod rate;
 mod slow_delivery;
 
+mod connection_share;
 mod connections;
 mod counts;
+mod memory_share;
 mod pool;
 mod sizes;
 
@@ -132,6 +134,13 @@ pub(crate) async fn pools(matrix: &Matrix) {
     let (limits, shares) = pool::rows(matrix).await;
     matrix.record(Guard::PoolLimit, limits);
     matrix.record(Guard::PoolShare, shares);
+}
+
+pub(crate) async fn shares(matrix: &Matrix) {
+    let site = Site::start(Options { listed: 120, has_gateway: true, ..Options::default() }).await;
+    matrix.record(Guard::ConnectionShare, connection_share::row(&site).await);
+    matrix.record(Guard::MemoryShare, memory_share::row(&site).await);
+    site.finish(matrix);
 }
 
 pub(crate) async fn privacy(matrix: &Matrix) {

@@ -145,6 +145,16 @@ impl Site {
         self.start_node().await;
     }
 
+    /// Returns the process ID of the first edge.
+    pub(crate) fn edge_id(&self) -> u32 {
+        self.processes
+            .borrow()
+            .iter()
+            .find(|process| process.name().starts_with("edge"))
+            .expect("the site has started")
+            .id()
+    }
+
     /// Sends a signal to all edges.
     pub(crate) fn signal_edges(&self, signal: Signal) {
         for edge in self.processes.borrow().iter().filter(|process| process.name().starts_with("edge")) {

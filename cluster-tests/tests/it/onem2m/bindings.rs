@@ -439,6 +439,14 @@ fn a_websocket_is_the_route_to_its_application_at_any_edge() {
         // The request that precedes the close is still executed.
         device.send(&create(&id, "cse-in/w/c", 4, json!({ "m2m:cin": { "con": "last" } }))).await;
         device.0.close(None).await.expect("the connection is open");
+        while !device
+            .0
+            .next()
+            .await
+            .expect("a frame")
+            .expect("the edge replies to the close frame")
+            .is_close()
+        {}
         let mut device = WebSocket::connect(&edges[1], &format!("X-M2M-Origin: {id}\r\n")).await;
         while value_in(&device.respond(2000).await) != "last" {}
     });

@@ -30,7 +30,7 @@ use banyan_edge_core::{
     outbound::{Delivery, Outbound},
 };
 use banyan_model::Path;
-use banyan_net::{Budget, Channel, NewConnection, Plain};
+use banyan_net::{Channel, NewConnection, Plain, fair_budget};
 use banyan_proto::v1::{DeliveryJob, EdgeAbility, delivery_job::What};
 use certificates::CertificateOwners;
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -53,7 +53,7 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(120);
 /// The requested size of the kernel's receive buffer, which `net.core.rmem_max` caps.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// Buffered blocks may use `limits.bodies_bytes_max` divided by this number, in addition to the bodies themselves.
-const BLOCKS_SHARE: usize = 4;
+const BLOCKS_SHARE: usize = 3;
 
 /// The listeners of `[coap]`.
 pub struct CoapListeners {
@@ -173,8 +173,10 @@ impl Inbound for CoapListeners {
             in_flight_max: config.limits.in_flight_max + config.limits.polls_max,
             source_messages_per_second: config.limits.source_requests_per_second,
         };
-        let budget =
-            Budget::new((config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max));
+        let budget = fair_budget(
+            (config.limits.bodies_bytes_max / BLOCKS_SHARE).max(config.limits.body_bytes_max),
+            config.limits.body_bytes_max,
+        );
         let server =
             Server::new(Arc::clone(&self.handler) as _, limits, budget, Arc::clone(&metrics.messages));
         let removals = Arc::new(Removals::new(edge.client.clone()));

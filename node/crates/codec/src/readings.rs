@@ -16,6 +16,7 @@ mod decimal;
 mod deletion;
 mod document;
 mod excel;
+pub(crate) mod footprint;
 pub mod import;
 mod json;
 mod members;

@@ -52,7 +52,7 @@ use banyan_edge_core::{
 use banyan_http::Client as HttpClient;
 use banyan_management::lwm2m::Resources;
 use banyan_model::{Entity, Path, Scl, Uri};
-use banyan_net::Budget;
+use banyan_net::{TenantId, TenantMemory};
 use banyan_registry::profile::Profile;
 use definitions::ObjectDefinitions;
 use device::{Device, DeviceCache};
@@ -84,7 +84,7 @@ pub(crate) struct LwM2m {
     /// Downloads firmware for devices that cannot download it themselves.
     files: HttpClient,
     packages: firmware::Packages,
-    budget: Budget,
+    budget: TenantMemory,
     /// True if devices need no key.
     is_open: bool,
     /// The URIs at which devices reach the plain UDP listener and the DTLS listener.
@@ -148,7 +148,7 @@ impl LwM2m {
             metrics: Arc::clone(metrics),
             files: cluster.contacts.clone(),
             packages: firmware::Packages::default(),
-            budget: cluster.budget(),
+            budget: cluster.forwarder().guard.memory(TenantId::named("firmware packages")),
             is_open: config.open,
             plain_uri: plain_port.map(|port| format!("coap://{host}:{port}")),
             secure_uri: secure_port.map(|port| format!("coaps://{host}:{port}")),

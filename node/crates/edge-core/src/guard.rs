@@ -6,12 +6,13 @@
 //! `pools` allocates permits for streams, polls, listings and watches, and `pages` checks Host and Origin. `removals`
 //! looks up whether a device was removed, and `revocable_cache` caches such responses. `accounts` authenticates devices
 //! against the registry, `device_identity` applies that to requests, and `account_watches` detects when it no longer holds.
-//! `unless_blocked` applies blocks to clients that are identified by their address.
+//! `unless_blocked` applies blocks to clients that are identified by their address. `memory` has the memory budget.
 
 mod account_watches;
 mod accounts;
 mod device_identity;
 mod identity;
+mod memory;
 mod pages;
 mod pools;
 mod rates;
@@ -36,7 +37,7 @@ use crate::{
 };
 use account_watches::AccountWatches;
 use banyan_client::Client;
-use banyan_net::{PerSecond, RequestRates};
+use banyan_net::{Budget, PerSecond, RequestRates, fair_budget};
 use identity::CurrentCredentials;
 use parking_lot::Mutex;
 use pools::Pools;
@@ -69,6 +70,7 @@ pub struct Guard {
     presence: Arc<Presence>,
     rates: RequestRates,
     pools: Pools,
+    budget: Budget,
     /// Names of this edge that the cluster's `authorities` may lack.
     authorities: Vec<String>,
     client: Client,
@@ -103,6 +105,7 @@ impl Guard {
             tokens,
             rates,
             pools: Pools::new(&config),
+            budget: fair_budget(config.limits.bodies_bytes_max, config.limits.body_bytes_max),
             authorities,
             config,
             client,

@@ -21,7 +21,7 @@ use banyan_http::{
     self as binding, Binding, Client, Relay, Server, ServerConfig, Service, identity::Identity,
 };
 use banyan_model::{Scl, primitive::ReferencePoint};
-use banyan_net::{Acceptor, Budget, Channel, RefusalCounters, tls};
+use banyan_net::{Acceptor, Channel, RefusalCounters, tls};
 use std::{
     io,
     net::SocketAddr,
@@ -240,8 +240,6 @@ pub struct ClusterContext {
     forwarder: Forwarder,
     relay: Relay,
     refused: Arc<RefusalCounters>,
-    /// The binding whose memory budget for bodies all bindings share.
-    first: EdgeBinding,
 }
 
 impl ClusterContext {
@@ -258,7 +256,6 @@ impl ClusterContext {
             contacts: sender.client(),
             relay: sender.relay(forwarder.timeout),
             refused: Arc::clone(&forwarder.metrics.refused),
-            first: Binding::new(config.clone(), Arc::clone(&identity), forwarder.clone()),
             identity,
             apis: Vec::new(),
             topic_api: None,
@@ -282,15 +279,11 @@ impl ClusterContext {
         self.config.limits.bytes_max
     }
 
-    /// Returns the memory budget for bodies, which all protocols share.
-    pub fn budget(&self) -> Budget {
-        self.first.budget().clone()
-    }
-
     /// Returns a binding that identifies clients with this identity provider.
     pub fn binding(&self, identity: Arc<dyn Identity>) -> EdgeBinding {
         let binding = Binding::new(self.config.clone(), identity, self.forwarder.clone());
         let binding = binding.with_rates(self.forwarder.guard.rates());
-        binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused)).sharing(&self.first)
+        let binding = binding::memory::with_budget(binding, self.forwarder.guard.budget());
+        binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused))
     }
 }

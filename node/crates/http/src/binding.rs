@@ -17,6 +17,7 @@ use crate::{
     hold::HeldConnections,
     identity::Identity,
     intake::{self, BufferedBody, RequestBody},
+    memory,
     readings::{self, Document},
     relay::{Hop, Relay, RelayRequest, response_for_requester},
     request::{claims::Claims, via},
@@ -28,7 +29,7 @@ use banyan_model::{
     Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
     primitive::{Listing, ReferencePoint},
 };
-use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates};
+use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates, TenantId, TenantMemory};
 use banyan_program::rarely::rarely;
 use bytes::Bytes;
 use head::method_of;
@@ -58,8 +59,8 @@ pub struct Config {
     /// Default 100; 0 disables the check. A body that is small enough to arrive in time at this rate always gets the
     /// full `body_timeout`.
     pub body_rate_min: u64,
-    /// Maximum total size of all request bodies in memory, in bytes; further requests are rejected with 503. Default
-    /// 256 MiB.
+    /// Maximum total size of all request bodies and unread responses in memory, in bytes; further requests are rejected
+    /// with 503. Default 256 MiB.
     pub bodies_bytes_max: usize,
     /// Rate limits in requests per second; requests above a limit are rejected with 429.
     pub rates: PerSecond,
@@ -91,7 +92,7 @@ pub struct Binding<H, I> {
     handler: H,
     identity: Arc<I>,
     pub(super) config: Config,
-    budget: Budget,
+    pub(super) budget: Budget,
     rates: RequestRates,
     refused: Arc<RefusalCounters>,
     held_connections: HeldConnections,
@@ -419,13 +420,21 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let request = self.read_head(head, claims, peer, context).await?;
         let has_body = matches!(request.method, Method::Create | Method::Update);
         let request = self.without_body(head, claims, request, context)?;
-        let body = if has_body { Some(self.read_body(head, body).await?) } else { None };
+        let body = if has_body {
+            Some(self.read_charged_body(head, body, &self.memory(context.tenant)).await?)
+        } else {
+            None
+        };
         let typed = body.as_ref().filter(|_| self.config.plain_forms);
         if let Some(typed) = typed.and_then(|body| intake::typed_format(&head.headers, &body.bytes)) {
             // Negotiate the format as if the document had been sent with its proper media type.
             context.format = context.accept.choose(typed).unwrap_or(context.format);
         }
         self.with_body(head, claims, request, body, context.format)
+    }
+
+    fn memory(&self, tenant: TenantId) -> TenantMemory {
+        TenantMemory::new(&self.budget, tenant)
     }
 
     fn rules(&self) -> intake::DecodeRules<'_> {
@@ -441,12 +450,21 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         head: &Parts,
         body: RequestBody,
     ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
+        self.read_charged_body(head, body, &self.memory(TenantId::ANONYMOUS)).await
+    }
+
+    pub(super) async fn read_charged_body(
+        &self,
+        head: &Parts,
+        body: RequestBody,
+        memory: &TenantMemory,
+    ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
         let bounds = intake::BodyLimits {
             bytes_max: self.config.limits.bytes_max,
             timeout: self.config.body_timeout,
             rate_min: self.config.body_rate_min,
         };
-        let body = intake::read(body, bounds, &self.budget).await.inspect_err(|why| {
+        let body = intake::read(body, bounds, memory).await.inspect_err(|why| {
             if why.status == StatusCode::ServiceUnavailable {
                 self.refused.bodies.inc();
             }
@@ -477,7 +495,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let Exchange { response: mut reply, handed: on_sent, rest } =
             match self.answer(&head, body, peer, &mut context).await {
                 HandlerOutcome::Ours(exchange) => exchange,
-                HandlerOutcome::Whole(response) => return response,
+                HandlerOutcome::Whole(response) => return self.charged(response, &context),
             };
         if reply.next.is_some() && rest.is_none() {
             // A truncated list must not look complete.
@@ -495,7 +513,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             None if context.is_retrieve && !context.is_content => gzip::apply(&head.headers, &mut response),
             _ => {}
         }
-        response
+        self.charged(response, &context)
+    }
+
+    fn charged(&self, mut response: Response, context: &ResponseContext) -> Response {
+        if memory::charge_response(&mut response, context.is_retrieve, || self.memory(context.tenant)) {
+            return response;
+        }
+        self.refused.bodies.inc();
+        response::write(memory::exhausted(), None, context)
     }
 }
 

@@ -4,8 +4,10 @@ use crate::{
     activity::OpenRequest,
     gzip::Compressor,
     handler::{ListingError, Pages, SentCallback},
+    memory::BodyMeter,
 };
 use banyan_codec::OpenDocument;
+use banyan_net::TenantMemory;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use hyper::body::{Body, Frame, SizeHint};
@@ -18,6 +20,8 @@ use tokio::time::{Sleep, sleep};
 
 /// Time within which the host of a disconnected client resets the connection after receiving data.
 const RESET_DELAY: Duration = Duration::from_secs(1);
+/// Maximum size of a frame. Without vectored writes, hyper copies a frame into a buffer that never shrinks.
+const FRAME_BYTES_MAX: usize = 64 << 10;
 
 /// A complete body, or a body that is streamed page by page. A streamed body holds one page and fetches the next when
 /// the connection has consumed it.
@@ -40,6 +44,7 @@ pub struct ResponseBody {
     compressor: Option<Box<Compressor>>,
     /// The request to which this body responds.
     request: Option<OpenRequest>,
+    meter: Option<Box<BodyMeter>>,
 }
 
 /// Parts that follow the first one. An empty part only signals progress.
@@ -117,6 +122,16 @@ impl ResponseBody {
         self.compressor = Some(Box::new(Compressor::new()));
     }
 
+    pub(super) fn is_compressed(&self) -> bool {
+        self.compressor.is_some()
+    }
+
+    /// Charges the body to a tenant's memory.
+    pub(super) fn meter(&mut self, mut meter: BodyMeter) {
+        self.first = meter.charged(std::mem::take(&mut self.first));
+        self.meter = Some(Box::new(meter));
+    }
+
     /// Keeps the request open until the connection has consumed the body.
     pub(super) fn belongs_to(&mut self, request: OpenRequest) {
         self.request = Some(request);
@@ -132,20 +147,28 @@ impl From<Bytes> for ResponseBody {
 impl ResponseBody {
     /// Returns the next part, uncompressed.
     fn poll_part(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ListingError>>> {
+        while let Some(rest) = self.rest.as_mut().filter(|_| self.first.is_empty()) {
+            if self.meter.as_mut().is_some_and(|meter| meter.poll_room(cx).is_pending()) {
+                // Other protocols collect all parts, so they would wait for the memory that they hold themselves.
+                let error = || Poll::Ready(Some(Err(ListingError(TenantMemory::EXHAUSTED.to_owned()))));
+                return if self.request.is_some() { Poll::Pending } else { error() };
+            }
+            self.first = match (std::task::ready!(rest.0.as_mut().poll_next(cx)), &mut self.meter) {
+                (Some(Ok(part)), Some(meter)) => meter.charged(part),
+                (Some(Ok(part)), None) => part,
+                (end, _) => {
+                    self.rest = None;
+                    return Poll::Ready(end);
+                }
+            };
+            // The connection counts as active while the client reads.
+            self.request.iter().for_each(OpenRequest::touch);
+        }
+        if self.first.len() > FRAME_BYTES_MAX {
+            return Poll::Ready(Some(Ok(self.first.split_to(FRAME_BYTES_MAX))));
+        }
         if !self.first.is_empty() {
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.first))));
-        }
-        while let Some(rest) = &mut self.rest {
-            let part = std::task::ready!(rest.0.as_mut().poll_next(cx));
-            match (&part, &self.request) {
-                // The connection counts as active while the client reads.
-                (Some(Ok(_)), Some(request)) => request.touch(),
-                (Some(Ok(_)), None) => {}
-                _ => self.rest = None,
-            }
-            if !matches!(&part, Some(Ok(part)) if part.is_empty()) {
-                return Poll::Ready(part);
-            }
         }
         if self.last.is_empty() {
             return Poll::Ready(None);

@@ -3,7 +3,7 @@
 use crate::{gzip, request::readings};
 use banyan_codec::{Expect, Format, Limits, decode_content, readings::JsonKind};
 use banyan_model::{Body, Method, Path, Refusal, ResponsePrimitive, StatusCode, tables};
-use banyan_net::{Budget, Share};
+use banyan_net::{Share, TenantMemory};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body_util::BodyExt;
@@ -75,7 +75,7 @@ pub(super) fn framing(headers: &HeaderMap, allows_gzip: impl FnOnce() -> bool) -
 pub(super) async fn read(
     mut body: RequestBody,
     bounds: BodyLimits,
-    budget: &Budget,
+    memory: &TenantMemory,
 ) -> Result<BufferedBody, Box<ResponsePrimitive>> {
     let BodyLimits { bytes_max, timeout, .. } = bounds;
     let too_large = || refuse(StatusCode::PayloadTooLarge, format!("body: larger than {bytes_max} bytes"));
@@ -111,10 +111,7 @@ pub(super) async fn read(
         if length > bytes_max {
             return Err(too_large());
         }
-        budget.grow(&mut share, length).map_err(|refusal| {
-            let unavailable = ResponsePrimitive::from(refusal);
-            Box::new(ResponsePrimitive { retry_after_ms: Some(1_000), ..unavailable })
-        })?;
+        memory.grow(&mut share, length).map_err(|_| Box::new(crate::memory::exhausted()))?;
         if first.is_empty() && rest.is_empty() {
             first = data
         } else {

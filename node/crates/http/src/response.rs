@@ -7,6 +7,7 @@ use banyan_codec::{
     Edition, Format, OpenDocument, ResponseNotify, Style, encode_body, entity_tag, error_info,
 };
 use banyan_model::{Body, Method, ResponsePrimitive, StatusCode, Value, value::Struct};
+use banyan_net::TenantId;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 
@@ -42,6 +43,8 @@ pub(super) struct ResponseContext {
     pub(super) is_retrieve: bool,
     /// True if a browser may render the response as a page.
     pub(super) is_navigation: bool,
+    /// The tenant that is charged for the request and its response.
+    pub(super) tenant: TenantId,
 }
 
 impl ResponseContext {
@@ -60,6 +63,7 @@ impl ResponseContext {
             challenge: None,
             is_over_rate: false,
             is_content: false,
+            tenant: TenantId::ANONYMOUS,
             is_retrieve: matches!(*method, http::Method::GET | http::Method::HEAD),
             is_navigation: headers
                 .get(header::ACCEPT)

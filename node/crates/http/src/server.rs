@@ -12,7 +12,7 @@ use crate::{
     upgrade::Upgrade,
 };
 use banyan_net::{
-    Acceptor, HalfOpen, NewConnection, Peer, RefusalCounters,
+    Acceptor, ConnectionSlot, HalfOpen, NewConnection, Peer, RefusalCounters, Source,
     channel::{Channel, Plain, Stream},
     session::Session,
 };
@@ -58,7 +58,7 @@ impl<S: Service> DynService for S {
 /// Limits of a listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerConfig {
-    /// Maximum number of concurrent connections; further connections wait in the kernel's backlog. Default 10,000.
+    /// Maximum number of concurrent connections, as in [`Acceptor::connections_max`]. Default 10,000.
     pub connections_max: usize,
     /// Maximum size of a request's line and headers in bytes, at least 8,192; larger requests are rejected with 431.
     /// Default 16 KiB.
@@ -273,7 +273,9 @@ async fn exchange(
     peer: Peer,
 ) {
     let peer = Arc::new(peer);
+    let slot = ConnectionSlot::current();
     let service = hyper::service::service_fn({
+        let slot = slot.clone();
         let shared = Arc::clone(shared);
         let activity = Arc::clone(&activity);
         let peer = Arc::clone(&peer);
@@ -282,12 +284,18 @@ async fn exchange(
             let peer = Arc::clone(&peer);
             let mut open_request = OpenRequest::begin(&activity);
             let activity = Arc::clone(&activity);
+            let slot = slot.clone();
             async move {
                 // HTTP/2 announces the close with a GOAWAY frame instead.
                 let can_announce_end = request.version() < Version::HTTP_2;
-                let mut response = activity.scope(shared.service.call_boxed(request, &peer)).await;
+                // With HTTP/2, each request has a task of its own.
+                let mut response =
+                    slot.clone().scope(activity.scope(shared.service.call_boxed(request, &peer))).await;
                 open_request.end_handling();
-                if can_announce_end && (open_request.is_last() || *shared.stopped.borrow()) {
+                slot.claim_for_source(Source::of(peer.address));
+                if can_announce_end
+                    && (open_request.is_last() || slot.is_displaced() || *shared.stopped.borrow())
+                {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                 }
                 response.body_mut().belongs_to(open_request);
@@ -298,6 +306,12 @@ async fn exchange(
     let mut connection = pin!(shared.builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
     let mut stop = pin!(stop_after_last_answers(shared));
     let mut closed = pin!(closed(peer.session.as_deref()));
+    let mut displaced = pin!(slot.displaced());
+    // A live stream never ends by itself.
+    let mut overdue = pin!(async {
+        slot.displaced().await;
+        sleep(shared.server.config.drain_timeout).await;
+    });
     let mut is_closing = false;
     let mut next_check = Instant::now() + shared.server.config.idle_timeout;
     loop {
@@ -313,6 +327,11 @@ async fn exchange(
                 return;
             }
             () = &mut stop, if !is_closing => {}
+            () = &mut displaced, if !is_closing => {}
+            () = &mut overdue, if is_closing => {
+                debug!(address = %peer.address, "dropped a connection that exceeds its tenant's share");
+                return;
+            }
             () = sleep_until(next_check) => {
                 let idle_time = activity.idle_time();
                 let limit = if is_closing { LINGER } else { shared.server.config.idle_timeout };

@@ -34,7 +34,7 @@ use banyan_edge_core::{
 };
 use banyan_http::identity::Identity;
 use banyan_model::{Scl, primitive::ReferencePoint};
-use banyan_net::{Acceptor, Budget, Channel, Plain, Proxied, RefusalCounters};
+use banyan_net::{Acceptor, Channel, Plain, Proxied, RefusalCounters};
 use banyan_proto::v1;
 use batcher::{Batcher, Origin};
 use clients::Clients;
@@ -91,7 +91,6 @@ struct Cluster {
     feeds: Arc<Feeds>,
     guard: Arc<Guard>,
     unreached: Arc<UnreachedSubscribers>,
-    budget: Budget,
     /// Serves some topics instead of the broker.
     api: Option<Arc<dyn TopicApi>>,
 }
@@ -185,7 +184,6 @@ impl Inbound for MqttListeners {
             feeds: Feeds::start(edge.client.clone()),
             guard: Arc::clone(&edge.guard),
             unreached: Arc::clone(&cluster.forwarder().unreached),
-            budget: cluster.budget(),
             api: cluster.topic_api.clone(),
         };
         service.cluster.open(Arc::new(cluster));

@@ -4,13 +4,13 @@
 
 use crate::{
     Rates, RefusalCounters, Source,
+    slots::{SlotGuard, Slots},
     source::{SourceLimit, SourcePermit},
 };
 use banyan_metrics::Counter;
 use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -19,7 +19,8 @@ use tracing::{debug, error, warn};
 /// Connection limits of a port.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
-    /// Maximum number of concurrent connections. Further connections wait in the kernel's backlog.
+    /// Maximum number of concurrent connections. Further connections wait in the kernel's backlog, unless one tenant
+    /// has several connections, which another tenant may then displace.
     pub connections_max: usize,
     /// Maximum number of concurrent connections per source (IPv4 address, IPv6 /64). Further connections are reset. 0
     /// disables the limit.
@@ -60,7 +61,7 @@ impl Acceptor {
         stopping: impl FnOnce(),
         connection: impl Fn(NewConnection) -> F,
     ) {
-        let slots = Arc::new(Semaphore::new(self.connections_max.min(Semaphore::MAX_PERMITS)));
+        let slots = Slots::new(self.connections_max);
         let sources = Sources::new(&self);
         let mut connections = JoinSet::new();
         let mut stop = pin!(stop);
@@ -79,10 +80,10 @@ impl Acceptor {
                 Ok((socket, address, slot)) => match sources.admit(address) {
                     Ok((permit, half_open)) => {
                         let connection = connection(NewConnection { socket, address, half_open });
-                        connections.spawn(async move {
+                        connections.spawn(slot.handle().scope(async move {
                             let _limits = (slot, permit);
                             connection.await;
-                        });
+                        }));
                     }
                     Err(over) => {
                         debug!(%address, over, "reset a connection that exceeds a limit");
@@ -114,12 +115,12 @@ impl Acceptor {
 
 async fn accept(
     listener: &TcpListener,
-    slots: &Arc<Semaphore>,
-) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-    let slot = Arc::clone(slots).acquire_owned().await.map_err(io::Error::other)?;
+    slots: &Arc<Slots>,
+) -> io::Result<(TcpStream, SocketAddr, SlotGuard)> {
+    slots.wait_for_room().await;
     let (socket, address) = listener.accept().await?;
     socket.set_nodelay(true)?;
-    Ok((socket, address, slot))
+    Ok((socket, address, slots.open()))
 }
 
 /// Per-source limits of a port.

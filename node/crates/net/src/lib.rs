@@ -3,7 +3,8 @@
 //! In reading order: an [`Acceptor`] accepts TCP connections within the limits for each [`Source`]. A [`Channel`] turns
 //! a connection into a [`Stream`] and a [`Peer`]: [`Plain`], behind a load balancer ([`Proxied`]), over [`tls`], or
 //! with the pre-shared keys of [`mid`], which yield a [`session`]. [`websocket`] carries a stream over HTTP.
-//! [`RequestRates`], [`Budget`] and [`FairPool`] limit requests, memory and long-lived resources.
+//! [`RequestRates`], [`Budget`] and [`FairPool`] limit requests, memory and long-lived resources. [`TenantMemory`] and
+//! [`ConnectionSlot`] give each tenant a share of the memory and of the connections.
 //!
 //! This crate is internal: only the paths that `banyan-binding` re-exports are covered by the compatibility promise.
 
@@ -15,7 +16,9 @@ mod pool;
 mod proxied;
 mod rates;
 mod refusals;
+mod slots;
 mod source;
+mod tenant_id;
 
 pub mod mid;
 pub mod percent;
@@ -25,11 +28,13 @@ pub mod tls;
 pub mod websocket;
 
 pub use acceptor::{Acceptor, HalfOpen, NewConnection};
-pub use budget::{Budget, Share};
+pub use budget::{Budget, Share, TenantMemory, fair_budget};
 pub use channel::{AcceptFuture, Channel, Plain, Stream};
 pub use peer::Peer;
 pub use pool::{FairPermit, FairPool};
 pub use proxied::Proxied;
 pub use rates::{PerSecond, Rates, RequestRates, Unmetered, tenant};
 pub use refusals::RefusalCounters;
+pub use slots::ConnectionSlot;
 pub use source::Source;
+pub use tenant_id::TenantId;

@@ -15,7 +15,7 @@ banyan_metrics::counters! {
         of_identity = "identity_requests_per_second",
         /// Requests above the rate limit of their tenant.
         of_tenant = "tenant_requests_per_second",
-        /// Requests whose body exceeded the shared memory budget.
+        /// Requests that exceeded their tenant's share of the memory budget.
         bodies = "bodies_bytes_max",
     }
 }

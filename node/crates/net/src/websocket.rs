@@ -1,11 +1,14 @@
-//! WebSockets (RFC 6455) as byte streams, for protocols that have their own framing.
+//! WebSockets (RFC 6455) as byte streams, for protocols that have their own framing, or as [messages](MessageSocket).
 //!
 //! Frames are decoded incrementally, so a peer can use no more memory here than over TCP.
 
 mod decoder;
 mod handshake;
+mod messages;
 
 pub use handshake::{HandshakeError, accept, accept_checked, accept_key, is_request};
+pub use messages::{CloseReason, MessageSocket};
+pub use tungstenite::protocol::frame::coding::CloseCode;
 
 use crate::Stream;
 use bytes::{Buf, BufMut, BytesMut};
@@ -18,7 +21,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tungstenite::protocol::frame::{
     FrameHeader,
-    coding::{CloseCode, Control, Data, OpCode},
+    coding::{Control, Data, OpCode},
 };
 
 /// Maximum payload of an outgoing frame.
@@ -62,11 +65,13 @@ impl<S: Stream> WebSocket<S> {
 
 /// Appends a frame.
 fn frame(opcode: OpCode, payload: &[u8], output: &mut BytesMut) {
-    let header = FrameHeader { opcode, ..FrameHeader::default() };
-    header
-        .format(payload.len() as u64, &mut output.writer())
-        .expect("writing to a memory buffer cannot fail");
+    frame_header(opcode, payload.len(), output);
     output.extend_from_slice(payload);
+}
+
+fn frame_header(opcode: OpCode, length: usize, output: &mut BytesMut) {
+    let header = FrameHeader { opcode, ..FrameHeader::default() };
+    header.format(length as u64, &mut output.writer()).expect("writing to a memory buffer cannot fail");
 }
 
 impl<S: Stream> AsyncRead for WebSocket<S> {

@@ -55,7 +55,7 @@ use banyan_model::{
     Entity, Path, Scl,
     onem2m::id::{self, CseNames},
 };
-use banyan_net::Budget;
+use banyan_net::{FairPermit, FairPool};
 use banyan_proto::release::{Feature, LaterFeature};
 use bytes::Bytes;
 use connections::Connections;
@@ -65,11 +65,11 @@ use originator::{Client, Originator};
 use parameters::{Operation, Parameters, ResponseType};
 use specializations::SpecializationCache;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of concurrent requests that wait for a response from a notification target.
-const OUTBOUND_REQUESTS_MAX: usize = 1_024;
+/// Maximum number of concurrent requests that wait for a response from a notification target or another CSE. One
+/// tenant, or the requests to one CSE, can have 1,024.
+const OUTBOUND_REQUESTS_MAX: usize = 1_366;
 
 /// The CSE, which presents the resource tree in oneM2M terms.
 struct Cse {
@@ -86,12 +86,11 @@ struct Cse {
     connections: Arc<Connections>,
     specializations: SpecializationCache,
     identity: Arc<dyn Identity>,
-    /// The memory for incomplete WebSocket messages, and the size limit of one.
-    budget: Budget,
+    /// The size limit of a WebSocket message.
     message_bytes_max: usize,
     /// Cancelled when the edge stops.
     stop: CancellationToken,
-    calling: Arc<Semaphore>,
+    calling: FairPool,
     root_names: RootNames,
     /// True if originators must authenticate.
     demands_proof: bool,
@@ -131,11 +130,10 @@ impl Cse {
             counters,
             forwarder: cluster.forwarder().clone(),
             contacts: cluster.contacts.clone(),
-            calling: Arc::new(Semaphore::new(OUTBOUND_REQUESTS_MAX)),
+            calling: FairPool::new(OUTBOUND_REQUESTS_MAX),
             connections: Arc::default(),
             specializations: SpecializationCache::default(),
             identity: Arc::clone(&cluster.identity),
-            budget: cluster.budget(),
             message_bytes_max: cluster.body_bytes_max(),
             stop,
             root_names: RootNames::default(),
@@ -224,6 +222,11 @@ impl Cse {
 }
 
 impl Call {
+    /// Takes the permit for a request to a notification target.
+    fn outbound_permit(&self) -> Option<FairPermit> {
+        self.cse.calling.take(banyan_net::tenant(&self.cse.scl, &self.originator.entity), 1)
+    }
+
     /// Executes the request. Its future is moved several times, so only the creation of a plain instance is not boxed.
     async fn answer(self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
         let omits_response = self.parameters.omits_response;

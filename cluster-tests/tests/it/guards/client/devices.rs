@@ -74,6 +74,11 @@ impl Device {
         self.send(&request).await.map(drop)
     }
 
+    /// Waits until the server closes the idle connection.
+    pub(super) async fn closed(&mut self) -> Failure {
+        self.http.closed().await
+    }
+
     async fn send(&mut self, request: &Request) -> Result<Response, Failure> {
         let response = self.http.send(request).await?;
         self.is_readable_by_page = response.is_readable_by_page;

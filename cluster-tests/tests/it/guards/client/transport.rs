@@ -11,7 +11,7 @@ use banyan_net::{
 use banyan_testkit::certificates::Factory;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::certificates::tls_client;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
@@ -65,6 +65,8 @@ pub(crate) struct Endpoint {
     pub(crate) origin: Option<String>,
     /// True if the server is in open mode.
     pub(crate) is_open: bool,
+    /// Keeps the kernel's buffers small, so that unread output stays in the server.
+    pub(crate) has_small_buffers: bool,
 }
 
 impl Endpoint {
@@ -87,10 +89,23 @@ impl Endpoint {
     /// Opens a TCP connection and sends nothing.
     pub(crate) async fn open_socket(&self) -> Result<TcpStream, Failure> {
         let socket = TcpSocket::new_v4()?;
+        if self.has_small_buffers {
+            socket.set_recv_buffer_size(32 << 10)?;
+            // The server's send buffer grows with the segment size.
+            socket2::SockRef::from(&socket).set_tcp_mss(1_400)?;
+        }
         socket.bind((self.source, 0).into())?;
         let stream = socket.connect(self.address).await?;
         stream.set_nodelay(true)?;
         Ok(stream)
+    }
+
+    /// Sends an HTTP request and reads nothing. `line` has the method and the path, and `rest` follows the credential.
+    pub(crate) async fn start_request(&self, line: &str, rest: &str) -> Result<TcpStream, Failure> {
+        let mut socket = self.open_socket().await?;
+        let request = format!("{line} HTTP/1.1\r\n{}{}{rest}", self.page_headers(), self.login.header());
+        socket.write_all(request.as_bytes()).await?;
+        Ok(socket)
     }
 
     pub(super) async fn open_stream(&self) -> Result<Box<dyn Stream>, Failure> {

@@ -145,7 +145,7 @@ async fn sessions(site: &Site, edge: &Server, column: Column) -> Result<(Cell, C
     ))
 }
 
-async fn first_end(clients: &mut [Client]) -> Option<Failure> {
+pub(super) async fn first_end(clients: &mut [Client]) -> Option<Failure> {
     let end = async |client: &mut Client| loop {
         if let Err(failure) = client.next().await {
             return failure;

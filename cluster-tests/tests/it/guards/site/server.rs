@@ -132,6 +132,7 @@ impl Server {
             host: self.host.clone(),
             origin: None,
             is_open: self.is_open,
+            has_small_buffers: false,
         }
     }
 

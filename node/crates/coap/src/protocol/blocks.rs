@@ -4,7 +4,7 @@
 //! upload, and regenerates the response; the ETag shows whether the response has changed.
 
 use super::{Code, Message, mapping::entity_tag, option};
-use banyan_net::{Budget, Share};
+use banyan_net::{Budget, Share, TenantId, TenantMemory};
 use bytes::{Bytes, BytesMut};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -135,6 +135,10 @@ impl Blocks {
 
     /// Processes a request message. `size` is the largest block to send to the peer.
     pub fn receive(&self, key: u64, request: &Message, size: usize) -> Step {
+        self.receive_from(TenantId::ANONYMOUS, key, request, size)
+    }
+
+    pub(super) fn receive_from(&self, tenant: TenantId, key: u64, request: &Message, size: usize) -> Step {
         if let Some(block) = wanted_block(request, size).filter(|block| block.offset > 0) {
             let mut answers = self.answers.lock();
             if let Some(answer) = answers.get_mut(&key) {
@@ -154,20 +158,33 @@ impl Blocks {
             }
         }
         match Block::of(request, option::BLOCK1) {
-            Some(block) => self.collect(key, request, block),
+            Some(block) => self.collect(tenant, key, request, block),
             None if request.payload.len() > self.body_bytes_max => Step::Reply(self.too_large()),
             None => Step::CarryOut(request.clone()),
         }
     }
 
     /// Returns the first or the requested block of a response, and caches the response for later blocks.
-    pub fn answer(&self, key: u64, request: &Message, mut response: Message, size: usize) -> Message {
+    pub fn answer(&self, key: u64, request: &Message, response: Message, size: usize) -> Message {
+        self.respond_to(TenantId::ANONYMOUS, key, request, response, size)
+    }
+
+    pub(super) fn respond_to(
+        &self,
+        tenant: TenantId,
+        key: u64,
+        request: &Message,
+        mut response: Message,
+        size: usize,
+    ) -> Message {
         let block = wanted_block(request, size).unwrap_or(Block { offset: 0, size, has_more: false });
         let mut reply =
             if response.code.is_success() { tag_and_cut(block, &mut response) } else { response.clone() };
         if has_more(&reply) {
             let mut share = Share::default();
-            if let Err(refusal) = self.budget.grow(&mut share, response.payload.len()) {
+            if let Err(refusal) =
+                TenantMemory::new(&self.budget, tenant).grow(&mut share, response.payload.len())
+            {
                 return Message::diagnostic(Code::SERVICE_UNAVAILABLE, refusal.info);
             }
             keep(&self.answers, key, Download { response, cached: watch::Sender::new(()) }, share);
@@ -221,7 +238,7 @@ impl Blocks {
         sweep(&self.answers);
     }
 
-    fn collect(&self, key: u64, request: &Message, block: Block) -> Step {
+    fn collect(&self, tenant: TenantId, key: u64, request: &Message, block: Block) -> Step {
         let refuse = |code, why: &str| Step::Reply(Message::diagnostic(code, why));
         // Block 0 restarts an upload.
         let earlier = self.uploads.lock().pop(&key).filter(|_| block.offset > 0);
@@ -245,7 +262,8 @@ impl Blocks {
         if announced.max(block.offset + length) > self.body_bytes_max {
             return Step::Reply(self.too_large());
         }
-        if let Err(refusal) = self.budget.grow(&mut share, block.offset + length) {
+        if let Err(refusal) = TenantMemory::new(&self.budget, tenant).grow(&mut share, block.offset + length)
+        {
             return refuse(Code::SERVICE_UNAVAILABLE, &refusal.info);
         }
         // A peer that switches to smaller blocks resends part of the body.

@@ -14,7 +14,7 @@ use super::{
     replies::ReplyCache,
 };
 use aws_lc_rs::digest;
-use banyan_net::{Budget, Rates, Source};
+use banyan_net::{Budget, ConnectionSlot, Rates, Source, TenantId};
 use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -229,7 +229,7 @@ impl Server {
         let peer = link.id();
         let is_ordered = message.code.is_response() || self.service.needs_order(&message);
         let mut ticket = is_ordered.then(|| self.order.enqueue(peer));
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(ConnectionSlot::current().scope(async move {
             if let Some(ticket) = &mut ticket {
                 ticket.wait().await;
             }
@@ -244,7 +244,7 @@ impl Server {
                 }
             }
             drop(permit);
-        });
+        }));
         // A TCP peer does not retransmit, so the edge stops reading instead of dropping messages.
         if self.order.is_full(peer)
             && let Err(error) = task.await
@@ -342,12 +342,20 @@ impl Server {
         }
         let key = link.transfer_key(request);
         let size = if link.is_reliable() { 1_024 } else { self.limits.block_bytes };
-        match self.blocks.receive(key, request, link.block_bytes(size, &Message::default())) {
+        // Without DTLS, a credential is checked only after the last block.
+        let tenant = match link.owner() {
+            Some(owner) => TenantId::named(&owner.entity),
+            None => TenantId::named(Source::of(link.address())),
+        };
+        match self.blocks.receive_from(tenant, key, request, link.block_bytes(size, &Message::default())) {
             Step::Reply(reply) => Some(reply.into()),
             Step::CarryOut(message) => {
                 let response = self.service.call(Request { message, number }, link).await?;
                 let size = link.block_bytes(size, &response.message);
-                Some(Answer { message: self.blocks.answer(key, request, response.message, size), ..response })
+                Some(Answer {
+                    message: self.blocks.respond_to(tenant, key, request, response.message, size),
+                    ..response
+                })
             }
         }
     }

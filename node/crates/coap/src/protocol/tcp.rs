@@ -1,7 +1,7 @@
 //! CoAP over TCP (RFC 8323).
 
 use super::{Code, Link, Message, Server, link::Route, tcp_connection::Connection};
-use banyan_net::{HalfOpen, Stream};
+use banyan_net::{ConnectionSlot, HalfOpen, Source, Stream};
 use bytes::{Bytes, BytesMut};
 use std::{
     io,
@@ -58,7 +58,14 @@ impl Server {
         });
         let (reader, writer) = tokio::io::split(stream);
         let reading = async {
-            let result = end.run_until_cancelled(self.read(reader, &connection, half_open)).await;
+            let slot = ConnectionSlot::current();
+            let result = tokio::select! {
+                result = end.run_until_cancelled(self.read(reader, &connection, half_open)) => result,
+                () = displaced(&slot, address) => {
+                    let link = Link::new(Arc::clone(&self.endpoint), Route::Tcp(Arc::clone(&connection)));
+                    Some(link.send(&Message::diagnostic(ABORT, ConnectionSlot::DISPLACED)).map_err(io::Error::other))
+                }
+            };
             end.cancel();
             result.unwrap_or(Ok(()))
         };
@@ -130,6 +137,17 @@ impl Server {
             }
         }
     }
+}
+
+/// Resolves when the connection must make room for another. A peer that sends no authenticated request soon counts
+/// toward the share of its source.
+async fn displaced(slot: &ConnectionSlot, address: SocketAddr) {
+    if tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, slot.displaced()).await.is_err() {
+        slot.claim_for_source(Source::of(address));
+        slot.displaced().await;
+    }
+    // The requests in flight can still get their responses.
+    tokio::time::sleep(LINGER).await;
 }
 
 /// Returns the Abort for a missing CSM or a critical signaling option, of which none is defined (RFC 8323 3.3, 5.2).

@@ -3,6 +3,7 @@
 use super::{
     Interval, Number, Reading, Samples,
     decimal::Decimal,
+    footprint::Footprint,
     reading::{Quantity, is_same},
 };
 use banyan_model::Timestamp;
@@ -204,6 +205,14 @@ impl Combiner {
             self.open.push(self.recent);
         }
         self.recent
+    }
+}
+
+impl Footprint for Combiner {
+    fn footprint(&self) -> usize {
+        // The nodes of an index are half empty, and a vector starts with room for four rows.
+        let row = size_of::<Row>() + 2 * size_of::<(Timestamp, usize)>();
+        self.rows * row + self.series.len() * (size_of::<Series>() + 4 * row)
     }
 }
 

@@ -5,6 +5,7 @@
 use super::{
     Number, Reading, Samples, TimeZone, Value,
     decimal::Decimal,
+    footprint::{Footprint, quantity_bytes, value_bytes},
     reading::{Quantity, is_same},
     samples::Sample,
 };
@@ -116,6 +117,16 @@ impl Interval {
             _ => samples.iter().take_while(|sample| self.begin(sample.time) == start).count(),
         };
         samples.split_off(..count).unwrap_or_default()
+    }
+}
+
+impl Footprint for Summarizer {
+    fn footprint(&self) -> usize {
+        let texts = self
+            .groups
+            .iter()
+            .map(|((name, unit), group)| quantity_bytes(name, unit) + value_bytes(&group.last.1));
+        size_of_val(&self.groups[..]) + texts.sum::<usize>()
     }
 }
 

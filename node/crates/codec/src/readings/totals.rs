@@ -1,6 +1,9 @@
 //! Adds the first value, the sum and a counter's increase to the summaries of readings.
 
-use super::{Interval, Number, Reading, Summarizer, Summary, Value, decimal::Decimal, reading::Quantity};
+use super::{
+    Interval, Number, Reading, Summarizer, Summary, Value, decimal::Decimal, footprint::Footprint,
+    reading::Quantity,
+};
 use banyan_model::Timestamp;
 use std::collections::BTreeMap;
 
@@ -61,6 +64,13 @@ impl Column {
             Column::Sum => &["sum"],
             Column::Increase => &["increase", "resets"],
         }
+    }
+}
+
+impl Footprint for Totalizer {
+    fn footprint(&self) -> usize {
+        // A group holds about as much as its summary, and the nodes of a map are half empty.
+        2 * (self.summarizer.footprint() + self.previous.len() * size_of::<(Quantity, Timestamp, Decimal)>())
     }
 }
 

@@ -10,6 +10,7 @@ use banyan_management::{
     cwmp::{NAMES_MAX, Session},
 };
 use banyan_model::{Path, query::DeviceState};
+use banyan_net::FairPool;
 use http::{HeaderMap, header};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -19,7 +20,6 @@ use std::{
     num::NonZeroUsize,
     time::{Duration, Instant},
 };
-use tokio::sync::Semaphore;
 
 /// Maximum number of open sessions.
 const SESSIONS_MAX: usize = 10_000;
@@ -30,8 +30,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which a device's description is queried again.
 const DESCRIPTION_TTL: Duration = Duration::from_secs(3_600);
 const COOKIE: &str = "session";
-/// Maximum number of large messages that are read concurrently. Each uses several megabytes.
-const LONG_MAX: usize = 16;
+/// Maximum number of large messages that are read concurrently, 16 of them from one source. Each uses several megabytes.
+const LONG_MAX: usize = 22;
 
 /// The open sessions, keyed by the number in their cookie, and the device state that is cached between sessions.
 pub(crate) struct Sessions {
@@ -39,7 +39,7 @@ pub(crate) struct Sessions {
     is_direct: bool,
     state: Mutex<State>,
     /// Permits for reading large messages.
-    pub(crate) long_messages: Semaphore,
+    pub(crate) long_messages: FairPool,
 }
 
 struct State {
@@ -105,7 +105,7 @@ pub(crate) struct NewSession {
 impl Sessions {
     /// `is_direct` means that there is no HTTP proxy, so a connection belongs to one device (`devices.direct`).
     pub(crate) fn new(is_direct: bool) -> Sessions {
-        Sessions { is_direct, state: Mutex::default(), long_messages: Semaphore::new(LONG_MAX) }
+        Sessions { is_direct, state: Mutex::default(), long_messages: FairPool::new(LONG_MAX) }
     }
 
     /// Adds a session and returns its cookie; `None` if there are too many.

@@ -4,7 +4,7 @@
 //! An oversized message is read to the end and discarded, because some devices read no response until they have sent
 //! everything.
 
-use super::service::Devices;
+use super::{limits::retry_later, service::Devices};
 use crate::{
     common::{plain, sessions},
     oma_dm,
@@ -12,13 +12,13 @@ use crate::{
 use banyan_http::Response;
 use banyan_management::text;
 use banyan_model::Scl;
-use banyan_net::Peer;
+use banyan_net::{FairPermit, Peer, Share, Source, TenantId, TenantMemory};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use std::time::Duration;
-use tokio::{sync::SemaphorePermit, time::timeout};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// Maximum size of a message from an unauthenticated client, in bytes.
@@ -28,11 +28,13 @@ const LONG_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of bytes that are read from a discarded message.
 const IGNORED_BYTES_MAX: usize = 64 << 20;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Delay before a large message tries again to get its permit.
+const PERMIT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The body of a request.
-pub(crate) enum RequestBody<'a> {
-    /// The complete body, with the permit that a large body holds.
-    Whole(Bytes, Option<SemaphorePermit<'a>>),
+pub(crate) enum RequestBody {
+    /// The complete body, with the permit and the memory that a large body holds.
+    Whole(Bytes, (Option<FairPermit>, Share)),
     /// The body was too large and was discarded.
     TooLong,
 }
@@ -48,7 +50,7 @@ impl Devices {
         head: &Parts,
         body: Incoming,
         peer: &Peer,
-    ) -> Result<RequestBody<'_>, Box<Response>> {
+    ) -> Result<RequestBody, Box<Response>> {
         let refuse = |status, why: &'static str| {
             warn!(source = %peer.address, why, "rejected a device message");
             Box::new(plain(status, why))
@@ -62,7 +64,7 @@ impl Devices {
             return Err(response);
         }
         match timeout(READ_TIMEOUT, self.collect(scl, head, body, peer)).await {
-            Ok(Some(intake)) => Ok(intake),
+            Ok(Some(intake)) => intake,
             Ok(None) => Err(refuse(StatusCode::BAD_REQUEST, "the message is incomplete or too large")),
             Err(_) => Err(refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the message")),
         }
@@ -75,9 +77,11 @@ impl Devices {
         head: &Parts,
         mut body: Incoming,
         peer: &Peer,
-    ) -> Option<RequestBody<'_>> {
+    ) -> Option<Result<RequestBody, Box<Response>>> {
         let mut buffer = BytesMut::new();
         let mut permit = None;
+        let mut share = Share::default();
+        let mut lacks_memory = false;
         let mut length = 0;
         let mut is_kept = true;
         while let Some(frame) = body.frame().await {
@@ -85,21 +89,46 @@ impl Devices {
             length += data.len();
             if is_kept && permit.is_none() && length > MESSAGE_BYTES_MAX {
                 if self.has_logged_in(scl, head, peer).await {
-                    permit = self.sessions.long_messages.acquire().await.ok();
+                    permit = Some(self.long_message_permit(peer).await);
+                    share = Share::default();
                 }
                 is_kept = permit.is_some();
             }
             is_kept &= length <= LONG_BYTES_MAX;
+            if is_kept && length > TenantMemory::UNCHARGED_BYTES_MAX {
+                let is_known = permit.is_some() || self.is_in_session(head);
+                let tenant =
+                    if is_known { TenantId::named(Source::of(peer.address)) } else { TenantId::ANONYMOUS };
+                lacks_memory = self.guard.memory(tenant).grow(&mut share, length).is_err();
+                is_kept = !lacks_memory;
+            }
             if is_kept {
                 buffer.extend_from_slice(&data);
             } else {
-                (buffer, permit) = (BytesMut::new(), None);
+                (buffer, permit, share) = (BytesMut::new(), None, Share::default());
             }
             if length > IGNORED_BYTES_MAX {
                 return None;
             }
         }
-        Some(if is_kept { RequestBody::Whole(buffer.freeze(), permit) } else { RequestBody::TooLong })
+        if lacks_memory {
+            return Some(Err(retry_later(&self.guard.reject_for_memory())));
+        }
+        Some(Ok(if is_kept {
+            RequestBody::Whole(buffer.freeze(), (permit, share))
+        } else {
+            RequestBody::TooLong
+        }))
+    }
+
+    async fn long_message_permit(&self, peer: &Peer) -> FairPermit {
+        let source = format!("{:?}", Source::of(peer.address));
+        loop {
+            match self.sessions.long_messages.take(&source, 1) {
+                Some(permit) => return permit,
+                None => sleep(PERMIT_RETRY_DELAY).await,
+            }
+        }
     }
 
     /// Returns true if a request belongs to a session or carries valid device credentials.

@@ -13,13 +13,17 @@ use http::{StatusCode, header, request::Parts};
 impl Devices {
     /// Counts a request against the limit of its source, before any credential is checked, and checks its Host and Origin.
     pub(crate) async fn check_source(&self, head: &Parts, peer: &Peer) -> Result<(), Box<Response>> {
-        if self.sessions.has(&sessions::numbers(&head.headers)) || self.dm.has(&head.uri) {
+        if self.is_in_session(head) {
             self.guard.wait_source(peer.address).await;
         } else {
             self.guard.count_source(peer.address).map_err(|rejection| retry_later(&rejection))?;
         }
         let page = self.guard.check_page(self.plain_address, peer, &head.headers);
         page.map_err(|refusal| plain(StatusCode::FORBIDDEN, &refusal.info).into())
+    }
+
+    pub(super) fn is_in_session(&self, head: &Parts) -> bool {
+        self.sessions.has(&sessions::numbers(&head.headers)) || self.dm.has(&head.uri)
     }
 
     /// Counts the first request of a session against the limits of its device.
@@ -35,7 +39,7 @@ impl Devices {
     }
 }
 
-fn retry_later(rejection: &ResponsePrimitive) -> Box<Response> {
+pub(super) fn retry_later(rejection: &ResponsePrimitive) -> Box<Response> {
     let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, &rejection.info);
     let seconds = rejection.retry_after_ms.unwrap_or_default().div_ceil(1_000).max(1);
     response.headers_mut().insert(header::RETRY_AFTER, seconds.into());

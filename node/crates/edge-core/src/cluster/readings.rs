@@ -5,11 +5,13 @@
 //! connection has consumed the lines of the previous one, as with other listings (docs/decisions/0019).
 
 pub(super) mod fleet;
+mod memory;
 mod merge;
 mod selected;
 
 use super::Forwarder;
 use banyan_client::{Client, RequestError};
+use banyan_codec::internal::Footprint;
 use banyan_http::{
     Handler,
     handler::{LineStream, Lines, ListingError, SelectedLines, Selection},
@@ -21,6 +23,7 @@ use banyan_model::{
 };
 use banyan_net::FairPermit;
 use futures_util::stream;
+use memory::QueryMemory;
 use selected::Selected;
 use std::{mem, time::Duration};
 use tokio::time::Instant;
@@ -50,11 +53,16 @@ pub(super) async fn read(
     let mut source =
         Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
     let mut first = vec![source.selected.add(page)];
+    let mut memory = QueryMemory::new(forwarder, &source.request.requesting_entity);
+    // The lines of the last page are encoded immediately, and then count as output.
+    let mut first_bytes = 0;
     if !newest_of.is_empty() && !source.selected.is_complete() {
         source.skip_other_names(&newest_of).await?;
     }
     // A response header links to the following lines, so all lines must be fetched before it is sent.
     while has_limit && !source.selected.is_complete() {
+        first_bytes += first.last().map_or(0, footprint);
+        memory.charge(first_bytes + source.selected.footprint())?;
         let page = source.next_page().await?;
         first.push(source.selected.add(page));
     }
@@ -62,26 +70,39 @@ pub(super) async fn read(
         return Ok(SelectedLines { first, rest: None, next: source.selected.next() });
     }
     let permit = forwarder.guard.take_listing(&source.request.requesting_entity).map_err(|full| *full)?;
-    let rest = LineStream::new(stream::try_unfold((source, permit), next_lines));
+    memory.charge(source.selected.footprint())?;
+    let rest = LineStream::new(stream::try_unfold((source, permit, memory), next_lines));
     Ok(SelectedLines { first, rest: Some(rest), next: None })
 }
 
-type OpenSource = (Source, FairPermit);
+type OpenSource = (Source, FairPermit, QueryMemory);
 
-async fn next_lines((mut source, permit): OpenSource) -> Result<Option<(Lines, OpenSource)>, ListingError> {
+async fn next_lines(
+    (mut source, permit, mut memory): OpenSource,
+) -> Result<Option<(Lines, OpenSource)>, ListingError> {
     if source.selected.is_complete() {
         return Ok(None);
     }
     let page =
         source.next_page().await.map_err(|response| listing_error(&source.request.target, response))?;
     let lines = source.selected.add(page);
-    Ok(Some((lines, (source, permit))))
+    memory
+        .charge(source.selected.footprint())
+        .map_err(|response| listing_error(&source.request.target, response))?;
+    Ok(Some((lines, (source, permit, memory))))
 }
 
 /// Logs the failure of a response that has begun, and returns the error that aborts it.
 fn listing_error(path: &Path, ResponsePrimitive { status, info, .. }: ResponsePrimitive) -> ListingError {
     warn!(%path, ?status, info, "failed to fetch the next page of readings; aborting the response");
     ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
+}
+
+fn footprint(lines: &Lines) -> usize {
+    match lines {
+        Lines::Readings(readings) => readings.footprint(),
+        Lines::Summaries(summaries) => summaries.footprint(),
+    }
 }
 
 fn hashes(names: &[String]) -> Vec<NameHash> {

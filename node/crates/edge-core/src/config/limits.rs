@@ -23,13 +23,15 @@ pub struct Limits {
     pub identity_watches_max: usize,
     /// Maximum size of a request body, in bytes. Default 4 MiB.
     pub body_bytes_max: usize,
-    /// Maximum total size of all request bodies in memory, in bytes. Default 256 MiB.
+    /// Memory budget for request bodies, queries, and unsent responses and messages, in bytes. A tenant may use three
+    /// quarters of what the others leave free. Default 256 MiB.
     pub bodies_bytes_max: usize,
     /// Timeout for receiving the body, measured from the header. Default 30,000.
     pub body_timeout_ms: u64,
     /// Maximum size of the request line and headers in bytes, at least 8,192. Default 16 KiB.
     pub header_bytes_max: usize,
-    /// Maximum number of concurrent connections per listener; excess connections wait. Default 10,000.
+    /// Maximum number of concurrent connections per listener. At the limit, a new connection displaces one of a larger
+    /// tenant; otherwise it waits or is closed. Default 10,000.
     pub connections_max: usize,
     /// Time after which an idle connection is closed. Default 60,000.
     pub idle_timeout_ms: u64,

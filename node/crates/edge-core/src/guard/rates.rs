@@ -5,7 +5,7 @@
 
 use super::Guard;
 use banyan_model::{Entity, ResponsePrimitive, Scl};
-use banyan_net::RequestRates;
+use banyan_net::{ConnectionSlot, RequestRates, TenantId};
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::sleep;
 
@@ -26,8 +26,9 @@ impl Guard {
         self.rates.by_address(address, &self.metrics.refused)
     }
 
-    /// Counts a request against the limits of its identity and tenant.
+    /// Counts a request against the limits of its identity and tenant, and the current connection toward the tenant's share.
     pub fn count_entity(&self, scl: &Scl, entity: &Entity) -> Admission {
+        ConnectionSlot::current().claim(|| TenantId::of(scl, entity));
         self.rates.by_entity(scl, || entity.clone(), &self.metrics.refused)
     }
 

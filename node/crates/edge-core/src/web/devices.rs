@@ -11,8 +11,8 @@ use banyan_client::{
     registry::{Registry, RegistryError},
 };
 use banyan_http::{RequestBody, Response, identity::Claims, refusal};
-use banyan_model::{Path, Refusal, ResponsePrimitive, Scl, StatusCode};
-use banyan_net::Peer;
+use banyan_model::{Path, Refusal, ResponsePrimitive, Scl, StatusCode, internal::Reason};
+use banyan_net::{Peer, TenantId};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, header, request::Parts};
@@ -71,7 +71,8 @@ impl DevicesApi {
                 _ => Err(unknown(&head.method, &path)),
             };
         }
-        let body = binding.read_body(head, body).await.map_err(Failure)?;
+        let memory = binding.handler().guard.memory(TenantId::of(&self.scl, &entity));
+        let body = banyan_http::memory::read_body(binding, head, body, &memory).await.map_err(Failure)?;
         if (&head.method, &path[..]) == (&Method::POST, &["devices"][..]) {
             return self.import(&body.bytes, query).await;
         }
@@ -136,6 +137,9 @@ impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Failure {
         match error {
             RegistryError::NotFound(_) => Refusal::new(StatusCode::NotFound, error.to_string()).into(),
+            RegistryError::Rejected(why) if Reason::DiskFull.matches(&why) => {
+                Refusal::new(StatusCode::ServiceUnavailable, why).into()
+            }
             RegistryError::Request(error) => error.into(),
             error => bad(error.to_string()),
         }

@@ -19,7 +19,7 @@ use banyan_model::{
     Entity, Method, Path, Refusal, ResponsePrimitive, StatusCode, Uri, entity::normal_authority, partial,
     tables,
 };
-use banyan_net::{Peer, Unmetered};
+use banyan_net::{ConnectionSlot, Peer, TenantId, Unmetered};
 use http::{Version, request::Parts, uri::Authority};
 
 /// Head of a request that has passed the rate limits.
@@ -65,6 +65,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let requesting_entity = self.requesting_entity(peer, claims).await.map_err(refused)?;
         // From here on, a 401 means that the entity lacks a permission.
         context.challenge = None;
+        context.tenant = self.tenant(peer, &requesting_entity);
         self.count_entity(head, peer, &requesting_entity).inspect_err(|_| context.is_over_rate = true)?;
         let method = method_of(&head.method)?;
         if method == Method::Delete
@@ -88,7 +89,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         self.rates.by_source(peer, &self.refused)
     }
 
-    /// Counts a request against the rate limits of its entity, and records the entity for the console.
+    /// Counts a request against the rate limits of its entity, counts the connection toward its tenant's share, and
+    /// records the entity for the console.
     ///
     /// # Errors
     /// A limit is exceeded; the response specifies how long to wait.
@@ -101,10 +103,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         if let Some(tap) = head.extensions.get::<RequestTap>() {
             tap.entity(entity);
         }
+        ConnectionSlot::current().claim(|| self.tenant(peer, entity));
         if !is_metered(head) {
             return Ok(());
         }
         self.rates.by_entity(&self.config.scl, || self.identity.payer(peer, entity), &self.refused)
+    }
+
+    pub(super) fn tenant(&self, peer: &Peer, entity: &Entity) -> TenantId {
+        TenantId::of(&self.config.scl, &self.identity.payer(peer, entity))
     }
 
     /// Authenticates the client and returns its requestingEntity.

@@ -37,9 +37,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         peer: &Peer,
     ) -> ResponsePrimitive {
         let mut share = Share::default();
-        if let Err(refusal) = self.budget.grow(&mut share, import.count() * READING_BYTES) {
+        let memory = self.memory(self.tenant(peer, &request.requesting_entity));
+        if memory.grow(&mut share, import.count() * READING_BYTES).is_err() {
             self.refused.bodies.inc();
-            return ResponsePrimitive { retry_after_ms: Some(1_000), ..refusal.into() };
+            return crate::memory::exhausted();
         }
         let is_influx = head.extensions.get::<InfluxWrite>().is_some();
         let mut receipt = file_receipt(import, original.is_none());

@@ -28,7 +28,6 @@ use banyan_model::{
     saf::{self, Trpdt},
     validate,
 };
-use banyan_net::Share;
 use bytes::Bytes;
 use http::{HeaderMap, header, request::Parts};
 
@@ -120,7 +119,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             return Ok(body);
         }
         let bytes = gzip::decode(&head.headers, &body.bytes, self.config.limits.bytes_max)?;
-        let mut share = Share::default();
+        let mut share = body._share;
         self.budget.grow(&mut share, bytes.len())?;
         Ok(BufferedBody { bytes, _share: share })
     }

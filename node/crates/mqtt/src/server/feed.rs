@@ -19,6 +19,7 @@ use super::{
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
 use banyan_model::{Entity, path::Slot, placement::NodeId};
+use banyan_net::TenantMemory;
 use banyan_proto::v1::{self, feed_event::Kind as Event, feed_request::Kind as Request};
 use connections::{Connections, UNCONFIRMED_MAX};
 use filters::Filters;
@@ -94,9 +95,9 @@ impl Feeds {
     }
 
     /// Creates the inbox of a connection whose session is in `slot`.
-    pub(super) fn register(self: &Arc<Self>, slot: Slot) -> Registration {
+    pub(super) fn register(self: &Arc<Self>, slot: Slot, memory: TenantMemory) -> Registration {
         let serial = self.serials.fetch_add(1, Ordering::Relaxed);
-        let inbox = Inbox::new(Arc::clone(&self.inbox_bytes));
+        let inbox = Inbox::new(Arc::clone(&self.inbox_bytes), memory);
         self.state.lock().connections.add(slot, serial, &inbox);
         Registration { feeds: Arc::clone(self), serial, inbox, slot }
     }

@@ -5,6 +5,7 @@
 
 use super::message::{ActiveSubscription, Delivery, Message};
 use banyan_broker::Slots;
+use banyan_net::TenantMemory;
 use parking_lot::Mutex;
 use std::{
     collections::VecDeque,
@@ -28,6 +29,8 @@ const IDLE_ITEMS: usize = 4;
 pub(super) struct Inbox {
     state: Mutex<State>,
     edge_bytes: Arc<AtomicUsize>,
+    /// The memory of the client's tenant.
+    pub(super) memory: TenantMemory,
 }
 
 #[derive(Default)]
@@ -79,8 +82,8 @@ pub(super) enum Dismissal {
 
 impl Inbox {
     /// Creates an inbox. All inboxes of an edge share `edge_bytes`.
-    pub(super) fn new(edge_bytes: Arc<AtomicUsize>) -> Arc<Inbox> {
-        Arc::new(Inbox { state: Mutex::default(), edge_bytes })
+    pub(super) fn new(edge_bytes: Arc<AtomicUsize>, memory: TenantMemory) -> Arc<Inbox> {
+        Arc::new(Inbox { state: Mutex::default(), edge_bytes, memory })
     }
 
     /// Queues the deliveries of one message, or records the message as missed if there is no room.
@@ -88,7 +91,11 @@ impl Inbox {
         let is_under_pressure = self.edge_bytes.load(Ordering::Relaxed) > EDGE_BYTES_MAX;
         let bytes_max = if is_under_pressure { BYTES_MAX_UNDER_PRESSURE } else { BYTES_MAX };
         self.change(|state| {
-            if state.bytes >= bytes_max || !state.missed.is_empty() {
+            let has_memory = || {
+                state.bytes + message.bytes() <= TenantMemory::UNCHARGED_BYTES_MAX
+                    || message.charge(&self.memory)
+            };
+            if state.bytes >= bytes_max || !state.missed.is_empty() || !has_memory() {
                 let order = message.instance.order;
                 return state.miss(message.slots, order.saturating_sub(1), order);
             }

@@ -4,7 +4,7 @@ use super::{Cluster, Service, link::Link};
 use crate::protocol::{self as mqtt, Authentication, Connect, LoginRefusal, Packet};
 use banyan_edge_core::guard::CredentialWatch;
 use banyan_model::Entity;
-use banyan_net::{HalfOpen, Peer};
+use banyan_net::{ConnectionSlot, HalfOpen, Peer, Share, TenantId, TenantMemory};
 use http::HeaderMap;
 use std::{
     sync::Arc,
@@ -37,22 +37,36 @@ pub(super) async fn log_in(
     half_open: HalfOpen,
 ) -> Option<AuthenticatedClient> {
     let address = peer.address;
-    let (mut link, connect) = match timeout(service.login_timeout, read_connect(service, link, peer)).await {
-        Ok(Some((link, Some(connect)))) => (link, connect),
-        Ok(Some((link, None))) => {
-            link.end().await;
-            return None;
-        }
-        Ok(None) => return None,
-        Err(_) => {
-            debug!(%address, "timed out waiting for an MQTT CONNECT");
-            return None;
-        }
-    };
+    let mut share = Share::default();
+    let (mut link, connect) =
+        match timeout(service.login_timeout, read_connect(service, link, peer, &mut share)).await {
+            Ok(Some((link, Some(connect)))) => (link, connect),
+            Ok(Some((link, None))) => {
+                link.end().await;
+                return None;
+            }
+            Ok(None) => return None,
+            Err(_) => {
+                debug!(%address, "timed out waiting for an MQTT CONNECT");
+                return None;
+            }
+        };
     let identifying = service.stop.run_until_cancelled(identify(service, peer, &connect, half_open));
     // On timeout no CONNACK is sent, because some clients never reconnect after "server unavailable".
     let (cluster, client) = timeout(IDENTIFY_TIMEOUT, identifying).await.ok()??;
     match client {
+        Ok((Authentication { client, .. }, _)) if ConnectionSlot::current().is_displaced() => {
+            service.metrics.refusals.add(
+                &client.entity.0,
+                &connect.client_id,
+                address,
+                "",
+                ConnectionSlot::DISPLACED,
+            );
+            link.wire.reject_over_quota(ConnectionSlot::DISPLACED);
+            link.end().await;
+            None
+        }
         Ok((Authentication { client, user, .. }, credential)) => {
             Some(AuthenticatedClient { link, connect, entity: client.entity, user, credential, cluster })
         }
@@ -68,7 +82,12 @@ pub(super) async fn log_in(
 }
 
 /// Reads the first packet, possibly over a WebSocket. Returns `None` if the connection is already closed.
-async fn read_connect(service: &Service, link: Link, peer: &Peer) -> Option<(Link, Option<Connect>)> {
+async fn read_connect(
+    service: &Service,
+    link: Link,
+    peer: &Peer,
+    share: &mut Share,
+) -> Option<(Link, Option<Connect>)> {
     let check = |headers: &HeaderMap| {
         service.guard.check_page(service.plain_address, peer, headers).map_err(|refusal| {
             service.metrics.refusals.add("", "", peer.address, "", &refusal.info);
@@ -91,6 +110,13 @@ async fn read_connect(service: &Service, link: Link, peer: &Peer) -> Option<(Lin
                 debug!(%fault, "MQTT connection did not start with a valid CONNECT");
                 return Some((link, None));
             }
+        }
+        let unread = link.wire.unread();
+        if unread > TenantMemory::UNCHARGED_BYTES_MAX
+            && service.guard.memory(TenantId::ANONYMOUS).grow(share, unread).is_err()
+        {
+            service.metrics.refusals.add("", "", peer.address, "", &service.guard.reject_for_memory().info);
+            return None;
         }
         if !link.receive().await {
             return Some((link, None));

@@ -6,12 +6,13 @@ use crate::{
 };
 use banyan_broker::{Position, Slots, address};
 use banyan_model::{Entity, path::Slot};
+use banyan_net::{Share, TenantMemory};
 use banyan_proto::v1;
 use bytes::Bytes;
 use prost::Message as _;
 use std::{
     num::NonZeroU32,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -30,6 +31,7 @@ pub(super) struct Message {
     pub(super) content_type: Option<String>,
     /// When the message arrived at this edge, and its age at that time.
     pub(super) age: (Instant, Duration),
+    share: OnceLock<Share>,
 }
 
 impl Message {
@@ -65,6 +67,7 @@ impl Message {
             envelope: envelope.unwrap_or_else(without_envelope),
             content_type,
             age: (Instant::now(), Duration::from_millis(age_ms)),
+            share: OnceLock::new(),
         })
     }
 
@@ -83,6 +86,13 @@ impl Message {
         let Some(interval) = self.envelope.expiry_seconds else { return (None, false) };
         let age = u32::try_from((self.age.0.elapsed() + self.age.1).as_secs()).unwrap_or(u32::MAX);
         (Some(interval.saturating_sub(age)), age >= interval.max(1))
+    }
+
+    /// Charges the message to a subscriber in whose inbox it waits, unless another subscriber already pays for it. Returns
+    /// false if the subscriber has no memory for it.
+    pub(super) fn charge(&self, memory: &TenantMemory) -> bool {
+        let reserve = || memory.reserve_queued(self.bytes()).map(|share| self.share.get_or_init(|| share));
+        self.share.get().or_else(reserve).is_some()
     }
 
     /// Returns the approximate size in memory.

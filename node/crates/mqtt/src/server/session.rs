@@ -3,12 +3,14 @@
 //! One task polls all parts of a [`Session`] in turn. `start` resumes the session, `requests` executes the client's
 //! packets in order, `publish` stores its messages, `subscribe` changes its subscriptions, `deliver` sends it messages,
 //! `window` tracks those until they are acknowledged, `backlog` reads stored ones, `store` saves the session, and `finish`
-//! ends the connection. `api` passes the messages on some topics to another protocol instead.
+//! ends the connection. `api` passes the messages on some topics to another protocol instead. `output_memory` charges
+//! large messages to the memory budget.
 
 mod api;
 mod backlog;
 mod deliver;
 mod finish;
+mod output_memory;
 mod publish;
 mod requests;
 mod start;
@@ -26,7 +28,7 @@ use crate::{
 };
 use banyan_edge_core::{guard::CredentialWatch, presence::Connected};
 use banyan_model::Entity;
-use banyan_net::{Channel, NewConnection, Share};
+use banyan_net::{Channel, ConnectionSlot, NewConnection, Share};
 use socket2::SockRef;
 use std::{
     future::poll_fn,
@@ -42,7 +44,7 @@ use tracing::debug;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for storing what a client sent before it disconnected, and for storing the end of its connection.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
-/// Delay before retrying to reserve memory for the next packet.
+/// Delay before retrying to reserve memory for the next packet or message.
 const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 const CREDENTIAL_ENDED: &str = "the credential is no longer valid";
@@ -144,6 +146,8 @@ impl Session {
         let stop = self.service.stop.clone();
         let mut credential_ended = pin!(credential.ended());
         let mut stopped = pin!(stop.cancelled());
+        let slot = ConnectionSlot::current();
+        let mut displaced = pin!(slot.displaced());
         let mut timer = pin!(tokio::time::sleep(FINISH_TIMEOUT));
         poll_fn(|context| {
             // The credential is checked first, so that nothing is delivered after it has become invalid.
@@ -153,6 +157,13 @@ impl Session {
             }
             if stopped.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Ending::Closed(DisconnectReason::ServerShuttingDown, ""));
+            }
+            if displaced.as_mut().poll(context).is_ready() {
+                self.report("", ConnectionSlot::DISPLACED);
+                return Poll::Ready(Ending::Closed(
+                    DisconnectReason::QuotaExceeded,
+                    ConnectionSlot::DISPLACED,
+                ));
             }
             loop {
                 match self.step(context, timer.as_mut()) {
@@ -178,6 +189,7 @@ impl Session {
         has_progressed |= self.deliver(context, now);
         has_progressed |= self.save(context)?;
         has_progressed |= self.link.poll_send(context, now).map_err(|_| Ending::Broken)?;
+        self.release_output_memory();
         Ok(has_progressed || self.poll_timer(context, timer, now)?)
     }
 
@@ -195,7 +207,7 @@ impl Session {
                 self.share = Share::default();
                 break Reading::Open;
             }
-            if self.cluster.budget.grow(&mut self.share, self.link.wire.unread()).is_err() {
+            if self.feed.inbox.memory.grow(&mut self.share, self.link.wire.unread()).is_err() {
                 break Reading::WithoutMemory;
             }
             match self.link.wire.read(now) {
@@ -267,7 +279,8 @@ impl Session {
         if lost_at.is_some_and(|lost_at| lost_at <= now) {
             return Err(Ending::Closed(DisconnectReason::KeepAliveTimeout, ""));
         }
-        let memory = (self.reading == Reading::WithoutMemory).then(|| now + MEMORY_RETRY_DELAY);
+        let memory = (self.reading == Reading::WithoutMemory || self.outgoing.memory.is_wanted())
+            .then(|| now + MEMORY_RETRY_DELAY);
         let deadlines = [lost_at, memory, self.store.deadline(), self.subscriptions.system_at];
         let Some(deadline) = deadlines.into_iter().flatten().filter(|deadline| *deadline > now).min() else {
             return Ok(false);

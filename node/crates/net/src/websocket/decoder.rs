@@ -22,7 +22,19 @@ pub(super) struct Decoder {
     frame: Option<Frame>,
     /// True between the first and the final frame of a fragmented message.
     is_fragmented: bool,
-    is_closed: bool,
+    /// True if the current or last message is text.
+    is_text: bool,
+    /// The code with which to reply, once the client has sent its close frame.
+    close_code: Option<CloseCode>,
+}
+
+/// The result of decoding up to the end of a message.
+pub(super) struct MessagePart {
+    /// Number of bytes that were consumed.
+    pub(super) read: usize,
+    /// Number of payload bytes, which are now at the start of the buffer.
+    pub(super) written: usize,
+    pub(super) is_last: bool,
 }
 
 #[derive(Debug)]
@@ -50,18 +62,47 @@ impl Decoder {
         let mut read = 0;
         let mut written = 0;
         loop {
+            let part = self.decode_message(&mut bytes[read..], output)?;
+            if self.is_text {
+                let why = "text frames are not supported; send binary frames (binaryType)";
+                return Err(FrameError { code: CloseCode::Unsupported, why });
+            }
+            bytes.copy_within(read..read + part.written, written);
+            read += part.read;
+            written += part.written;
+            if !part.is_last {
+                return Ok(written);
+            }
+        }
+    }
+
+    /// Like [`Decoder::decode`], but accepts text, and stops at the end of a message.
+    pub(super) fn decode_message(
+        &mut self,
+        bytes: &mut [u8],
+        output: &mut BytesMut,
+    ) -> Result<MessagePart, FrameError> {
+        let mut read = 0;
+        let mut written = 0;
+        loop {
             if let Some(frame) = self.frame.take_if(|frame| frame.missing == 0) {
+                if matches!(frame.opcode, OpCode::Data(_)) && !self.is_fragmented {
+                    return Ok(MessagePart { read, written, is_last: true });
+                }
                 self.answer(&frame, output);
                 continue;
             }
-            if self.is_closed || read == bytes.len() {
-                return Ok(written);
+            if self.is_closed() || read == bytes.len() {
+                return Ok(MessagePart { read, written, is_last: false });
             }
             let Some(frame) = &mut self.frame else {
                 self.header.push(bytes[read]);
                 read += 1;
                 self.frame = begin(&self.header, &mut self.is_fragmented)?;
-                if self.frame.is_some() {
+                if let Some(frame) = &self.frame {
+                    if let OpCode::Data(data @ (Data::Text | Data::Binary)) = frame.opcode {
+                        self.is_text = data == Data::Text;
+                    }
                     self.header.clear();
                 }
                 continue;
@@ -86,12 +127,33 @@ impl Decoder {
 
     /// True once the client has closed the connection.
     pub(super) fn is_closed(&self) -> bool {
-        self.is_closed
+        self.close_code.is_some()
+    }
+
+    pub(super) fn close_code(&self) -> Option<CloseCode> {
+        self.close_code
+    }
+
+    pub(super) fn is_text(&self) -> bool {
+        self.is_text
+    }
+
+    /// Returns the number of payload bytes that the current data frame has announced but not yet delivered.
+    pub(super) fn missing(&self) -> usize {
+        let frame = self.frame.as_ref().filter(|frame| matches!(frame.opcode, OpCode::Data(_)));
+        frame.map_or(0, |frame| usize::try_from(frame.missing).unwrap_or(usize::MAX))
     }
 
     fn answer(&mut self, complete: &Frame, output: &mut BytesMut) {
         match complete.opcode {
-            OpCode::Control(Control::Close) => self.is_closed = true,
+            OpCode::Control(Control::Close) => {
+                // The reply echoes the client's code (RFC 6455, 5.5.1).
+                let code = complete
+                    .control
+                    .first_chunk()
+                    .map_or(CloseCode::Normal, |code| u16::from_be_bytes(*code).into());
+                self.close_code = Some(if code.is_allowed() { code } else { CloseCode::Protocol });
+            }
             OpCode::Control(Control::Ping) if output.len() < OUTPUT_MAX => {
                 frame(OpCode::Control(Control::Pong), &complete.control, output);
             }
@@ -125,10 +187,6 @@ fn begin(header: &[u8], is_fragmented: &mut bool) -> Result<Option<Frame>, Frame
         OpCode::Control(_) if !is_final || missing > CONTROL_MAX => {
             Err(fault("control frame is fragmented or too long"))
         }
-        OpCode::Data(Data::Text) => Err(FrameError {
-            code: CloseCode::Unsupported,
-            why: "text frames are not supported; send binary frames (binaryType)",
-        }),
         _ => Ok(Some(Frame { opcode, mask, missing, control: Vec::new() })),
     }
 }

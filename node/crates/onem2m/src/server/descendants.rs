@@ -12,6 +12,7 @@ use banyan_model::{
     onem2m::{address::parent, extra, monitor},
     onem2m_request::Purpose,
 };
+use banyan_net::Share;
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value as Json, json};
 use std::collections::HashMap;
@@ -20,6 +21,8 @@ use std::collections::HashMap;
 const DESCENDANTS_MAX: usize = 1_000;
 /// Total content size in bytes above which no more descendants are added to a response.
 const CONTENT_BYTES_MAX: usize = 8 << 20;
+/// Estimated memory of a descendant without its content, in bytes.
+const DESCENDANT_BYTES: usize = 2 << 10;
 /// Number of a container's newest instances that a legacy client receives. Such a client requests no further page, and
 /// assumes that the last instance is the newest.
 const OLD_INSTANCES: usize = 900;
@@ -70,11 +73,17 @@ impl Call {
         let reads = stream::iter(all).map(|found| async move { self.readable(&found.path.into()).await });
         let mut reads = reads.buffered(CONCURRENT_READS_MAX).enumerate();
         let (mut descendants, mut bytes) = (Vec::new(), 0);
+        let guard = &self.cse.forwarder.guard;
+        let memory = guard.memory(self.originator.tenant);
+        let mut share = Share::default();
         while let Some((at, view)) = reads.next().await {
             if bytes > CONTENT_BYTES_MAX / targets {
                 next_offset = Some(self.parameters.filter.skipped + at + 1);
                 break;
             }
+            memory
+                .grow(&mut share, bytes + descendants.len() * DESCENDANT_BYTES)
+                .map_err(|_| guard.reject_for_memory())?;
             let Some(view) = view? else { continue };
             if !self.may_return(&view).await? {
                 continue;

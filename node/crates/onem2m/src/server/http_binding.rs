@@ -12,9 +12,9 @@ use super::{
 };
 use banyan_codec::onem2m::Serialization;
 use banyan_edge_core::inbound::EdgeBinding;
-use banyan_http::{HeaderSpelling, RequestBody, Response};
+use banyan_http::{HeaderSpelling, RequestBody, Response, memory};
 use banyan_model::onem2m::{id::CseNames, types::number};
-use banyan_net::Peer;
+use banyan_net::{Peer, TenantId};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, header, request::Parts};
 use std::sync::{Arc, LazyLock};
@@ -79,13 +79,14 @@ impl Cse {
         let mut body = Some(body);
         // The body shows which form of CBOR the client uses.
         let mut sent = Bytes::new();
+        let mut tenant = TenantId::ANONYMOUS;
         let response = if websocket::is_handshake(&parts.headers) {
             match Box::pin(self.accept_websocket(binding, &mut parts, peer)).await {
                 Ok(switch) => return switch,
                 Err(error) => error,
             }
         } else {
-            self.execute_http(binding, &parts, (&mut body, &mut sent), peer)
+            self.execute_http(binding, &parts, (&mut body, &mut sent), peer, &mut tenant)
                 .await
                 .unwrap_or_else(|error| error)
         };
@@ -93,11 +94,17 @@ impl Cse {
             // If this fails, the server closes the connection after the response.
             drop(Box::pin(binding.read_body(&parts, body)).await);
         }
-        self.counters.count(response.code.number);
-        response.into_response(
-            &parts.headers,
-            serialization::of_response(&parts.headers, &sent).unwrap_or_default(),
-        )
+        let serialization = serialization::of_response(&parts.headers, &sent).unwrap_or_default();
+        let encode = |response: OneM2mResponse| {
+            (response.code.number, response.into_response(&parts.headers, serialization))
+        };
+        let (mut code, mut response) = encode(response);
+        let guard = &self.forwarder.guard;
+        if !memory::charge_response(&mut response, parts.method == Method::GET, || guard.memory(tenant)) {
+            (code, response) = encode(guard.reject_for_memory().into());
+        }
+        self.counters.count(code);
+        response
     }
 
     async fn execute_http(
@@ -106,6 +113,7 @@ impl Cse {
         parts: &Parts,
         (body, sent): (&mut Option<RequestBody>, &mut Bytes),
         peer: &Peer,
+        tenant: &mut TenantId,
     ) -> Result<OneM2mResponse, OneM2mResponse> {
         binding.count_source(peer).map_err(|error| OneM2mResponse::over_rate(*error))?;
         let head = read_head(parts, &self.names)?;
@@ -116,10 +124,16 @@ impl Cse {
             ));
         }
         let (mut call, address) = self.admit(head, Client::Http { binding, parts, peer }).await?;
+        *tenant = call.originator.tenant;
         // The body counts toward the limit on all request bodies until the response is ready.
         let body = match body.take_if(|_| has_content) {
             Some(body) => {
-                Some(binding.read_body(parts, body).await.map_err(|error| OneM2mResponse::from(*error))?)
+                let memory = self.forwarder.guard.memory(*tenant);
+                Some(
+                    memory::read_body(binding, parts, body, &memory)
+                        .await
+                        .map_err(|error| OneM2mResponse::from(*error))?,
+                )
             }
             None => None,
         };

@@ -107,10 +107,8 @@ impl Call {
             return Ok(());
         }
         let _permit = self
-            .cse
-            .calling
-            .try_acquire()
-            .map_err(|_| OneM2mResponse::busy("too many updates are waiting for approval"))?;
+            .outbound_permit()
+            .ok_or_else(|| OneM2mResponse::busy("too many updates are waiting for approval"))?;
         let is_old = extra::is_set(subscription, extra::IS_OLD);
         let root = self.locate_by(&path.clone().into(), self.cse.question(Purpose::Location)).await?.view;
         let changes = verbatim::wrap(&self.body)

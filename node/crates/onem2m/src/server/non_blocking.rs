@@ -12,7 +12,6 @@ use super::{
     timing,
 };
 use banyan_edge_core::outbound::Delivery;
-use banyan_http::identity::CredentialWatch;
 use banyan_model::{
     Entity, Method, RequestPrimitive, StatusCode,
     onem2m::{event, options::Schedule},
@@ -185,13 +184,7 @@ impl Cse {
     /// Restores a request from its stored note.
     pub(super) fn restore_call(self: &Arc<Cse>, note: Note) -> Result<Call, String> {
         let Note { head, entity, content, .. } = note;
-        let originator = Originator {
-            entity: Entity(entity),
-            id: head.from.clone(),
-            source: None,
-            application: None,
-            credential: CredentialWatch::default(),
-        };
+        let originator = Originator { entity: Entity(entity), id: head.from.clone(), ..Originator::nobody() };
         let parameters = Box::new(Parameters::new(head).map_err(|error| error.reason().to_owned())?);
         Ok(Call { cse: Arc::clone(self), parameters, originator, body: content.into() })
     }

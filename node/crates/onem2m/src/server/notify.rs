@@ -444,10 +444,8 @@ impl Call {
         let content = verbatim::wrap(&self.body)
             .ok_or_else(|| OneM2mResponse::bad_request("body: is not valid JSON"))?;
         let _permit = self
-            .cse
-            .calling
-            .try_acquire()
-            .map_err(|_| OneM2mResponse::busy("too many notifications are being forwarded"))?;
+            .outbound_permit()
+            .ok_or_else(|| OneM2mResponse::busy("too many notifications are being forwarded"))?;
         let notification =
             Notification { from: self.originator.id.clone(), ..self.cse.notification(RESPONSE_TIMEOUT) };
         let (target, contact) =

@@ -13,7 +13,7 @@ use banyan_model::{
     Entity, Path, Refusal, StatusCode,
     onem2m::{id, types::number},
 };
-use banyan_net::Peer;
+use banyan_net::{Peer, TenantId};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::request::Parts;
 use std::net::{IpAddr, SocketAddr};
@@ -45,6 +45,8 @@ pub(super) struct Connected {
 pub(super) struct Originator {
     /// The entity whose permissions apply.
     pub(super) entity: Entity,
+    /// The tenant of the authenticated client, which is charged for the request's memory.
+    pub(super) tenant: TenantId,
     /// The originator's oneM2M id.
     pub(super) id: String,
     pub(super) source: Option<IpAddr>,
@@ -60,6 +62,7 @@ impl Originator {
         let credential = CredentialWatch::default();
         Originator {
             entity: Entity(String::new()),
+            tenant: TenantId::ANONYMOUS,
             id: String::new(),
             source: None,
             application: None,
@@ -132,6 +135,7 @@ impl Cse {
                 (entity, connected.address)
             }
         };
+        let tenant = TenantId::of(&self.scl, &entity);
         let entity = match remote.filter(|remote| **remote != entity) {
             Some(remote) => {
                 Box::pin(self.check_delegation(&entity, remote)).await.map(|()| remote.clone())?
@@ -142,6 +146,7 @@ impl Cse {
         let application =
             is_registration.then(|| self.new_application(&entity, is_claimed, parameters)).transpose()?;
         Ok(Originator {
+            tenant,
             credential,
             id: id::originator(&self.scl, &entity.0),
             entity: if self.is_without_rights { Entity(self.scl.base.clone()) } else { entity },

@@ -10,6 +10,7 @@ use super::{
 };
 use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
 use banyan_model::Entity;
+use banyan_net::TenantMemory;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -61,6 +62,7 @@ impl Cse {
         client: Client<'_>,
     ) -> Reply {
         let mut application = None;
+        let mut reader = None;
         let outcome = async {
             if let Client::WebSocket(connected) = client {
                 self.forwarder
@@ -70,6 +72,8 @@ impl Cse {
             }
             let (mut call, address) = self.admit(head(request, serialization)?, client).await?;
             application = call.application();
+            reader =
+                (call.parameters.head.operation == Operation::Retrieve).then_some(call.originator.tenant);
             call.body = request
                 .content()
                 .map_or_else(Bytes::new, |content| Bytes::copy_from_slice(content.as_bytes()));
@@ -79,20 +83,30 @@ impl Cse {
         let failure = (!response.code.is_success()).then(|| response.reason().to_owned());
         let application = application.filter(|_| failure.is_none());
         let is_wanted = !response.is_omitted();
-        Reply {
-            text: Some(self.response_primitive(Some(request), response)).filter(|_| is_wanted),
-            application,
-            failure,
+        let code = response.code.number;
+        let text = self.encode_primitive(Some(request), response);
+        let guard = &self.forwarder.guard;
+        if text.len() > TenantMemory::UNCHARGED_BYTES_MAX
+            && reader.is_some_and(|tenant| !guard.memory(tenant).fits_output(text.len()))
+        {
+            let text = self.response_primitive(Some(request), guard.reject_for_memory().into());
+            return Reply {
+                text: is_wanted.then_some(text),
+                application: None,
+                failure: Some(TenantMemory::EXHAUSTED.to_owned()),
+            };
         }
+        self.counters.count(code);
+        Reply { text: is_wanted.then_some(text), application, failure }
     }
 
     /// Counts and encodes a response. `request` is `None` if the message was not a primitive.
-    pub(super) fn response_primitive(
-        &self,
-        request: Option<&Primitive>,
-        mut response: OneM2mResponse,
-    ) -> String {
+    pub(super) fn response_primitive(&self, request: Option<&Primitive>, response: OneM2mResponse) -> String {
         self.counters.count(response.code.number);
+        self.encode_primitive(request, response)
+    }
+
+    fn encode_primitive(&self, request: Option<&Primitive>, mut response: OneM2mResponse) -> String {
         let mut primitive =
             json!({ "rsc": response.code.number, "rqi": "", "fr": format!("/{}", self.names.id) });
         for (name, sent) in [("rqi", "rqi"), ("rvi", "rvi"), ("vsi", "vsi"), ("rset", "rset"), ("to", "fr")] {

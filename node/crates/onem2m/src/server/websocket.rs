@@ -3,8 +3,6 @@
 //! Each message is one primitive. A connection executes its requests in order, and meanwhile receives notifications and
 //! responds to them.
 
-mod metered;
-
 use super::{
     Cse,
     answer::{Code, OneM2mResponse},
@@ -20,24 +18,20 @@ use banyan_edge_core::{
 };
 use banyan_http::{Response, identity::CredentialWatch};
 use banyan_model::Entity;
-use banyan_net::{Peer, Share, Stream};
+use banyan_net::{
+    ConnectionSlot, Peer, Share, Stream, TenantId,
+    websocket::{CloseCode, CloseReason, MessageSocket},
+};
+use bytes::Bytes;
 use futures_util::{
-    FutureExt, SinkExt, StreamExt,
+    FutureExt,
     future::{BoxFuture, OptionFuture},
 };
 use http::{HeaderMap, StatusCode, header, request::Parts};
-use metered::Metered;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
     time::{Instant, MissedTickBehavior, interval_at, timeout},
-};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{
-        Error, Message,
-        protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
-    },
 };
 
 /// Number of requests that may wait for an earlier one before reading pauses, and of notifications that may wait.
@@ -48,23 +42,18 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the edge tries to send its close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-const READ_BUFFER_BYTES: usize = 2 << 10;
-
-/// Why the edge closes a connection. `None` if the client has closed it, or it is broken.
-type Ending = Option<(CloseCode, &'static str)>;
 
 struct Connection {
     cse: Arc<Cse>,
     client: Connected,
     credential: CredentialWatch,
-    socket: WebSocketStream<Metered>,
+    socket: MessageSocket,
     serialization: Serialization,
     /// The requests that wait, each with the memory that it uses.
     requests: VecDeque<(Primitive, Share)>,
     notifications: (mpsc::Sender<TopicMessage>, mpsc::Receiver<TopicMessage>),
     /// Makes the connection a route to its application.
     route: Option<Registration>,
-    heard_at: Instant,
 }
 
 /// Returns true for a WebSocket handshake that offers a subprotocol of oneM2M.
@@ -113,6 +102,9 @@ impl Cse {
             .map_err(|error| OneM2mResponse::bad_request(error.to_string()))?;
         let origin = http_binding::text(&parts.headers, "x-m2m-origin")?.unwrap_or_default();
         let (entity, credential) = self.authenticate_handshake(binding, parts, peer, origin).await?;
+        if ConnectionSlot::current().is_displaced() {
+            return Err(OneM2mResponse::busy(ConnectionSlot::DISPLACED));
+        }
         let client =
             Connected { entity: entity.clone().filter(|_| self.demands_proof), address: peer.address };
         let cse = Arc::clone(self);
@@ -133,17 +125,9 @@ impl Connection {
         credential: CredentialWatch,
         application: Option<Entity>,
     ) {
-        let config = WebSocketConfig::default()
-            .read_buffer_size(READ_BUFFER_BYTES)
-            .write_buffer_size(0)
-            .max_frame_size(Some(cse.message_bytes_max))
-            .max_message_size(Some(cse.message_bytes_max));
-        let socket = WebSocketStream::from_raw_socket(
-            Metered::new(stream, cse.budget.clone()),
-            Role::Server,
-            Some(config),
-        )
-        .await;
+        let tenant =
+            application.as_ref().map_or(TenantId::ANONYMOUS, |entity| TenantId::of(&cse.scl, entity));
+        let socket = MessageSocket::new(stream, cse.forwarder.guard.memory(tenant), cse.message_bytes_max);
         let mut connection = Connection {
             cse,
             client,
@@ -153,31 +137,31 @@ impl Connection {
             requests: VecDeque::new(),
             notifications: mpsc::channel(QUEUED_MAX),
             route: None,
-            heard_at: Instant::now(),
         };
         connection.route_to(application);
         let Err(ending) = connection.run().await;
         connection.route = None;
-        let frame = ending.map(|(code, reason)| CloseFrame { code, reason: reason.into() });
         // The connection closes in any case.
-        let _ = timeout(CLOSE_TIMEOUT, connection.socket.close(frame)).await;
+        let _ = timeout(CLOSE_TIMEOUT, connection.socket.close(ending)).await;
     }
 
-    async fn run(&mut self) -> Result<std::convert::Infallible, Ending> {
+    async fn run(&mut self) -> Result<std::convert::Infallible, CloseReason> {
         let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let stop = self.cse.stop.clone();
+        let slot = ConnectionSlot::current();
         let mut current = None;
         loop {
             if current.is_none() {
                 current = self.next_request();
             }
-            let is_reading = self.requests.len() < QUEUED_MAX;
+            let is_reading = self.requests.len() < QUEUED_MAX && !slot.is_displaced();
             tokio::select! {
                 biased;
                 // Nothing is executed or delivered after the credential has become invalid.
                 () = self.credential.ended() => return Err(Some((CloseCode::Policy, "the credential is no longer valid"))),
                 () = stop.cancelled(), if current.is_none() => return Err(Some((CloseCode::Restart, "the edge is stopping"))),
+                () = slot.displaced(), if current.is_none() => return Err(Some((CloseCode::Again, ConnectionSlot::DISPLACED))),
                 Some(Reply { text, application, .. }) = OptionFuture::from(current.as_mut()) => {
                     current = None;
                     self.route_to(application.filter(|_| self.client.entity.is_none()));
@@ -187,7 +171,7 @@ impl Connection {
                 }
                 Some(notification) = self.notifications.1.recv() => self.notify(notification).await?,
                 _ = pings.tick() => self.ping(is_reading).await?,
-                message = self.socket.next(), if is_reading => {
+                message = self.socket.receive(), if is_reading => {
                     if let Err(ending) = self.receive(message).await {
                         // Devices send a value and disconnect without waiting for the response.
                         self.route = None;
@@ -215,28 +199,8 @@ impl Connection {
         }))
     }
 
-    async fn receive(&mut self, message: Option<Result<Message, Error>>) -> Result<(), Ending> {
-        self.heard_at = Instant::now();
-        let message = match message {
-            Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => message.into_data(),
-            Some(Ok(Message::Ping(payload) | Message::Pong(payload))) => {
-                self.socket.get_mut().discount_control_frame(payload.len());
-                return Ok(());
-            }
-            Some(Ok(Message::Close(_) | Message::Frame(_))) | None => return Err(None),
-            Some(Err(Error::Capacity(_))) => {
-                return Err(Some((CloseCode::Size, "the message exceeds limits.body_bytes_max")));
-            }
-            Some(Err(Error::Io(error))) if error.kind() == std::io::ErrorKind::OutOfMemory => {
-                return Err(Some((
-                    CloseCode::Again,
-                    "too many large messages at this edge (limits.bodies_bytes_max)",
-                )));
-            }
-            Some(Err(Error::Io(_))) => return Err(None),
-            Some(Err(_)) => return Err(Some((CloseCode::Protocol, "invalid WebSocket frame"))),
-        };
-        let memory = self.socket.get_mut().end_message();
+    async fn receive(&mut self, message: Result<(Bytes, Share), CloseReason>) -> Result<(), CloseReason> {
+        let (message, memory) = message?;
         self.serialization = self.serialization.of_document(&message);
         match self.cse.parse_primitive(self.serialization, message).await {
             Ok(response) if response.is_response() => self.cse.connections.settle(&response),
@@ -246,34 +210,29 @@ impl Connection {
         Ok(())
     }
 
-    async fn notify(&mut self, TopicMessage { payload, receipt, .. }: TopicMessage) -> Result<(), Ending> {
+    async fn notify(
+        &mut self,
+        TopicMessage { payload, receipt, .. }: TopicMessage,
+    ) -> Result<(), CloseReason> {
         self.send_primitive(String::from_utf8_lossy(&payload).into_owned(), REQUEST).await?;
         // The sender may have timed out.
         let _ = receipt.map(|receipt| receipt.send(Receipt::Sent));
         Ok(())
     }
 
-    async fn ping(&mut self, is_reading: bool) -> Result<(), Ending> {
-        let limit = 2 * PING_INTERVAL;
-        if is_reading && (self.heard_at.elapsed() > limit || self.socket.get_ref().is_incomplete_for(limit)) {
+    async fn ping(&mut self, is_reading: bool) -> Result<(), CloseReason> {
+        if is_reading && self.socket.is_stalled_for(2 * PING_INTERVAL) {
             return Err(Some((
                 CloseCode::Policy,
                 "timed out waiting for a pong, or for the rest of a message",
             )));
         }
-        self.send(Message::Ping(bytes::Bytes::new())).await
+        written(self.socket.ping()).await
     }
 
-    async fn send_primitive(&mut self, json: String, root: Option<&str>) -> Result<(), Ending> {
-        let message = match self.serialization.from_json(json, root) {
-            (Serialization::Cbor, bytes) => Message::Binary(bytes),
-            (_, text) => Message::Text(text.try_into().map_err(|_| None)?),
-        };
-        self.send(message).await
-    }
-
-    async fn send(&mut self, message: Message) -> Result<(), Ending> {
-        timeout(WRITE_TIMEOUT, self.socket.send(message)).await.ok().and_then(Result::ok).ok_or(None)
+    async fn send_primitive(&mut self, json: String, root: Option<&str>) -> Result<(), CloseReason> {
+        let (serialization, message) = self.serialization.from_json(json, root);
+        written(self.socket.send(&message, serialization != Serialization::Cbor)).await
     }
 
     /// Makes this connection the route to an application.
@@ -284,4 +243,8 @@ impl Connection {
         route.listen(Some(Listener::WebSocket { outgoing: self.notifications.0.clone() }));
         self.cse.resume_notifications(&self.cse.receiver_of(route.entity()));
     }
+}
+
+async fn written(write: impl Future<Output = std::io::Result<()>>) -> Result<(), CloseReason> {
+    timeout(WRITE_TIMEOUT, write).await.ok().and_then(Result::ok).ok_or(None)
 }

@@ -301,8 +301,9 @@ impl Call {
         }
         // A single-threaded device responds to the verification only after its own request has timed out, so the write
         // runs in a task that outlives the request.
-        let permit = Arc::clone(&self.cse.calling).try_acquire_owned();
-        let permit = permit.map_err(|_| OneM2mResponse::busy("too many subscriptions are being verified"))?;
+        let permit = self
+            .outbound_permit()
+            .ok_or_else(|| OneM2mResponse::busy("too many subscriptions are being verified"))?;
         let verified = banyan_trace::within(banyan_trace::current(), async move {
             self.verify(method, &address, &resource).await?;
             drop(permit);

@@ -13,8 +13,9 @@ mod rows;
 mod scope;
 mod series;
 
-use super::{Forwarder, listing_error};
+use super::{Forwarder, listing_error, memory::QueryMemory};
 use banyan_client::Client;
+use banyan_codec::internal::Footprint;
 use banyan_codec::readings::FleetRows;
 use banyan_http::{
     Handler,
@@ -27,8 +28,9 @@ use pages::Pages;
 use rows::Rows;
 use std::time::Duration;
 
-/// Number of rows at which a part of the response is sent.
+/// Number of rows, and their size in bytes, at which a part of the response is sent.
 const PART_ROWS: usize = 1_000;
+const PART_BYTES: usize = 512 << 10;
 
 /// Sends the requests of one query.
 #[derive(Clone)]
@@ -44,6 +46,9 @@ struct Query {
     pages: Pages,
     rows: Rows,
     is_complete: bool,
+    memory: QueryMemory,
+    /// The size of the earlier parts that are still in memory, in bytes.
+    buffered_bytes: usize,
 }
 
 /// Starts a query. Any response that contains no readings is returned as the error.
@@ -66,11 +71,12 @@ pub(in crate::cluster) async fn read(
         return live::follow(forwarder, entity, scope, selection, since).await;
     }
     let permit = forwarder.guard.take_listing(&entity).map_err(|full| *full)?;
-    let is_buffered = matches!(selection.rows, RowSelection::Combined { .. } | RowSelection::Gauges { .. });
+    let is_buffered = matches!(selection.rows, RowSelection::Gauges { .. });
     let mut query = Query::open(forwarder, &entity, &scope, selection).await?;
     // As long as nothing is sent, an error is the status of the response.
     let mut first = vec![query.next_part().await?];
     while is_buffered && !query.is_complete {
+        query.buffered_bytes += first.last().map_or(0, |part| part.footprint());
         first.push(query.next_part().await?);
     }
     let rest = stream::try_unfold((query, scope, permit), |(mut query, scope, permit)| async move {
@@ -107,21 +113,36 @@ impl Query {
                 return Err(response);
             }
         }
-        Ok(Query { pages, rows: Rows::new(requester, selection), is_complete: false })
+        let mut memory = QueryMemory::new(forwarder, entity);
+        memory.charge(pages.page_bytes)?;
+        Ok(Query {
+            pages,
+            rows: Rows::new(requester, selection),
+            is_complete: false,
+            memory,
+            buffered_bytes: 0,
+        })
     }
 
     async fn next_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
         let mut part = Vec::new();
         let mut count = 0;
-        while count < PART_ROWS && !self.is_complete {
+        let mut bytes = 0;
+        while count < PART_ROWS && bytes < PART_BYTES && !self.is_complete {
+            let known = part.len();
             if self.rows.is_open() {
                 count += self.rows.advance(&mut part).await?;
             } else if let Some(container) = self.pages.next().await? {
                 self.rows.open(container);
+            } else if let Some(rows) = self.rows.next_combined(PART_ROWS) {
+                count += rows.count();
+                part.push(rows);
             } else {
-                part.extend(self.rows.finish());
                 self.is_complete = true;
             }
+            bytes += part[known..].footprint();
+            self.memory
+                .charge(self.buffered_bytes + bytes + self.pages.page_bytes + self.rows.footprint())?;
             tokio::task::consume_budget().await;
         }
         Ok(part)

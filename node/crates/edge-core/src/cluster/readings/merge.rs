@@ -5,6 +5,7 @@
 //! are dropped, and the current pass over the instances stops before them. The next pass fetches the instances again
 //! and starts there.
 
+use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{Deletion, Reading, Samples, stored_for_writer};
 use banyan_http::handler::Selection;
 use banyan_model::{
@@ -30,6 +31,8 @@ pub(super) struct Merge {
     deletions: Vec<(u64, Deletion)>,
     /// Number of buffered readings.
     count: usize,
+    /// Their size in bytes.
+    bytes: usize,
     /// Maximum number of readings buffered between two instances, unless they all have the same name and time.
     held_max: usize,
     /// First sort key of this pass; earlier passes have returned everything before it.
@@ -67,6 +70,14 @@ impl Run {
     }
 }
 
+impl Footprint for Merge {
+    fn footprint(&self) -> usize {
+        let pending = self.pending.as_ref().map_or(0, |instance| instance.content.bytes.len());
+        // The nodes of the map are half empty.
+        self.bytes + 2 * self.held.len() * size_of::<(SortKey, Group)>() + pending
+    }
+}
+
 impl Merge {
     pub(super) fn new(selection: &Selection, order: ReadingsOrder, held_max: usize) -> Merge {
         Merge {
@@ -80,6 +91,7 @@ impl Merge {
             prefers_samples: selection.every.is_some() && order == ReadingsOrder::OldestFirst,
             deletions: Vec::new(),
             count: 0,
+            bytes: 0,
             held_max,
             start: None,
             end: None,
@@ -168,9 +180,11 @@ impl Merge {
             let group = self.held.entry(place).or_insert_with(new_group);
             if group.sequence < *sequence {
                 self.count -= group.readings.len();
+                self.bytes -= group.readings.footprint();
                 *group = new_group();
             }
             if group.sequence == *sequence {
+                self.bytes += reading.footprint();
                 group.readings.push(reading);
                 self.count += 1;
             }
@@ -181,6 +195,7 @@ impl Merge {
             && let Some((place, group)) = self.held.pop_last()
         {
             self.count -= group.readings.len();
+            self.bytes -= group.readings.footprint();
             self.end = Some(place);
         }
     }
@@ -217,6 +232,7 @@ impl Merge {
         let mut readings = Vec::new();
         for group in mem::replace(&mut self.held, rest).into_values() {
             self.count -= group.readings.len();
+            self.bytes -= group.readings.footprint();
             if !self.is_deleted(&group) {
                 readings.extend(group.readings);
             }

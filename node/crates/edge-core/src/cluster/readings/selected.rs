@@ -2,6 +2,7 @@
 //! earlier responses contained, and stops at the client's limit.
 
 use super::merge::{Merge, Run};
+use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{Reading, Summarizer, Summary};
 use banyan_http::handler::{Lines, NextLines, Selection};
 use banyan_model::{
@@ -87,6 +88,12 @@ struct Window {
     is_complete: bool,
     /// Time of the first line that does not fit.
     next_time: Option<Timestamp>,
+}
+
+impl Footprint for Selected {
+    fn footprint(&self) -> usize {
+        self.merge.footprint() + self.summarizer.as_ref().map_or(0, Summarizer::footprint)
+    }
 }
 
 impl Selected {

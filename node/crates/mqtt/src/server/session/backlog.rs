@@ -13,6 +13,7 @@ use banyan_broker::{Position, Slots};
 use banyan_model::path::Slot;
 use banyan_proto::v1;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
+use prost::Message as _;
 use std::{
     collections::VecDeque,
     sync::Arc,
@@ -132,6 +133,19 @@ impl Session {
             },
             Source::Done => self.outgoing.reader = None,
         }
+        self.charge_page();
         Poll::Ready(())
+    }
+
+    /// Reserves memory for a new page and for its copy in the output buffer. If there is none, the page is dropped, and
+    /// is read again once the memory has been reserved.
+    fn charge_page(&mut self) {
+        let Some(reader) = &self.outgoing.reader else { return };
+        let bytes: usize =
+            reader.page.iter().map(|message| size_of_val(message) + message.encoded_len()).sum();
+        if !self.outgoing.memory.reserve(&self.feed.inbox.memory, 2 * bytes) {
+            self.feed.inbox.return_backlog(reader.backlog.clone());
+            self.outgoing.reader = None;
+        }
     }
 }

@@ -6,6 +6,7 @@
 use super::{
     Session,
     backlog::Reader,
+    output_memory::OutputMemory,
     window::{Ack, InFlight, Window},
 };
 use crate::{
@@ -47,6 +48,7 @@ pub(super) struct Outgoing {
     /// Reads the messages that were in flight on the previous connection.
     resending: Option<BoxFuture<'static, Resent>>,
     pub(super) reader: Option<Box<Reader>>,
+    pub(super) memory: OutputMemory,
     /// The order and the sequence number of the last acknowledged message of containers without exact orders.
     pub(super) seen: HashMap<String, (u64, u64)>,
 }
@@ -68,6 +70,7 @@ impl Outgoing {
             releases: VecDeque::new(),
             resending: None,
             reader: None,
+            memory: OutputMemory::Unused,
             seen: HashMap::new(),
         }
     }
@@ -104,7 +107,7 @@ impl Session {
             self.resend(messages);
             has_progressed = true;
         }
-        if self.subscriptions.is_subscribing {
+        if self.subscriptions.is_subscribing || !self.outgoing.memory.retry(&self.feed.inbox.memory) {
             return has_progressed;
         }
         if self.outgoing.unsent.is_empty() && self.subscriptions.system_at.take_if(|at| *at <= now).is_some()
@@ -113,7 +116,10 @@ impl Session {
             self.send_system_values(&subscriptions, false);
         }
         has_progressed |= self.send_unsent();
-        while self.link.wire.has_room() && self.outgoing.unsent_bytes < UNSENT_BYTES_MAX {
+        while self.link.wire.has_room()
+            && self.outgoing.unsent_bytes < UNSENT_BYTES_MAX
+            && !self.outgoing.memory.is_wanted()
+        {
             self.give_up_overtaken();
             let is_full = self.outgoing.window.is_full();
             if !is_full && self.deliver_from_api(context) {
@@ -132,6 +138,15 @@ impl Session {
             has_progressed = true;
         }
         has_progressed
+    }
+
+    /// Releases the memory for large messages once they have been sent.
+    pub(super) fn release_output_memory(&mut self) {
+        let Outgoing { memory, unsent, reader, .. } = &mut self.outgoing;
+        if memory.is_reserved() && unsent.is_empty() && reader.is_none() && self.link.wire.output().is_empty()
+        {
+            *memory = OutputMemory::Unused;
+        }
     }
 
     /// Gives a message its packet ID, and sends it unless it has to wait.
@@ -166,6 +181,7 @@ impl Session {
         if self.outgoing.unsent.is_empty()
             && save == 0
             && (id.is_none() || self.outgoing.window.may_send(unsent.delivery.qos))
+            && self.outgoing.memory.reserve(&self.feed.inbox.memory, unsent.delivery.message.bytes())
         {
             self.send(&unsent);
         } else {
@@ -202,9 +218,11 @@ impl Session {
     fn send_unsent(&mut self) -> bool {
         let mut has_sent = false;
         while self.link.wire.has_room() {
-            let Outgoing { unsent, window, unsent_bytes, .. } = &mut self.outgoing;
+            let Outgoing { unsent, window, unsent_bytes, memory, .. } = &mut self.outgoing;
             let is_ready = |next: &mut Unsent| {
-                self.store.is_saved(next.save) && (next.id.is_none() || window.may_send(next.delivery.qos))
+                self.store.is_saved(next.save)
+                    && (next.id.is_none() || window.may_send(next.delivery.qos))
+                    && memory.reserve(&self.feed.inbox.memory, next.delivery.message.bytes())
             };
             let Some(next) = unsent.pop_front_if(is_ready) else { break };
             *unsent_bytes -= next.delivery.message.bytes();

@@ -80,6 +80,7 @@ async fn window(
 impl Follower {
     async fn next_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
         if self.query.is_complete {
+            self.query.memory.release();
             sleep((std::mem::take(&mut self.busy) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
         let started = Instant::now();

@@ -1,6 +1,7 @@
 //! Selects the newest readings of each name from a container's readings, which arrive newest first.
 
 use super::super::hashes;
+use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{Number, Reading};
 use banyan_model::{
     Timestamp,
@@ -17,6 +18,8 @@ pub(super) struct Newest {
     /// The time before a name's newest reading in which its extremes are searched, in milliseconds.
     extremes_ms: Option<u64>,
     names: BTreeMap<Option<Arc<str>>, Kept>,
+    /// The size of the kept readings, in bytes.
+    bytes: usize,
 }
 
 #[derive(Default)]
@@ -28,7 +31,12 @@ struct Kept {
 
 impl Newest {
     pub(super) fn new(count: u64, extremes_ms: Option<u64>) -> Newest {
-        Newest { count: usize::try_from(count).unwrap_or(usize::MAX), extremes_ms, names: BTreeMap::new() }
+        Newest {
+            count: usize::try_from(count).unwrap_or(usize::MAX),
+            extremes_ms,
+            names: BTreeMap::new(),
+            bytes: 0,
+        }
     }
 
     pub(super) fn add(&mut self, reading: Reading) {
@@ -49,6 +57,7 @@ impl Newest {
             }
         }
         if kept.readings.len() < self.count {
+            self.bytes += reading.footprint();
             kept.readings.push(reading);
         }
         kept.is_complete = kept.readings.len() == self.count && !is_recent;
@@ -84,9 +93,16 @@ impl Newest {
 
     /// Returns the readings, sorted by name and then newest first, each with the extremes of its name.
     pub(super) fn take(&mut self) -> impl Iterator<Item = (Reading, Option<[Number; 2]>)> + use<> {
+        self.bytes = 0;
         let names = std::mem::take(&mut self.names).into_values();
         names.flat_map(|Kept { readings, extremes, .. }| {
             readings.into_iter().map(move |reading| (reading, extremes.clone()))
         })
+    }
+}
+
+impl Footprint for Newest {
+    fn footprint(&self) -> usize {
+        self.bytes + 2 * self.names.len() * size_of::<Kept>()
     }
 }

@@ -7,7 +7,10 @@ use super::{
     pages::Container,
     series::{Bases, Series},
 };
-use banyan_codec::readings::{Combiner, Deletion, FleetRows, Reading, Totalizer, stored_for_writer};
+use banyan_codec::internal::Footprint;
+use banyan_codec::readings::{
+    Combined, Combiner, Deletion, FleetRows, Reading, Totalizer, stored_for_writer,
+};
 use banyan_http::handler::{FleetSelection, RowSelection, Selection};
 use banyan_model::{
     Refusal, ResponsePrimitive, StatusCode, Timestamp, query::fleet, readings::MeasuredInstance,
@@ -23,6 +26,8 @@ pub(super) struct Rows {
     aggregate: Aggregate,
     /// The name and the unread part of the current container.
     open: Option<(String, Unread)>,
+    /// The unsent result of the combiner.
+    combined: vec::IntoIter<Combined>,
 }
 
 enum Aggregate {
@@ -58,7 +63,13 @@ impl Rows {
             }
             RowSelection::Arrived(window) => Aggregate::Arrived(window),
         };
-        Rows { requester, selection: Selection { every, ..selection.readings }, aggregate, open: None }
+        Rows {
+            requester,
+            selection: Selection { every, ..selection.readings },
+            aggregate,
+            open: None,
+            combined: vec::IntoIter::default(),
+        }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -128,12 +139,26 @@ impl Rows {
         Ok(count)
     }
 
-    /// Returns the rows that depend on all containers.
-    pub(super) fn finish(&mut self) -> Option<FleetRows> {
-        match std::mem::replace(&mut self.aggregate, Aggregate::None) {
-            Aggregate::Combined(combiner) => Some(FleetRows::Combined(combiner.finish())),
-            _ => None,
+    /// Returns the next `count` rows that depend on all containers, and `None` after the last one.
+    pub(super) fn next_combined(&mut self, count: usize) -> Option<FleetRows> {
+        if let Aggregate::Combined(combiner) = std::mem::replace(&mut self.aggregate, Aggregate::None) {
+            self.combined = combiner.finish().into_iter();
         }
+        (self.combined.len() > 0).then(|| FleetRows::Combined(self.combined.by_ref().take(count).collect()))
+    }
+}
+
+impl Footprint for Rows {
+    fn footprint(&self) -> usize {
+        let aggregate = match &self.aggregate {
+            Aggregate::None | Aggregate::Arrived(_) => 0,
+            Aggregate::Newest(newest) | Aggregate::Gauges { newest, .. } => newest.footprint(),
+            Aggregate::Totals(totalizer) => totalizer.footprint(),
+            Aggregate::Combined(combiner) => combiner.footprint(),
+        };
+        let Some((_, Unread::Measured(measured))) = &self.open else { return aggregate };
+        let (series, bases) = &**measured;
+        aggregate + series.footprint() + bases.as_ref().map_or(0, Bases::footprint)
     }
 }
 

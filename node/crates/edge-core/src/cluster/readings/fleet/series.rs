@@ -5,6 +5,7 @@ use super::{
     Requester,
     newest::Newest,
 };
+use banyan_codec::internal::Footprint;
 use banyan_codec::readings::Reading;
 use banyan_http::handler::Selection;
 use banyan_model::{
@@ -79,6 +80,18 @@ impl Series {
         let mut runs = Vec::new();
         self.source.selected.add_page(page, mem::take(&mut self.is_disjoint), |run| runs.push(run));
         Ok(runs)
+    }
+}
+
+impl Footprint for Series {
+    fn footprint(&self) -> usize {
+        self.source.selected.footprint()
+    }
+}
+
+impl Footprint for Bases {
+    fn footprint(&self) -> usize {
+        self.preceding.footprint() + self.found.capacity() * size_of::<(Quantity, Reading)>()
     }
 }
 

@@ -1,0 +1,164 @@
+//! Measures the resident memory of an edge while one tenant's clients request several times its budget.
+
+use std::time::Duration;
+
+use banyan_testkit::form::size;
+use cluster_tests::http::Connection;
+use futures_util::future::{join_all, try_join_all};
+use tokio::io::AsyncReadExt;
+
+use super::client::{Client, Endpoint, Reason, Target, Value};
+use super::columns::{AccessMethod, Column, Role};
+use super::site::{Account, Options, Site};
+use super::wait::eventually;
+use crate::support::early;
+
+/// The size of the budget. The long form has that of the chart.
+fn budget_mib() -> usize {
+    size(32, 128)
+}
+
+/// The number of clients, each of which handles a [`large_value`].
+fn client_count() -> usize {
+    4 * budget_mib()
+}
+
+fn large_value() -> String {
+    "a".repeat(900_000)
+}
+
+#[test]
+#[ignore = "extended: year"]
+fn idle_websockets_keep_no_buffers() {
+    check(AccessMethod::OneM2mWebSocket, async |site, bob| {
+        // The node rejects the values, which keeps its disk small.
+        let missing = Target { name: "missing".to_owned(), ..bob.container.clone() };
+        let mut clients = Vec::new();
+        for _ in 0..client_count() {
+            let mut client = Client::connect(&site.edge().endpoint(bob)).await.unwrap();
+            let failure = client.write(&missing, &Value::text(&large_value())).await.unwrap_err();
+            assert_eq!(failure.reason, Reason::NotFound, "{failure}");
+            clients.push(client);
+        }
+    });
+}
+
+#[test]
+#[ignore = "extended: year"]
+fn unread_responses_reject_only_further_reads_of_their_tenant() {
+    check(AccessMethod::Http, async |site, bob| {
+        let alice = site.account(bob.column).await.unwrap();
+        for account in [bob, &alice] {
+            site.edge().store(&account.container, &large_value()).await.unwrap();
+        }
+        let requests = [
+            (format!("GET {}/contentInstances/latest/content", bob.container.path()), "\r\n".to_owned()),
+            (
+                format!("GET /cse-in/{}/c/la", bob.name()),
+                format!("X-M2M-Origin: {}\r\nX-M2M-RI: 1\r\nX-M2M-RVI: 3\r\n\r\n", bob.name()),
+            ),
+        ];
+        let mut sockets = Vec::new();
+        let mut statuses = Vec::new();
+        for (line, rest) in requests.iter().cycle().take(client_count()) {
+            let mut socket = slow_endpoint(site, bob).start_request(line, rest).await.unwrap();
+            let mut start = [0; 12];
+            socket.read_exact(&mut start).await.unwrap();
+            statuses.push(String::from_utf8_lossy(&start[9..]).into_owned());
+            sockets.push(socket);
+        }
+        assert_eq!([&statuses[..2], &statuses[client_count() - 2..]].concat(), ["200", "200", "503", "503"]);
+        let read = async |account| {
+            Client::connect(&site.edge().endpoint(account)).await?.read(&account.container).await
+        };
+        assert!(read(&alice).await.unwrap() == large_value().as_bytes());
+        drop(sockets);
+        eventually(async || read(bob).await).await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "extended: year"]
+fn slow_mqtt_subscribers_take_turns_and_miss_nothing() {
+    check(AccessMethod::MqttSubscribe, async |site, bob| {
+        let retained = large_value();
+        // Only a value of the container's own application is retained.
+        let mut writer = bob.clone();
+        writer.column = Column::first(Role::Edge, AccessMethod::Http);
+        let line = format!("POST {}/contentInstances", bob.container.path());
+        let rest =
+            format!("Content-Type: text/plain\r\nContent-Length: {}\r\n\r\n{retained}", retained.len());
+        let socket = site.edge().endpoint(&writer).start_request(&line, &rest).await.unwrap();
+        assert_eq!(Connection::over(socket).send(b"", false).await.unwrap().status, 201);
+        let mut clients = Vec::new();
+        for _ in 0..client_count() {
+            clients.push(Client::attempt(&slow_endpoint(site, bob), &bob.container).await.unwrap());
+        }
+        try_join_all(clients.iter_mut().map(|client| client.receive(retained.as_bytes()))).await.unwrap();
+        let live = large_value() + "b";
+        site.edge().store(&bob.container, &live).await.unwrap();
+        try_join_all(clients.iter_mut().map(|client| client.receive(live.as_bytes()))).await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "extended: year"]
+fn concurrent_fleet_queries_are_complete_or_rejected() {
+    check(AccessMethod::Fleet, async |site, bob| {
+        let rows = size(50_000, 190_000);
+        for start in (0..rows).step_by(10_000) {
+            let lines: String =
+                (start..start + 10_000).map(|second| format!("{},1\n", 1_700_000_000 + second)).collect();
+            let path = bob.container.path() + "/readings";
+            site.edge()
+                .request("POST", &path, "text/csv", &format!("time,power\n{lines}"), &[201])
+                .await
+                .unwrap();
+        }
+        let line = format!(
+            "GET {}/readings?since=2020-01-01&every=1s&combine=sum&format=jsonl",
+            bob.container.owner
+        );
+        let is_complete = async || {
+            let mut connection =
+                Connection::over(site.edge().endpoint(bob).start_request(&line, "\r\n").await.unwrap());
+            let response = connection.send(b"", false).await.unwrap();
+            let body = String::from_utf8_lossy(response.body);
+            match response.status {
+                200 => assert_eq!(body.lines().count(), rows),
+                status => {
+                    assert!(status == 503 && body.contains("limits.bodies_bytes_max"), "{status} {body}")
+                }
+            }
+            response.status == 200
+        };
+        assert!(join_all((0..8).map(|_| is_complete())).await.contains(&true));
+    });
+}
+
+fn slow_endpoint(site: &Site, account: &Account) -> Endpoint {
+    Endpoint { has_small_buffers: true, ..site.edge().endpoint(account) }
+}
+
+/// Runs a load, during which the edge may grow by twice its budget: the allocator keeps freed memory for a while.
+fn check(way: AccessMethod, load: impl AsyncFnOnce(&Site, &Account)) {
+    early(Duration::from_secs(900), || async {
+        let edge_settings = format!("limits.bodies_bytes_max = {}", budget_mib() << 20);
+        let site = Site::start(Options { edge_settings, ..Options::default() }).await;
+        let bob = site.account(Column::first(Role::Edge, way)).await.expect("an account");
+        let before = peak_mib(site.edge_id());
+        Box::pin(load(&site, &bob)).await;
+        let peak = peak_mib(site.edge_id());
+        println!("{way:?}: the edge has grown from {before} to {peak} MiB");
+        assert!(peak <= before + 2 * budget_mib(), "the budget is {} MiB", budget_mib());
+    });
+}
+
+fn peak_mib(process: u32) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("the edge is running");
+    let kib = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"))
+        .expect("Linux reports the peak");
+    kib.trim().parse::<usize>().expect("a number") >> 10
+}
