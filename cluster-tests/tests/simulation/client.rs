@@ -163,6 +163,10 @@ impl Client {
 
     /// Reads a register under the leader's lease. `None` if there was no response.
     async fn read(&mut self, name: &str) -> Option<Option<String>> {
+        // Writes drive a client away from a deposed leader, which must get reads too.
+        if self.rng.random_ratio(1, 4) {
+            self.switch_node(None).await;
+        }
         for _ in 0..20 {
             let attempt = between(&mut self.rng, ms(200), ms(2_000));
             let read = tokio::time::timeout(attempt, self.read_once(name)).await.ok();

@@ -10,7 +10,7 @@ use banyan_storage::GroupId;
 pub struct Config {
     /// Interval between a leader's heartbeats. Default 200 ms.
     pub heartbeat: Duration,
-    /// Minimum election timeout. Default 600 ms: enough for two heartbeats, their minimum interval and a tick.
+    /// Minimum election timeout. Default 600 ms: enough for two heartbeats, their minimum interval and a margin.
     pub election_timeout_min: Duration,
     /// Maximum election timeout, which is also the leader's lease: a failover waits for the lease to expire, then for a
     /// random timeout. Default 1,000 ms.
@@ -69,8 +69,7 @@ impl Config {
         if self.heartbeat < Duration::from_millis(10) {
             return refuse("heartbeat", "must be at least 10 ms".to_owned());
         }
-        // openraft checks its clock every 13/64 of a heartbeat interval, and skips a heartbeat if an acknowledged
-        // append makes it unnecessary.
+        // openraft skips a heartbeat if an acknowledged append makes it unnecessary. The rest allows for a late timer.
         let quiet = self.heartbeat * 2 + self.heartbeat * 13 / 64;
         if self.election_timeout_min <= quiet {
             let least = quiet.as_millis() + 1;
@@ -116,7 +115,6 @@ impl Config {
     pub(crate) fn to_openraft(&self, group: GroupId) -> Result<openraft::Config, ConfigError> {
         self.validate()?;
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        #[allow(deprecated, reason = "send_snapshot_timeout is a field of the struct; it is not used")]
         let config = openraft::Config {
             // Only used in log messages.
             cluster_name: format!("group-{group}"),
@@ -127,7 +125,6 @@ impl Config {
             election_timeout_max: ms(self.election_timeout_max),
             // Only passed to this crate's snapshot transfer, which has its own timeout for each step.
             install_snapshot_timeout: 600_000,
-            send_snapshot_timeout: 0,
             snapshot_max_chunk_size: 256 << 10,
             // Log reads reach their byte limit before this limit.
             max_payload_entries: 1_024,
@@ -142,10 +139,14 @@ impl Config {
             api_channel_size: Some(2 * self.proposals_in_flight_max as u64 + 1_024),
             // All waiting proposals go into one append. No linger time is needed, because proposals accumulate during
             // the previous fsync.
-            api_batch_capacity: 4_096,
-            api_batch_linger_ms: 0,
+            api_batch_capacity: Some(4_096),
+            api_batch_linger_ms: Some(0),
             notification_channel_size: Some(65_536),
             state_machine_channel_size: Some(1_024),
+            enable_unbounded_state_machine_buffer: Some(false),
+            // `reads.rs` checks the lease itself.
+            enable_local_lease_read: Some(false),
+            enable_relaxed_read: Some(false),
             // openraft's own statistics are disabled.
             log_stage_capacity: Some(1),
             // Entries are sent to followers while the leader is still writing them to disk. This lowers the latency and
@@ -163,12 +164,11 @@ impl Config {
             // A rejoining replica must not depose a working leader.
             enable_pre_vote: Some(true),
             // Only used if the network defines no backoff; ours does.
-            backoff: "100ms 200ms ...400ms".to_owned(),
+            backoff: Some("100ms 200ms ...400ms".to_owned()),
             reset_backoff_on_transfer_leader: Some(true),
-            // A log that has become shorter means lost data: the replica must stop.
-            allow_log_reversion: Some(false),
-            // The state of a restarted leader may lack entries that it has acknowledged. The replica must win a new
-            // election, because the first entry of the new term ensures that those entries are applied.
+            // A follower that has lost entries gets them again; `reversion.rs` reports it.
+            allow_log_reversion: Some(true),
+            // A restarted leader waits for its turn to campaign, like any other replica.
             enable_leader_restore: Some(false),
         };
         config.validate().map_err(|error| ConfigError { setting: "raft", reason: error.to_string() })

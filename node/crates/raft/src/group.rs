@@ -103,9 +103,7 @@ impl Group {
             match self.inner.raft.initialize(voters).await {
                 // The replica has its members, or has voted for an initialized replica and gets them from the leader.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-                Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                    Err(ChangeError::Refused(error.to_string()))
-                }
+                Err(RaftError::APIError(error)) => Err(ChangeError::Refused(error.to_string())),
                 Err(RaftError::Fatal(_)) => Err(ChangeError::Stopped),
             }
         })
@@ -341,7 +339,7 @@ impl Group {
             leaderless: !self.has_leader_contact(&metrics),
             leads: metrics.current_leader == Some(shared.node) && metrics.replication.is_some(),
             voters: members.voter_ids().collect(),
-            learners: members.learner_ids().collect(),
+            learners: members.non_write_voter_ids().collect(),
             settled: members.get_joint_config().len() == 1
                 && index(metrics.membership_config.log_id()) <= index(&metrics.local_committed),
             members_at: index(metrics.membership_config.log_id()).unwrap_or_default(),

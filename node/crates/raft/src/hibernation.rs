@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use crate::config::Config;
 use crate::group::{Group, Raft};
 use crate::shared::ReplicaContext;
+use crate::timers::Timers;
 use crate::{Links, task};
 
 /// Number of consecutive idle checks after which a group may sleep.
@@ -37,6 +38,7 @@ pub(crate) struct Hibernation {
     raft: Raft,
     shared: Arc<ReplicaContext>,
     pub(crate) links: Arc<Links>,
+    pub(crate) timers: Arc<Timers>,
     /// How long a replica that has just woken waits for its leader.
     grace: Duration,
     /// Time that a follower may take to apply the last entry before it sleeps; the leader waits longer.
@@ -87,6 +89,7 @@ impl Hibernation {
         let starts = shared.may_sleep;
         let awake = State::Awake { checks_left: IDLE_CHECKS, last: None };
         Hibernation {
+            timers: Arc::new(Timers::new(raft.clone())),
             raft,
             shared,
             links,
@@ -122,7 +125,7 @@ impl Hibernation {
         }
         *state = State::Awake { checks_left: 1, last: None };
         self.is_awake.store(true, Ordering::Release);
-        self.raft.runtime_config().tick(true);
+        self.timers.set_running(true);
         self.started.notify_one();
         true
     }
@@ -200,7 +203,7 @@ impl Hibernation {
                 self.tell(leader);
             }
         }
-        self.raft.runtime_config().tick(true);
+        self.timers.set_running(true);
         if leads {
             let raft = self.raft.clone();
             // The result is ignored: the trigger fails only if the replica has stopped.
@@ -217,12 +220,12 @@ impl Hibernation {
 
     /// Delays elections after waking: the last heartbeat is old, but that is no reason to campaign.
     fn hold_elections(&self) {
-        let raft = self.raft.clone();
+        let timers = self.timers.clone();
         let grace = self.grace;
-        raft.runtime_config().elect(false);
+        timers.allow_elections(false);
         task::spawn(async move {
             tokio::time::sleep(grace).await;
-            raft.runtime_config().elect(true);
+            timers.allow_elections(true);
         });
     }
 
@@ -284,7 +287,7 @@ impl Hibernation {
         *state = State::Asleep { peers };
         self.is_awake.store(false, Ordering::Release);
         // Done under the lock, because it could otherwise undo a concurrent wake.
-        self.raft.runtime_config().tick(false);
+        self.timers.set_running(false);
         true
     }
 
@@ -331,7 +334,7 @@ impl Hibernation {
             return false;
         }
         *state = State::Asleep { peers };
-        self.raft.runtime_config().tick(false);
+        self.timers.set_running(false);
         true
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use banyan_model::placement::NodeId;
 use banyan_proto::v1::raft_message::Body;
 use banyan_storage::{CpuContention, GroupId};
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -22,14 +22,15 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use tokio::time::{Instant, Sleep};
 
 use crate::commit_pace::CommitPace;
 use crate::link::{Connection, Links, PendingReply};
 use crate::machine::Snapshot;
+use crate::reversion::ReversionCheck;
 use crate::shared::ReplicaContext;
 use crate::snapshot::{self, Content, TransferError};
 use crate::spare::SparePace;
@@ -73,13 +74,15 @@ pub(crate) struct Peer {
     target: NodeId,
     /// True if this client sends single heartbeats instead of append streams.
     heartbeats: bool,
+    reversion: ReversionCheck,
 }
 
 impl Network {
     fn peer(&self, target: NodeId, heartbeats: bool) -> Peer {
         let links = self.links.clone();
         let shared = self.shared.clone();
-        Peer { links, shared, batching: self.batching.clone(), target, heartbeats }
+        let reversion = ReversionCheck::new(links.clone(), shared.group, target);
+        Peer { links, shared, batching: self.batching.clone(), target, heartbeats, reversion }
     }
 }
 
@@ -202,16 +205,14 @@ impl NetStreamAppend<Types> for Peer {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         if self.heartbeats {
             let opened = self.connection().map(|connection| -> BoxStream<'s, _> {
-                Box::pin(single(connection, self.shared.group, input, option.hard_ttl()))
+                let responses = single(connection, self.shared.group, input, option.hard_ttl());
+                Box::pin(responses.inspect_ok(|response| self.reversion.check_heartbeat(response)))
             });
             return Box::pin(std::future::ready(opened.map_err(RPCError::from)));
         }
@@ -226,14 +227,15 @@ impl NetStreamAppend<Types> for Peer {
                     spare: SparePace::new(self.shared.followers.clone(), self.target, contention, epoch),
                 });
             let number = self.links.next_stream();
+            let responses = AppendStream::new(connection, &self.shared, pace, number, input);
             let stream: BoxStream<'s, _> =
-                Box::pin(AppendStream::new(connection, &self.shared, pace, number, input));
+                Box::pin(responses.inspect_ok(|response| self.reversion.check_append(response)));
             Ok(stream)
         })
     }
 }
 
-type AppendItem = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type AppendItem = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// Sends each heartbeat as a single request, through the high-priority queue.
 fn single<S>(

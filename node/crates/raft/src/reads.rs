@@ -117,14 +117,7 @@ impl Group {
             planted::has(Bug::SkipsLeaseCheck)
                 || leader.last_quorum_acked().is_some_and(|acked| acked.elapsed() < lease)
         };
-        // After a restart, `as_leader` reports the stored vote, although the state may lack acknowledged entries until
-        // the next election. A single voter has no acknowledgments that would show the difference.
-        let is_elected = || {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.state.is_leader() && metrics.current_term == leader.term()
-        };
-        let holds = ((shared.alone.load(Ordering::Acquire) && is_elected()) || acked())
+        let holds = (shared.alone.load(Ordering::Acquire) || acked())
             && shared.applied_term() == leader.term()
             // The next leader is elected with this leader's consent, regardless of the lease.
             && !shared.leaving.load(Ordering::Acquire)

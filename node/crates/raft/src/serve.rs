@@ -85,7 +85,8 @@ impl Server {
                 let raft = self.raft.clone();
                 self.answer(connection, correlation, async move {
                     let pre_vote = vote.pre_vote;
-                    let request = wire::vote_request_from(vote).map_err(text)?;
+                    let own = raft.metrics().borrow_watched().vote;
+                    let request = wire::vote_request_from(vote, own).map_err(text)?;
                     let reply =
                         if pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
                     Ok(Body::VoteReply(wire::vote_reply_to(reply.map_err(text)?)))
@@ -145,11 +146,9 @@ impl Server {
         }
         if unary {
             let raft = self.raft.clone();
-            let prev = request.prev_log_id;
-            let last = request.prev_log_id;
             self.answer(connection, correlation, async move {
                 let reply = raft.append_entries(request).await.map_err(text)?;
-                Ok(Body::AppendReply(wire::append_reply_to(reply.into_stream_result(prev, last))))
+                Ok(Body::AppendReply(wire::append_reply_to(reply)))
             });
             return;
         }

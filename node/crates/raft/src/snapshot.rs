@@ -190,7 +190,7 @@ pub(crate) async fn send(
         return Err(TransferError::Broken("a received snapshot cannot be forwarded".to_owned()));
     };
     let permits = &shared.snapshot_permits;
-    let permit = if snapshot.meta.last_membership.membership().learner_ids().count() > QUEUED_ABOVE {
+    let permit = if snapshot.meta.last_membership.membership().non_write_voter_ids().count() > QUEUED_ABOVE {
         permits.acquire().await.ok()
     } else {
         // Do not wait for a permit: the state would advance meanwhile, so the file would include more entries than the

@@ -31,7 +31,7 @@ impl Group {
         if !silent_for.is_zero() {
             sleep(silent_for).await;
         }
-        self.inner.raft.runtime_config().elect(true);
+        self.inner.hibernation.timers.allow_elections(true);
         if !self.inner.shared.may_sleep {
             return;
         }

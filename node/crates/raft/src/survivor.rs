@@ -161,7 +161,7 @@ impl Group {
             leader_commit: Some(at),
         };
         let reply = self.inner.raft.append_entries(append).await.map_err(|_| SurvivorError::Stopped)?;
-        match reply.into_stream_result(Some(last), Some(at)) {
+        match reply {
             Ok(_) => Ok(at.index),
             Err(error) => {
                 Err(SurvivorError::Refused { node: me, why: format!("another election won: {error}") })

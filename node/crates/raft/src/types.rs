@@ -25,6 +25,8 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, ()>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -43,9 +45,9 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type CommittedTerm = <LeaderId as RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<CommittedTerm>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
-pub(crate) type Payload = EntryPayload<Command, NodeId, ()>;
+pub(crate) type Payload = EntryPayload<Command, Membership>;
 pub(crate) type Membership = openraft::Membership<NodeId, ()>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedTerm, NodeId, ()>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedTerm, Membership>;
 
 /// The content of log entries other than membership changes.
 #[derive(Clone, PartialEq)]
@@ -75,12 +77,12 @@ impl fmt::Display for Command {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Reply(pub(crate) Bytes);
 
-/// A log entry and, once its log id is fixed, its encoded bytes.
+/// A log entry and its encoded bytes.
 #[derive(Clone)]
 pub(crate) struct Entry {
     pub(crate) log_id: LogId,
     pub(crate) payload: Payload,
-    /// Empty while the log id may still change.
+    /// Empty until the entry is stored.
     pub(crate) encoded: Bytes,
 }
 
@@ -94,11 +96,6 @@ impl RaftEntry for Entry {
 
     fn log_id_parts(&self) -> (&CommittedTerm, u64) {
         (&self.log_id.leader_id, self.log_id.index)
-    }
-
-    fn set_log_id(&mut self, new: LogId) {
-        self.log_id = new;
-        self.encoded = Bytes::new();
     }
 
     fn get_membership(&self) -> Option<Membership> {

@@ -7,8 +7,7 @@ use banyan_proto::v1;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use prost::Message;
@@ -134,13 +133,15 @@ pub(crate) fn append_from(request: v1::AppendRequest) -> Result<AppendEntriesReq
 }
 
 /// A follower's response to an append: the last matching entry, or the reason why the stream ends.
-pub(crate) type AppendResult = Result<Option<LogId>, StreamAppendError<Types>>;
+pub(crate) type AppendResult = Result<Option<LogId>, AppendError<Types>>;
 
 pub(crate) fn append_reply_to(result: AppendResult) -> v1::AppendReply {
     let (kind, last, vote) = match result {
         Ok(last) => (v1::append_reply::Kind::Success, last.map(log_id_to), None),
-        Err(StreamAppendError::Conflict(at)) => (v1::append_reply::Kind::Conflict, Some(log_id_to(at)), None),
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::Conflict { log_id: at, .. }) => {
+            (v1::append_reply::Kind::Conflict, Some(log_id_to(at)), None)
+        }
+        Err(AppendError::HigherVote(vote)) => {
             (v1::append_reply::Kind::HigherVote, None, Some(vote_to(&vote)))
         }
     };
@@ -156,10 +157,13 @@ pub(crate) fn append_reply_from(
         v1::append_reply::Kind::try_from(reply.kind).map_err(|_| InvalidMessage::Missing("reply type"))?;
     Ok(match kind {
         v1::append_reply::Kind::Success => Ok(reply.last.map(log_id_from)),
-        v1::append_reply::Kind::Conflict => Err(StreamAppendError::Conflict(
-            prev.or(reply.last.map(log_id_from)).ok_or(InvalidMessage::Missing("conflicting log id"))?,
-        )),
-        v1::append_reply::Kind::HigherVote => Err(StreamAppendError::HigherVote(vote_from(reply.vote)?)),
+        v1::append_reply::Kind::Conflict => Err(AppendError::Conflict {
+            log_id: prev
+                .or(reply.last.map(log_id_from))
+                .ok_or(InvalidMessage::Missing("conflicting log id"))?,
+            hint: None,
+        }),
+        v1::append_reply::Kind::HigherVote => Err(AppendError::HigherVote(vote_from(reply.vote)?)),
     })
 }
 
@@ -168,15 +172,23 @@ pub(crate) fn vote_request_to(request: VoteRequest<Types>, pre_vote: bool) -> v1
         vote: Some(vote_to(&request.vote)),
         last: request.last_log_id.map(log_id_to),
         pre_vote,
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn vote_request_from(request: v1::VoteRequest) -> Result<VoteRequest<Types>, InvalidMessage> {
+/// Decodes a vote request for a replica whose vote is `own`.
+pub(crate) fn vote_request_from(
+    request: v1::VoteRequest,
+    own: Vote,
+) -> Result<VoteRequest<Types>, InvalidMessage> {
+    let vote = vote_from(request.vote)?;
+    // A transfer comes from the leader of the preceding term, and overrides the lease of no other leader.
+    let is_from_own_leader =
+        request.transfer && own.committed && own.leader_id.term + 1 == vote.leader_id.term;
     Ok(VoteRequest {
-        vote: vote_from(request.vote)?,
+        vote,
         last_log_id: request.last.map(log_id_from),
-        leadership_transfer: request.transfer,
+        leadership_transfer_from: is_from_own_leader.then_some(own),
     })
 }
 

@@ -167,3 +167,16 @@ async fn a_survivor_with_an_older_log_is_rejected() {
     assert_eq!(cluster.leader().await, newest);
     assert_eq!(cluster.nodes[&newest].toy.list(), written);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_voter_begins_a_new_term() {
+    let cluster = Cluster::of_one().await;
+    let node = &cluster.nodes[&cluster.leader().await];
+    let term = node.group.status().term;
+    until("a new term", || async {
+        node.groups.begin_new_term(node.group.id(), Duration::from_secs(1)).await;
+        (node.group.status().term > term).then_some(())
+    })
+    .await;
+    cluster.agree_on(&write_all(&cluster, 1, 1..3).await).await;
+}

@@ -60,7 +60,7 @@ const PERMITS: u32 = 1_000;
 
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    dirs: BTreeMap<NodeId, TempDir>,
+    pub(crate) dirs: BTreeMap<NodeId, TempDir>,
     wires: BTreeMap<(NodeId, NodeId), [JoinHandle<()>; 2]>,
     pub(crate) config: fn(&mut Config),
     pub(crate) tap: Arc<Tap>,

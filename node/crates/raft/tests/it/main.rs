@@ -7,6 +7,7 @@ mod cluster;
 mod failover;
 mod hibernation;
 mod leaderless;
+mod reversion;
 mod start;
 mod toy;
 
