@@ -17,6 +17,7 @@ mod meters;
 mod mqtt_clients;
 mod mqtt_subscriber;
 mod onem2m;
+mod probe;
 mod registers;
 mod report;
 mod restores;
@@ -27,6 +28,7 @@ mod wills;
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -44,6 +46,7 @@ use crate::lan::Lan;
 use crate::oracle::{Answer, judge};
 use crate::process::{POLL, resident_bytes};
 use crate::repeat::Seed;
+use crate::small_disk::SmallDisk;
 use crate::subscriber::Subscriber;
 use devices::Devices;
 pub use fault::Fault;
@@ -94,8 +97,11 @@ pub struct Options {
 /// kept, unless a bug was planted.
 pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     let Options { kinds, length, round, planted } = options;
-    let (lan, kinds) = possible_faults(kinds);
+    let (lan, mut kinds) = possible_faults(kinds);
+    let mut directory = tempfile::tempdir().expect("a temporary directory");
+    let file_system = mount_if_needed(directory.path(), &mut kinds);
     let config = Config {
+        folder: Some(directory.path().join("cluster")),
         disks: true,
         power_cuts: true,
         planted: planted.filter(|name| *name != CORRUPTING_RELAY),
@@ -105,7 +111,7 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     let mut archive_dir = tempfile::tempdir().expect("a temporary directory");
     let archive = Archive::in_directory(archive_dir.path());
     let cluster = Cluster::start(binaries, archive.shipping(restores::SETTINGS, config)).await;
-    let faults = Faults::new(seed.rng(u64::MAX), kinds, lan.clone());
+    let faults = Faults::new(seed.rng(u64::MAX), kinds, lan.clone(), file_system.clone());
     let mut run = Run {
         binaries,
         cluster,
@@ -129,8 +135,23 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     if !run.report.violations.is_empty() && planted.is_none() {
         run.cluster.keep();
         archive_dir.disable_cleanup(true);
+        directory.disable_cleanup(true);
+        // The files exist only while it is mounted.
+        std::mem::forget(file_system);
     }
     run.report
+}
+
+/// Mounts the file system that [`Fault::AllDisksFull`] needs, or removes that fault.
+fn mount_if_needed(directory: &Path, kinds: &mut Vec<Fault>) -> Option<Arc<SmallDisk>> {
+    match kinds.contains(&Fault::AllDisksFull).then(|| SmallDisk::new(directory, fault::FREE_BYTES))? {
+        Ok(file_system) => Some(Arc::new(file_system)),
+        Err(why) => {
+            skip::report("mount", format_args!("the disks are never full: {why}"));
+            kinds.retain(|kind| *kind != Fault::AllDisksFull);
+            None
+        }
+    }
 }
 
 fn cluster_config() -> Config {

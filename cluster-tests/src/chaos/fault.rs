@@ -12,15 +12,22 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use serde_json::Value as Json;
 use tokio::net::TcpStream;
 
+use super::probe::Probe;
 use crate::cluster::Cluster;
 use crate::disk;
 use crate::fault::Signal;
 use crate::lan::Lan;
+use crate::small_disk::SmallDisk;
 
 /// Timeout for a graceful shutdown, in which a node transfers its leaderships and an edge drains its requests.
 const LEAVES_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum clock skew in either direction: more than the 15 minutes for which the reply table remembers a session.
 const CLOCK_WRONG_S: i64 = 40 * 60;
+/// The errors of a clock with a wrong date, in days.
+const WRONG_DAYS: [i64; 5] = [-12 * 365, -1, 1, 5 * 365, 12 * 365];
+/// The free space of the nodes' common file system: normally, and when it is below the default reserve.
+pub(super) const FREE_BYTES: u64 = 8 << 30;
+const FREE_BYTES_WHEN_FULL: u64 = 128 << 20;
 /// Number of retries of a split or merge.
 const RESHAPE_RETRIES: usize = 4;
 /// The exit codes of `banyan ctl` after which a split or merge is retried: no response (3) and rejected (4). A metadata
@@ -63,6 +70,12 @@ pub enum Fault {
     CutAllPower,
     /// A leader's wall clock jumps forward or backward by minutes, and stays skewed.
     ClockJump,
+    /// A leader's wall clock is a day or years ahead or behind, and the node may restart with it.
+    WrongDate,
+    /// The disks of all nodes are below their reserve, and a leader is killed and restarted meanwhile.
+    AllDisksFull,
+    /// A large tree is deleted, often during a split or merge. Its leader is killed, and it is created again.
+    DeleteTree,
     /// The nodes are restarted gracefully, one at a time, while disks are slow, clocks jump and network links are
     /// degraded.
     RollingRestart,
@@ -117,8 +130,9 @@ impl Fault {
         Fault::RollingRestart,
     ];
 
-    /// Faults that are possible on every machine, but take longer than a short run.
-    pub const LONG_FAULTS: [Fault; 1] = [Fault::HangEdge];
+    /// Faults that take most of a short run, or longer.
+    pub const LONG_FAULTS: [Fault; 4] =
+        [Fault::HangEdge, Fault::WrongDate, Fault::AllDisksFull, Fault::DeleteTree];
 
     /// Faults that need a separate network for the cluster.
     pub const NETWORK_FAULTS: [Fault; 9] = [
@@ -139,6 +153,7 @@ pub(super) struct Faults {
     rng: StdRng,
     kinds: Vec<Fault>,
     lan: Option<Arc<Lan>>,
+    file_system: Option<Arc<SmallDisk>>,
     queue: Vec<Fault>,
     counts: BTreeMap<Fault, u64>,
     drained_node: Option<usize>,
@@ -146,11 +161,17 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn new(rng: StdRng, kinds: Vec<Fault>, lan: Option<Arc<Lan>>) -> Faults {
+    pub(super) fn new(
+        rng: StdRng,
+        kinds: Vec<Fault>,
+        lan: Option<Arc<Lan>>,
+        file_system: Option<Arc<SmallDisk>>,
+    ) -> Faults {
         Faults {
             rng,
             kinds,
             lan,
+            file_system,
             queue: Vec::new(),
             counts: BTreeMap::new(),
             drained_node: None,
@@ -179,6 +200,8 @@ impl Faults {
         let leader =
             cluster.leader(paths.choose(&mut self.rng).expect("the round has at least one path")).await;
         let other = (leader + self.rng.random_range(1..cluster.len())) % cluster.len();
+        // Some races need several threads, which a small machine does not use by default.
+        cluster.set_worker_threads(self.rng.random_range(1..=4));
         let start = Instant::now();
         self.inject_and_repair(fault, cluster, leader, other).await;
         cluster.start_all();
@@ -273,6 +296,9 @@ impl Faults {
                 self.set_clock(cluster, leader);
                 self.pause(500..2_000).await;
             }
+            Fault::WrongDate => self.set_wrong_date(cluster).await,
+            Fault::AllDisksFull => self.fill_disks(cluster).await,
+            Fault::DeleteTree => self.delete_tree(cluster).await,
             Fault::RollingRestart => self.restart_all(cluster).await,
             Fault::DrainNode => {
                 if let Some(node) = self.drained_node.take() {
@@ -314,6 +340,56 @@ impl Faults {
                 lan.repair();
             }
         }
+    }
+
+    /// Registers a probe, and returns it with its leader.
+    async fn probe(&self, cluster: &Cluster) -> (Probe, usize) {
+        let probe = Probe::register(cluster, self.counts.values().sum()).await;
+        let leader = cluster.leader(&probe.path).await;
+        (probe, leader)
+    }
+
+    async fn set_wrong_date(&mut self, cluster: &mut Cluster) {
+        let (mut probe, leader) = self.probe(cluster).await;
+        let days = WRONG_DAYS.choose(&mut self.rng).expect("the list is not empty");
+        cluster.disk(leader).set_clock_ahead(days * 86_400);
+        probe.write().await;
+        if self.rng.random() {
+            cluster.kill_node(leader);
+            cluster.start_node(leader);
+        }
+        self.pause(2_000..5_000).await;
+        probe.write().await;
+        cluster.disk(leader).set_clock_ahead(0);
+        probe.write().await;
+        probe.delete().await;
+    }
+
+    async fn fill_disks(&mut self, cluster: &mut Cluster) {
+        let file_system = self.file_system.clone().expect("the fault is enabled only with a file system");
+        let (mut probe, leader) = self.probe(cluster).await;
+        file_system.resize_to_leave(FREE_BYTES_WHEN_FULL);
+        probe.wait_for_full_disks().await;
+        cluster.kill_node(leader);
+        cluster.start_node(leader);
+        cluster.wait_node(leader).await;
+        probe.delete().await;
+        file_system.resize_to_leave(FREE_BYTES);
+        probe.register_again().await;
+        probe.delete().await;
+    }
+
+    async fn delete_tree(&mut self, cluster: &mut Cluster) {
+        let (mut probe, leader) = self.probe(cluster).await;
+        probe.grow(cluster).await;
+        let change = [None, Some("split"), Some("merge")][self.rng.random_range(0..3)];
+        if let Some(change) = change {
+            self.reshape(cluster, change).await;
+        }
+        probe.delete().await;
+        cluster.kill_node(leader);
+        probe.register_again().await;
+        probe.delete().await;
     }
 
     /// Requests a shard split or merge. The request may be rejected, for example while the shard is moving.

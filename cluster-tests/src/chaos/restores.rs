@@ -82,7 +82,7 @@ pub async fn destroy_and_restore(binaries: &Binaries, archive: &Archive, duratio
     let set_up = archive.shipped().await.0;
     let kinds =
         vec![Fault::KillLeader, Fault::KillLeader, Fault::SplitShard, Fault::MergeShards, Fault::DrainNode];
-    let mut faults = Faults::new(seed.rng(u64::MAX), kinds, None);
+    let mut faults = Faults::new(seed.rng(u64::MAX), kinds, None, None);
     let until = Instant::now() + duration;
     while Instant::now() < until {
         faults.inject(&mut cluster, &paths).await;

@@ -61,6 +61,13 @@ impl Cluster {
         self.nodes[index].start(&self.folder, &self.config);
     }
 
+    /// Sets the number of runtime threads of the nodes that start from now on.
+    pub fn set_worker_threads(&mut self, threads: usize) {
+        const VARIABLE: &str = "BANYAN_NODE_WORKER_THREADS";
+        self.config.environment.retain(|(name, _)| *name != VARIABLE);
+        self.config.environment.push((VARIABLE, threads.to_string()));
+    }
+
     /// Starts a node that is expected to fail at startup, and returns its exit status and new log lines.
     ///
     /// # Panics

@@ -28,6 +28,13 @@ fn guarantees_hold_under_network_faults() {
     chaos(&seed, Fault::NETWORK_FAULTS.into_iter().chain(others).collect());
 }
 
+#[test]
+#[ignore = "extended: chaos"]
+fn guarantees_hold_with_wrong_dates_full_disks_and_large_deletions() {
+    let seed = Seed::of("chaos::guarantees_hold_with_wrong_dates_full_disks_and_large_deletions");
+    chaos(&seed, vec![Fault::WrongDate, Fault::AllDisksFull, Fault::DeleteTree]);
+}
+
 /// A short run draws only a few faults, so the faults that affect subscribers most get their own run.
 #[test]
 #[ignore = "extended: chaos"]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use banyan_proto::release::next::{TOMORROW, VERSION};
 use banyan_testkit::wait::eventually;
-use cluster_tests::binaries::{self, Binaries};
+use cluster_tests::binaries;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config, Release};
 use cluster_tests::oracle::longest_gap;
@@ -87,11 +87,10 @@ fn a_cluster_is_upgraded_under_load_and_can_roll_back_only_before_the_feature_is
 }
 
 #[test]
-#[ignore = "manual: needs the binaries of the previous release in the directory BANYAN_PREVIOUS_PROGRAMS"]
+#[ignore = "extended: previous-release"]
 fn the_previous_release_is_upgraded_under_load_and_rolled_back() {
     let seed = Seed::of("upgrade::the_previous_release_is_upgraded_under_load_and_rolled_back");
-    let directory = std::env::var_os("BANYAN_PREVIOUS_PROGRAMS").expect("BANYAN_PREVIOUS_PROGRAMS is set");
-    let previous = Binaries::in_directory(directory.as_ref());
+    let Some(previous) = binaries::released("0.4.0") else { return };
     alone(Duration::from_secs(240), || async {
         let config = Config { features_after_ms: Some(0), ..Config::default() };
         let mut cluster = Cluster::start(&previous, config).await;
