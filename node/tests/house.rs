@@ -77,7 +77,6 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("ratatui-core", &["node/crates/ctl"]),
     ("ratatui-termion", &["node/crates/ctl"]),
     ("tokio-openssl", &["node/crates/net"]),
-    ("tokio-tungstenite", &["node/crates/onem2m"]),
     ("ppp", &["node/crates/net"]),
     ("tracing-subscriber", &["node/crates/member", "node/crates/program"]),
     ("rustix", &["node/crates/program", "node/crates/storage"]),

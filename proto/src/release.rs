@@ -138,6 +138,14 @@ pub enum LaterFeature {
     /// In a cluster without `authorities`, requesters and creators that are URIs of other SCLs. An older release would
     /// take them for the local entities with the same paths.
     RemoteEntities,
+    /// The time of a device's deletion in its record, and the query for a subscriber's access.
+    SubscriberAccess,
+    /// Setting back the time of a shard that is ahead, and recording the first attempt of a scheduled request.
+    ClockRepair,
+    /// Deleted trees whose keys are removed by later log entries.
+    SteppedDeletion,
+    /// Removing the containers of unused MQTT topics.
+    UnusedTopics,
 }
 
 impl LaterFeature {
@@ -152,6 +160,10 @@ impl LaterFeature {
         LaterFeature::Restore,
         LaterFeature::OneM2mTypes,
         LaterFeature::RemoteEntities,
+        LaterFeature::SubscriberAccess,
+        LaterFeature::ClockRepair,
+        LaterFeature::SteppedDeletion,
+        LaterFeature::UnusedTopics,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -166,6 +178,10 @@ impl LaterFeature {
             LaterFeature::Restore => "restore",
             LaterFeature::OneM2mTypes => "onem2m-types",
             LaterFeature::RemoteEntities => "remote-entities",
+            LaterFeature::SubscriberAccess => "subscriber-access",
+            LaterFeature::ClockRepair => "clock-repair",
+            LaterFeature::SteppedDeletion => "stepped-deletion",
+            LaterFeature::UnusedTopics => "unused-topics",
         }
     }
 
@@ -180,7 +196,11 @@ impl LaterFeature {
             | LaterFeature::DeviceRegistry
             | LaterFeature::Restore
             | LaterFeature::OneM2mTypes => "0.4.0",
-            LaterFeature::RemoteEntities => "0.5.0",
+            LaterFeature::RemoteEntities
+            | LaterFeature::SubscriberAccess
+            | LaterFeature::ClockRepair
+            | LaterFeature::SteppedDeletion
+            | LaterFeature::UnusedTopics => "0.5.0",
         }
     }
 

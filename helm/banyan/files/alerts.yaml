@@ -44,8 +44,22 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The clock on {{ $labels.member }} is off by {{ $value | humanizeDuration }} from the other members. Resources that it creates get wrong timestamps."
+          summary: "The clock on {{ $labels.member }} is off by {{ $value | humanizeDuration }} from the other members. They outvote it only while they are the majority."
           runbook: docs/runbooks.md#banyanclockwrong
+      - alert: BanyanClockIgnored
+        expr: abs(banyan_system_clock_offset_seconds) >= 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} ignores its clock, which is off by {{ $value | humanizeDuration }}. A single node or a gateway adopts it after ten minutes."
+          runbook: docs/runbooks.md#banyanclockignored
+      - alert: BanyanShardTimeAhead
+        expr: max by (namespace) (banyan_shard_time_ahead_seconds) >= 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The time of a shard is {{ $value | humanizeDuration }} ahead. Its new readings are misdated and missing from exports."
+          runbook: docs/runbooks.md#banyanshardtimeahead
       - alert: BanyanReplicaSilent
         # Fire once for all groups, and not at all if BanyanNodeDown already identifies the node.
         expr: |
@@ -65,6 +79,12 @@ groups:
         annotations:
           summary: A replica of Raft group {{ $labels.group }} has stopped and is unavailable until its node restarts.
           runbook: docs/runbooks.md#banyanreplicastopped
+      - alert: BanyanReplicaRolledBack
+        expr: sum by (namespace) (increase(banyan_log_reversions_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A node has lost log entries that it had acknowledged. Its data directory may be an older copy.
+          runbook: docs/runbooks.md#banyanreplicarolledback
       - alert: BanyanReplicaBehind
         expr: banyan_group_committed_index - banyan_group_applied_index > 1024
         for: 5m
@@ -91,15 +111,41 @@ groups:
         expr: banyan_disk_well == 0
         labels: {severity: critical}
         annotations:
-          summary: A node's disk is nearly full or unresponsive. The node leads no shards.
+          summary: A node's disk is nearly full or unresponsive.
           runbook: docs/runbooks.md#banyandisknotwell
       - alert: BanyanDiskFills
-        expr: banyan_disk_free_bytes < banyan_disk_bytes / 3 or banyan_disk_free_bytes < 2147483648
+        expr: banyan_disk_free_bytes < banyan_disk_bytes / 3 or banyan_disk_free_bytes < 2147483648 or banyan_disk_free_bytes < 2 * banyan_disk_reserve_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Only {{ $value | humanize1024 }}B of disk space is free on a node."
           runbook: docs/runbooks.md#banyandiskfills
+      - alert: BanyanResourceQuotaNear
+        expr: max by (namespace) (banyan_resource_quota_used_ratio) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A subtree uses {{ $value | humanizePercentage }} of its resource quota. At the quota, new topics and sessions are rejected.
+          runbook: docs/runbooks.md#banyanresourcequotanear
+      - alert: BanyanDefaultLimitNear
+        expr: max by (namespace, limit) (banyan_container_default_limit_used_ratio) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A container uses {{ $value | humanizePercentage }} of its default {{ $labels.limit }}, at which it deletes its oldest values.
+          runbook: docs/runbooks.md#banyandefaultlimitnear
+      - alert: BanyanStorageQuotaNear
+        expr: max by (namespace) (banyan_storage_quota_used_ratio) > 0.8
+        labels: {severity: warning}
+        annotations:
+          summary: An application or device uses more than 80% of its storage quota.
+          runbook: docs/runbooks.md#banyanstoragequotanear
+      - alert: BanyanStorageRejectsWrites
+        expr: sum by (namespace, limit) (rate(banyan_storage_rejections_total[5m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "New data is being rejected because of {{ $labels.limit }}."
+          runbook: docs/runbooks.md#banyanstoragerejectswrites
       - alert: BanyanBackupLags
         expr: max by (namespace) (banyan_backup_lag_seconds) > 120
         for: 5m
@@ -113,6 +159,14 @@ groups:
         annotations:
           summary: The continuous backup has a gap, to which the cluster cannot be restored.
           runbook: docs/runbooks.md#banyanbackupgap
+      - alert: BanyanBackupFails
+        # Pruning is retried every ten minutes, and its failure causes no lag.
+        expr: sum by (namespace) (increase(banyan_backup_failures_total[1h])) > 0
+        for: 3h
+        labels: {severity: warning}
+        annotations:
+          summary: Requests to the store of the continuous backup keep failing. Unless it can be pruned, the archive grows without limit.
+          runbook: docs/runbooks.md#banyanbackupfails
       - alert: BanyanFullBackupOld
         # A continuous backup takes its own snapshots.
         expr: |
@@ -284,6 +338,12 @@ groups:
         annotations:
           summary: The certificate in [{{ $labels.settings }}] expires in {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#banyancertificateexpires
+      - alert: BanyanCredentialExpires
+        expr: max by (namespace, kind) (banyan_credentials_expiring) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} credentials of the kind {{ $labels.kind }} expire within a week. Their clients will then be rejected."
+          runbook: docs/runbooks.md#banyancredentialexpires
       - alert: BanyanRestarts
         # An upgrade, a rollback and a drain in a row start each node three times. A crash loop starts it far more often.
         expr: changes(banyan_process_start_time_seconds[1h]) > 5

@@ -12,6 +12,7 @@ node:
   majority_wait_ms: 0.2.0
   metrics_groups_max: 0.3.0
   placement.moves_per_node_max: 0.3.0
+  policy.subtree_bytes_max: 0.5.0
   request.gather_per_node_max: 0.3.0
   request.majority_reads: 0.2.0
   request.observers_max: 0.3.0

@@ -224,6 +224,9 @@ data:
     [mid]
     links = "own"
 
+    [mqtt]
+    age_days_max = 90
+
     [node_tls]
     ca = "/etc/banyan/tls/ca.crt"
     certificate = "/etc/banyan/tls/tls.crt"
@@ -309,7 +312,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 403f9192fc069564d42d4ccb2d56a89368ab33f5d18ca8db051ab8d4205cb8b2
+        checksum/config: fb4dea026894a08b19a16a97bf43d7f00c221718aee2d299a363d9c610954fe8
       labels:
         app.kubernetes.io/component: edge
         app.kubernetes.io/instance: banyan

@@ -43,7 +43,11 @@ pub struct EmptiedAnswer {
     pub unsettled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReplicasRequest {}
+pub struct ReplicasRequest {
+    /// The caller, which may be an edge, needs only the clocks. Releases before 0.5.0 also send the replicas, and reject edges.
+    #[prost(bool, tag = "1")]
+    pub clock_only: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplicasReply {
     #[prost(message, repeated, tag = "1")]
@@ -57,6 +61,9 @@ pub struct ReplicasReply {
     /// The node's clock at the time of the response, in Unix milliseconds; 0 if its release does not report it.
     #[prost(sint64, tag = "210")]
     pub clock_ms: i64,
+    /// The time that the node uses instead of its own clock; 0 if it has no confirmed time.
+    #[prost(sint64, tag = "211")]
+    pub confirmed_ms: i64,
 }
 /// A replica on the responding node, whether or not it is running.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1755,6 +1762,9 @@ pub struct DeviceRecord {
     /// Up to an hour before the last contact; 0 if the device was never seen.
     #[prost(sint64, tag = "19")]
     pub contact_ms: i64,
+    /// The time of the last deletion, or 0. A device that is added again does not inherit older subscriptions.
+    #[prost(sint64, tag = "20")]
+    pub deleted_ms: i64,
 }
 /// The names with which a device authenticates, besides its own. Each has a `LoginPointer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1984,10 +1994,13 @@ pub struct RotateSecret {
     pub is_immediate: bool,
 }
 /// With `entity`, a request is about to delete that resource, and only a device with credentials in the registry is blocked.
+/// The leader sets `records_time` once all replicas know `DeviceRecord.deleted_ms`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteDevice {
     #[prost(string, optional, tag = "1")]
     pub entity: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub records_time: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EditValues {
@@ -2141,7 +2154,7 @@ pub struct RegistryEntry {
 pub struct RegistryQuery {
     #[prost(fixed64, tag = "1")]
     pub slot: u64,
-    #[prost(oneof = "registry_query::Kind", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "registry_query::Kind", tags = "2, 3, 4, 9, 5, 6, 7, 8")]
     pub kind: ::core::option::Option<registry_query::Kind>,
 }
 /// Nested message and enum types in `RegistryQuery`.
@@ -2157,6 +2170,9 @@ pub mod registry_query {
         /// The name of a device. Response: `device`.
         #[prost(string, tag = "4")]
         Device(::prost::alloc::string::String),
+        /// The name of a device. Response: `device`, whose record has only the name, the protocol, the block and the deletion.
+        #[prost(string, tag = "9")]
+        Access(::prost::alloc::string::String),
         #[prost(message, tag = "5")]
         Search(super::DeviceSearch),
         /// The version that the sender has. Response: `presets`, without presets if that version is current.
@@ -3270,6 +3286,32 @@ pub struct BrokerBatch {
     pub subtree: ::core::option::Option<Path>,
     #[prost(message, repeated, tag = "2")]
     pub operations: ::prost::alloc::vec::Vec<BrokerOperation>,
+    /// Only the leader sets this field. It requires the feature `unused-topics`.
+    #[prost(message, repeated, tag = "10")]
+    pub new_containers: ::prost::alloc::vec::Vec<MqttNewContainer>,
+}
+/// A container that the leader has created for an MQTT client, and that is removed once it is unused.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttNewContainer {
+    #[prost(message, optional, tag = "1")]
+    pub path: ::core::option::Option<Path>,
+    /// If not 0, the member of a space that has taken the container from the reserve of the resource quota.
+    #[prost(fixed64, tag = "2")]
+    pub member: u64,
+    /// The number of resources at which the reserve starts.
+    #[prost(uint64, tag = "3")]
+    pub reserve_start: u64,
+}
+/// What a member of a space has taken from the reserve.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttReserveRecord {
+    #[prost(uint64, tag = "1")]
+    pub containers: u64,
+    #[prost(uint64, tag = "2")]
+    pub reserve_start: u64,
+    /// The time of the record's timer.
+    #[prost(sint64, tag = "3")]
+    pub due_ms: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BrokerOperation {
@@ -3356,6 +3398,16 @@ pub struct MqttPublish {
     /// The `NameSet` of the readings, which the leader adds.
     #[prost(bytes = "bytes", optional, tag = "12")]
     pub names: ::core::option::Option<::prost::bytes::Bytes>,
+    /// True for a will, which no client can send again if storage is full. It is not logged.
+    #[prost(bool, tag = "116")]
+    pub is_will: bool,
+    /// The leader sets the next two fields, which require the feature `unused-topics`.
+    /// The leader has found the container and would create it. If it is gone, the whole batch must be repeated.
+    #[prost(bool, tag = "13")]
+    pub expects_container: bool,
+    /// The publisher could not create the container again, so it must not be removed.
+    #[prost(bool, tag = "14")]
+    pub keeps_container: bool,
 }
 /// Limits of new containers; 0 selects the SCL's default.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3375,6 +3427,9 @@ pub struct MqttCreation {
     /// If not 0, replaces the SCL's default lifetime.
     #[prost(uint64, tag = "6")]
     pub lifetime_seconds: u64,
+    /// If not 0, a hash that identifies a member of a space. In a stored will, it requires the feature `unused-topics`.
+    #[prost(fixed64, tag = "7")]
+    pub member: u64,
 }
 /// The connection that writes. A subtree rejects writes with a lower number than the client's fence.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3770,7 +3825,7 @@ pub struct Command {
     pub trace: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Operation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000, 1100"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 50, 30, 31, 32, 26, 45, 46, 47, 48, 25, 28, 150, 380, 400, 500, 501, 502, 503, 504, 800, 1000, 1100, 1400"
     )]
     pub operation: ::core::option::Option<command::Operation>,
 }
@@ -3847,7 +3902,21 @@ pub mod command {
         /// Requires the feature `restore`. No other field of the command is set.
         #[prost(message, tag = "1100")]
         Restore(::prost::alloc::boxed::Box<super::RestoreEntry>),
+        /// Requires the feature `stepped-deletion`. No other field of the command is set.
+        #[prost(message, tag = "1400")]
+        Deletion(super::DeletionStep),
     }
+}
+/// Continues the pending deletion at a path. The shard's state determines which records are next.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletionStep {
+    #[prost(sint64, tag = "1")]
+    pub at_ms: i64,
+    #[prost(message, optional, tag = "2")]
+    pub path: ::core::option::Option<Path>,
+    /// The number of small records after which the step stops. A large record counts as several.
+    #[prost(uint32, tag = "3")]
+    pub records_max: u32,
 }
 /// One step of a split, which moves the slots from `at` upward to a new group. The shard's state determines which step
 /// is next.
@@ -4263,6 +4332,25 @@ pub struct RestoreEntry {
     /// Applied after `resources`.
     #[prost(message, repeated, tag = "5")]
     pub instances: ::prost::alloc::vec::Vec<RestoredInstances>,
+    /// The remaining steps correct stored times, and need the feature `clock-repair`.
+    /// The shard's time becomes `at_ms`, even if that is earlier.
+    #[prost(bool, tag = "20")]
+    pub sets_time_back: bool,
+    /// A container whose next instances from the future get the shard's time.
+    #[prost(message, optional, tag = "21")]
+    pub redated_container: ::core::option::Option<Path>,
+    /// A scheduled request whose first attempt is about to start.
+    #[prost(message, optional, tag = "22")]
+    pub started_request: ::core::option::Option<StartedRequest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartedRequest {
+    #[prost(message, optional, tag = "1")]
+    pub place: ::core::option::Option<Path>,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(sint64, tag = "3")]
+    pub scheduled_ms: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredResource {
@@ -4960,6 +5048,9 @@ pub struct FleetQuery {
     /// If not 0, the edge wants about this many of the newest readings of each name, and `FleetContainer.name_times`.
     #[prost(uint32, tag = "11")]
     pub newest: u32,
+    /// The sender knows `FleetContainer.is_undecided`.
+    #[prost(bool, tag = "12")]
+    pub reports_undecided: bool,
 }
 /// The position after `container`, or before the first container of `slot`. With a `sequence`, the container continues
 /// at that instance.
@@ -5012,6 +5103,9 @@ pub struct FleetContainer {
     /// A container at this path was deleted at this time of the arrival window.
     #[prost(sint64, optional, tag = "9")]
     pub removed_ms: ::core::option::Option<i64>,
+    /// The result needs this container, whose permissions are at an SCL that does not respond.
+    #[prost(bool, tag = "10")]
+    pub is_undecided: bool,
 }
 /// As `name_index::NameTimes`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5628,6 +5722,41 @@ pub struct ExplainRequest {
     pub target: ::core::option::Option<Path>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageRequest {
+    #[prost(uint32, tag = "1")]
+    pub subtrees_max: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<ShardUsage>,
+    #[prost(message, repeated, tag = "2")]
+    pub largest: ::prost::alloc::vec::Vec<SubtreeUsage>,
+}
+/// The totals of a shard that was measured completely.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardUsage {
+    #[prost(uint64, tag = "1")]
+    pub shard: u64,
+    #[prost(uint64, tag = "2")]
+    pub subtrees: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubtreeUsage {
+    /// The address of the subtree's root.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub instances: u64,
+    /// 0 if there is no quota.
+    #[prost(uint64, tag = "4")]
+    pub quota_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredQuestion {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredAnswer {
@@ -5887,6 +6016,9 @@ pub struct GroupStatus {
     /// Shard leader only: the last measured size, or 0. Shards are measured only if they are split by size.
     #[prost(uint64, tag = "205")]
     pub size_bytes: u64,
+    /// Shard leader only: how far the shard's time is ahead of the cluster's.
+    #[prost(uint64, tag = "230")]
+    pub time_ahead_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StorageStatus {
@@ -5904,6 +6036,19 @@ pub struct StorageStatus {
     /// Total duration of all `syncs`.
     #[prost(uint64, tag = "200")]
     pub syncs_us: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeRepairRequest {
+    #[prost(uint64, tag = "1")]
+    pub shard: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeRepairReport {
+    #[prost(uint64, tag = "1")]
+    pub was_ahead_ms: u64,
+    /// The number of containers that had times in the future.
+    #[prost(uint64, tag = "2")]
+    pub containers: u64,
 }
 /// Generated client implementations.
 pub mod admin_client {
@@ -6115,6 +6260,25 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("banyan.v1.Admin", "Subscriptions"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the largest subtrees in the shards that this node leads.
+        pub async fn usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsageResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/banyan.v1.Admin/Usage");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("banyan.v1.Admin", "Usage"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Explains why a request would be allowed or denied. The node queries the owner of the target.
         pub async fn explain(
             &mut self,
@@ -6204,6 +6368,11 @@ pub mod admin_server {
             tonic::Response<super::SubscriptionsAnswer>,
             tonic::Status,
         >;
+        /// Lists the largest subtrees in the shards that this node leads.
+        async fn usage(
+            &self,
+            request: tonic::Request<super::UsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsageResponse>, tonic::Status>;
         /// Explains why a request would be allowed or denied. The node queries the owner of the target.
         async fn explain(
             &self,
@@ -6558,6 +6727,49 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
+                "/banyan.v1.Admin/Usage" => {
+                    #[allow(non_camel_case_types)]
+                    struct UsageSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::UsageRequest>
+                    for UsageSvc<T> {
+                        type Response = super::UsageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UsageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/banyan.v1.Admin/Explain" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainSvc<T: Admin>(pub Arc<T>);
@@ -6684,6 +6896,307 @@ pub mod admin_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "banyan.v1.Admin";
     impl<T> tonic::server::NamedService for AdminServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod time_repair_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct TimeRepairClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl TimeRepairClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> TimeRepairClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TimeRepairClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TimeRepairClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Sets back the time of a shard that is ahead. Only its leader accepts the request.
+        pub async fn repair(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TimeRepairRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TimeRepairReport>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/banyan.v1.TimeRepair/Repair",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("banyan.v1.TimeRepair", "Repair"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod time_repair_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TimeRepairServer.
+    #[async_trait]
+    pub trait TimeRepair: std::marker::Send + std::marker::Sync + 'static {
+        /// Sets back the time of a shard that is ahead. Only its leader accepts the request.
+        async fn repair(
+            &self,
+            request: tonic::Request<super::TimeRepairRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TimeRepairReport>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct TimeRepairServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TimeRepairServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TimeRepairServer<T>
+    where
+        T: TimeRepair,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/banyan.v1.TimeRepair/Repair" => {
+                    #[allow(non_camel_case_types)]
+                    struct RepairSvc<T: TimeRepair>(pub Arc<T>);
+                    impl<
+                        T: TimeRepair,
+                    > tonic::server::UnaryService<super::TimeRepairRequest>
+                    for RepairSvc<T> {
+                        type Response = super::TimeRepairReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TimeRepairRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TimeRepair>::repair(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RepairSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TimeRepairServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "banyan.v1.TimeRepair";
+    impl<T> tonic::server::NamedService for TimeRepairServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -9199,6 +9712,9 @@ pub struct RaftFrame {
     pub hello: ::core::option::Option<Hello>,
     #[prost(message, repeated, tag = "2")]
     pub messages: ::prost::alloc::vec::Vec<RaftMessage>,
+    /// The sender's disk: 0 if its reserve is free, 1 if the reserve is in use, 2 if the reserve is nearly used up.
+    #[prost(uint32, tag = "116")]
+    pub disk_level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {

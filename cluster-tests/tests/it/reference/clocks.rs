@@ -261,7 +261,10 @@ impl Meters {
         for container in &self.containers {
             let latest =
                 self.client.get(&format!("{container}/contentInstances/latest")).await.expect(200).json();
-            let time = latest["contentInstance"]["creationTime"].as_str().and_then(Timestamp::parse).expect("a time");
+            let time = latest["contentInstance"]["creationTime"]
+                .as_str()
+                .and_then(Timestamp::parse)
+                .expect("a time");
             assert!((start - 1_000..now().0 + 1_000).contains(&time.0), "{latest}");
             wait_for_readings(&self.client, container, &Vec::from_iter(1..=self.count)).await;
         }

@@ -44,7 +44,9 @@ fn a_large_deletion_survives_a_crash_and_can_be_restored() {
         // The second notification is still queued when its subscription is hidden.
         site.contact.subscriber.respond_after(Duration::from_millis(500));
         for text in ["first", "queued"] {
-            home.post(&format!("{last}/contentInstances"), body::content_instance(None, text)).await.expect(201);
+            home.post(&format!("{last}/contentInstances"), body::content_instance(None, text))
+                .await
+                .expect(201);
         }
         let (deleted, ()) = tokio::join!(home.delete(&sensors), wait_for_pending(&site, 1.0));
         deleted.expect(204);

@@ -10,7 +10,9 @@ pub use crate::uplink::{ANNOUNCE_AGAIN, UPLINK_ENTRY, is_container_contact};
 /// Deletions that take several log entries.
 pub mod deletion {
     pub use crate::apply::deletion_step::{apply_step, enable_steps};
-    pub use crate::deletion::{STILL_DELETING, deleted_root, hidden_range, is_marker, last_marked, marker, markers};
+    pub use crate::deletion::{
+        STILL_DELETING, deleted_root, hidden_range, is_marker, last_marked, marker, markers,
+    };
 }
 pub use crate::apply::unused::{ContainerUse, REMOVABLE, remove_if_unused, retention_end};
 pub use crate::query::{label_pattern::matches_label, nested::nested_containers};

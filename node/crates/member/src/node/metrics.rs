@@ -96,8 +96,8 @@ impl NodeMonitor {
         let ahead = led.map(|shard| (shard.id().0, shard.time_ahead_ms() / 1_000));
         page.gauges(
             "shard_time_ahead_seconds",
-            "Seconds by which a shard's time is ahead of the cluster's. Only shards that are ahead have a series.",
-            by("group", ahead.filter(|(_, seconds)| *seconds > 0)),
+            "Seconds by which a shard's time is ahead of the cluster's.",
+            by("group", ahead),
         )?;
         page.gauge(
             "system_clock_offset_seconds",

@@ -144,7 +144,8 @@ pub(super) fn remove_whole<V: TreeView>(
 /// Marks a tree as deleted. The tree stays visible to the rest of this command.
 fn mark_deleted<V: TreeView>(writer: &mut CommandContext<'_, V>, root: &Resource) {
     let entity = writer.entity.cloned();
-    let tree = deletion::DeletedTree { at: writer.at, hops: writer.hops, pass: 0, cursor: Vec::new(), entity };
+    let tree =
+        deletion::DeletedTree { at: writer.at, hops: writer.hops, pass: 0, cursor: Vec::new(), entity };
     writer.staged.put(deletion::marker(&root.path), tree.to_record());
     writer.reschedule_expiry(&root.path, root.representation.datetime("expirationTime"), None);
 }

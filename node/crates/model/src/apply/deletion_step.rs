@@ -3,7 +3,9 @@
 //! Invariants: the steps see the hidden records; a tree's resources and instances stay intact until everything that the
 //! deletion owes has been queued; a deletion inside a deleted tree finishes first; nothing is created in a deleted tree.
 
-use super::{Journal, Outcome, delete, deletion_budget::scan_within, instances, reply, writer::CommandContext};
+use super::{
+    Journal, Outcome, delete, deletion_budget::scan_within, instances, reply, writer::CommandContext,
+};
 use crate::{
     Path, Refusal, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
     deletion::{self, DeletedTree},

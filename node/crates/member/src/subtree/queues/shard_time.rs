@@ -38,7 +38,13 @@ impl Drop for ClockStamps<'_> {
 impl Default for ShardTime {
     fn default() -> ShardTime {
         let never = || AtomicI64::new(i64::MIN);
-        ShardTime { newest: never(), stepped_at: never(), applied: never(), initial: OnceLock::new(), repairs: AtomicUsize::new(0) }
+        ShardTime {
+            newest: never(),
+            stepped_at: never(),
+            applied: never(),
+            initial: OnceLock::new(),
+            repairs: AtomicUsize::new(0),
+        }
     }
 }
 
