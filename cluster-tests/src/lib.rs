@@ -35,5 +35,6 @@ pub mod s3;
 pub mod small_disk;
 pub mod sse;
 pub mod subscriber;
+pub mod year;
 
 pub use banyan_testkit::http;

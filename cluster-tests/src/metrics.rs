@@ -35,6 +35,11 @@ impl Metrics {
         Metrics(samples.collect())
     }
 
+    /// Returns all samples by their names with labels.
+    pub fn samples(&self) -> &BTreeMap<String, f64> {
+        &self.0
+    }
+
     /// Returns the sum of all samples of this metric over all labels; `None` if there is none.
     pub fn sum(&self, metric: &str) -> Option<f64> {
         let mut matching = self

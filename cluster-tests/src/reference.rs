@@ -23,6 +23,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::binaries::{self, Binaries};
+use crate::disk::Disk;
 use crate::fault::Signal;
 
 /// The gateway's SCL-ID.
@@ -63,6 +64,8 @@ pub struct Installation {
     /// The HTTPS servers that the edges and the gateway trust.
     pub contact: Contact,
     bootstraps: bool,
+    /// Shifts the wall clock of the operator's commands.
+    operator_shim: Disk,
     directory: TempDir,
     _network: TcpListener,
 }
@@ -99,6 +102,7 @@ impl Installation {
             link: Link::open(&hosts[..EDGES]).await,
             contact: Contact::start(&root.join("contact-ca.pem")).await,
             bootstraps: options.bootstrap,
+            operator_shim: Disk::new(&root.join("operator"), root).expect("the shim compiles"),
             directory,
             _network: reservation,
         };
@@ -158,6 +162,7 @@ impl Installation {
     /// Sets the wall clocks of all processes ahead of the real time.
     pub fn set_clocks_ahead(&self, seconds: i64) {
         self.services().for_each(|service| service.set_clock_ahead(seconds));
+        self.operator_shim.set_clock_ahead(seconds);
     }
 
     /// Returns the path of a file below the operator's working directory, which has `cluster`, `gw-1` and `archive`.
@@ -170,6 +175,7 @@ impl Installation {
         let mut command = Command::new(&binaries::build().node);
         command.args(arguments.split_whitespace()).current_dir(&self.directory);
         command.env("XDG_CONFIG_HOME", self.directory.path()).env_remove("BANYAN_PROFILE");
+        command.envs(self.operator_shim.environment());
         command.output().expect("the binary can be run")
     }
 

@@ -32,8 +32,8 @@ impl SmallDisk {
             .create(true)
             .open(self.filler())
             .expect("the filler file can be created");
-        let block = [0x5a; 64 << 10];
-        while self.free_bytes() > bytes {
+        while let excess @ 1.. = self.free_bytes().saturating_sub(bytes) {
+            let block = vec![0x5a; excess.clamp(64 << 10, 16 << 20) as usize];
             match std::io::Write::write_all(&mut filler, &block) {
                 Err(error) if error.kind() == std::io::ErrorKind::StorageFull => return,
                 result => result.expect("a file system in memory can be written"),
@@ -47,6 +47,16 @@ impl SmallDisk {
     /// The file cannot be removed.
     pub fn free_space(&self) {
         fs::remove_file(self.filler()).expect("the filler file can be removed");
+    }
+
+    /// Changes the size of the file system so that `bytes` are free.
+    ///
+    /// # Panics
+    /// The file system cannot be remounted.
+    pub fn resize_to_leave(&self, bytes: u64) {
+        let stats = rustix::fs::statvfs(&self.folder).expect("the file system is mounted");
+        let options = format!("remount,size={}", (stats.f_blocks - stats.f_bfree) * stats.f_frsize + bytes);
+        run(Command::new("mount").args(["-o", &options]).arg(&self.folder)).expect("a tmpfs can be resized");
     }
 
     fn filler(&self) -> PathBuf {

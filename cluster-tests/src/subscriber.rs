@@ -137,6 +137,11 @@ impl Subscriber {
         self.state.received.lock().iter().filter(|notification| notification.path == path).cloned().collect()
     }
 
+    /// Removes and returns all notifications, in order of arrival.
+    pub fn take(&self) -> Vec<Notification> {
+        std::mem::take(&mut self.state.received.lock())
+    }
+
     /// Waits until the received notifications satisfy `enough`.
     ///
     /// # Errors

@@ -21,6 +21,8 @@ pub struct Service {
     pub host: String,
     /// The binaries for the next start.
     pub binaries: Binaries,
+    /// The deliberate bug for the next start.
+    pub planted: Option<String>,
     role: &'static str,
     directory: PathBuf,
     logs: PathBuf,
@@ -41,6 +43,7 @@ impl Service {
         Service {
             host: host.to_owned(),
             binaries: binaries.clone(),
+            planted: None,
             role,
             directory: directory.to_owned(),
             logs: logs.to_owned(),
@@ -64,6 +67,7 @@ impl Service {
         assert!(self.process.is_none(), "{} is already running", self.name());
         let mut command = Command::new(&self.binaries.node);
         command.args([self.role, "--config"]).arg(self.settings_file()).envs(self.shim.environment());
+        command.envs(self.planted.iter().map(|bug| ("BANYAN_PLANTED", bug)));
         self.process = Some(Process::start(&self.name(), command, &self.logs).expect("the binary starts"));
     }
 
@@ -96,6 +100,11 @@ impl Service {
     /// Sets the skew of the wall clock, immediately and for later starts; negative: behind.
     pub fn set_clock_ahead(&self, seconds: i64) {
         self.shim.set_clock_ahead(seconds);
+    }
+
+    /// Returns the process ID, unless the service is stopped.
+    pub fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::id)
     }
 
     /// Queries `/readyz`.

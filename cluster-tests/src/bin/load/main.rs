@@ -19,6 +19,7 @@ mod handshakes;
 mod idle;
 mod idle_server;
 mod members;
+mod neighbor;
 mod nodes;
 mod observe;
 mod onem2m;
@@ -76,6 +77,11 @@ enum Command {
     /// Start a cluster, make clients of every protocol vanish without closing their connections, and check that memory
     /// usage levels off. Requires root.
     Soak(soak::Options),
+    /// Run the reference installation through simulated days, and check its data, resource usage and alerts. Requires
+    /// root and promtool.
+    Year(cluster_tests::year::Options),
+    /// Start the reference installation, and measure one customer while another deletes a large tree or exhausts a pool.
+    Neighbor(neighbor::Options),
     /// Start a cluster and the baseline servers, compare them, and print the tables.
     Compare(compare::Options),
 }
@@ -191,6 +197,8 @@ async fn run(command: Command) -> Result<(), String> {
         Command::Devices(options) => devices::run(options).await,
         Command::Space(options) => space::run(options).await,
         Command::Soak(options) => soak::run(options).await,
+        Command::Year(options) => Box::pin(cluster_tests::year::run(options)).await,
+        Command::Neighbor(options) => Box::pin(neighbor::run(options)).await,
         Command::Compare(options) => compare::run(options).await,
     }
 }

@@ -53,13 +53,19 @@ pub enum BrokerBug {
     ClearsRetained,
     /// The saved position of a session never advances.
     ReplaysAcknowledged,
+    /// A persistent session never expires.
+    LeaksSessions,
+    /// A topic keeps its messages one day shorter than the configured retention.
+    DeletesEarly,
 }
 
 /// The names of the broker's bugs in `BANYAN_PLANTED`.
-const BROKER_BUGS: [(&str, BrokerBug); 3] = [
+const BROKER_BUGS: [(&str, BrokerBug); 5] = [
     ("mqtt-drops-properties", BrokerBug::DropsProperties),
     ("mqtt-clears-retained", BrokerBug::ClearsRetained),
     ("mqtt-replays-acknowledged", BrokerBug::ReplaysAcknowledged),
+    ("mqtt-leaks-sessions", BrokerBug::LeaksSessions),
+    ("mqtt-deletes-early", BrokerBug::DeletesEarly),
 ];
 
 thread_local! {

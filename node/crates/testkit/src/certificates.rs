@@ -133,10 +133,12 @@ fn common_name(name: &str) -> DistinguishedName {
     subject
 }
 
-/// Returns names for a certificate: those with a colon are URIs, the others DNS names.
+/// Returns names for a certificate: IP addresses, URIs (which have a colon) and DNS names.
 pub fn alt_names(names: &[&str]) -> Vec<SanType> {
     let name = |name: &&str| {
-        if name.contains(':') {
+        if let Ok(address) = name.parse() {
+            SanType::IpAddress(address)
+        } else if name.contains(':') {
             SanType::URI((*name).try_into().expect("ASCII"))
         } else {
             SanType::DnsName((*name).try_into().expect("ASCII"))

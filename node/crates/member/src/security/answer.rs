@@ -280,7 +280,7 @@ impl Inner {
             index: None,
             state: KmrState::Pending,
             expires_ms: 0,
-            created_by: format!("bootstrap {certificate}"),
+            created_by: format!("{}{certificate}", super::expiring::BOOTSTRAP),
             bind: None,
         };
         let add = async {

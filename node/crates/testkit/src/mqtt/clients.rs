@@ -81,7 +81,8 @@ impl Connection {
         Connection::start(TcpStream::connect(address).await?, &connect).await
     }
 
-    async fn start(stream: TcpStream, connect: &[u8]) -> io::Result<Connection> {
+    /// Sends this CONNECT packet and waits for CONNACK.
+    pub async fn start(stream: TcpStream, connect: &[u8]) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
         let mut connection =
             Connection { has_session: false, stream, id: 0, input: Vec::new(), messages: VecDeque::new() };
