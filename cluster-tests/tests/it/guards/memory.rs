@@ -5,7 +5,7 @@ use std::time::Duration;
 use banyan_testkit::form::size;
 use cluster_tests::http::Connection;
 use futures_util::future::{join_all, try_join_all};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 
 use super::client::{Client, Endpoint, Reason, Target, Value};
 use super::columns::{AccessMethod, Column, Role};
@@ -98,6 +98,43 @@ fn slow_mqtt_subscribers_take_turns_and_miss_nothing() {
         let live = large_value() + "b";
         site.edge().store(&bob.container, &live).await.unwrap();
         try_join_all(clients.iter_mut().map(|client| client.receive(live.as_bytes()))).await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "extended: year"]
+fn live_streams_take_turns_and_miss_nothing() {
+    check(AccessMethod::Events, async |site, bob| {
+        let request = format!("GET {}/contentInstances", bob.container.path());
+        let endpoint = slow_endpoint(site, bob);
+        let mut sockets = Vec::new();
+        for _ in 0..client_count() {
+            let socket = endpoint.start_request(&request, "Accept: text/event-stream\r\n\r\n").await.unwrap();
+            let mut lines = BufReader::new(socket).lines();
+            assert_eq!(lines.next_line().await.unwrap().unwrap(), "HTTP/1.1 200 OK");
+            sockets.push(lines);
+        }
+        let mut client = Client::attempt(&site.edge().endpoint(bob), &bob.container).await.unwrap();
+        let values = [large_value(), "small".to_owned()];
+        for value in &values {
+            site.edge().store(&bob.container, value).await.unwrap();
+        }
+        // Decoding is slow, so only one client compares the values. The others count events and bytes.
+        let received = sockets.iter_mut().map(async |lines| {
+            let mut events = 0;
+            let mut bytes = 0;
+            while events < values.len() {
+                let line = lines.next_line().await.unwrap().expect("the stream stays open");
+                assert!(!line.starts_with("event:"), "{line}");
+                events += usize::from(line.starts_with("data:"));
+                bytes += line.len();
+            }
+            assert!(bytes > values[0].len(), "{bytes} bytes");
+        });
+        join_all(received).await;
+        for value in &values {
+            client.receive(value.as_bytes()).await.unwrap();
+        }
     });
 }
 

@@ -1,5 +1,25 @@
 //! Items for the other crates of this workspace. The compatibility promise does not cover them.
 
+use crate::{
+    Client, RequestError,
+    observe::{Observation, Observer},
+};
+use tokio::time::Instant;
+
+pub use crate::observe::messages::ReserveMemory;
 pub use crate::registry::access::device_access;
 pub use crate::remote_clock::{NodeClocks, RemoteClock};
 pub use crate::usage::{USAGE_TIMEOUT, UsageLine, UsageReport};
+
+/// Like [`Client::observe`], but the watch receives a message only after it has reserved memory for it.
+///
+/// # Errors
+/// [`RequestError`].
+pub async fn observe_with_budget(
+    client: &Client,
+    observation: Observation,
+    reserve: ReserveMemory,
+    deadline: Instant,
+) -> Result<Observer, RequestError> {
+    client.begin(observation, false, Some(reserve), deadline).await
+}

@@ -10,6 +10,7 @@
 //! No instance is lost as long as the containers keep their instances. After a leader change, an instance may be
 //! returned twice.
 
+pub(crate) mod messages;
 mod part;
 mod progress;
 
@@ -19,6 +20,7 @@ use futures_util::{
     StreamExt,
     stream::{BoxStream, SelectAll},
 };
+use messages::ReserveMemory;
 use part::{PartEvent, WatchPart};
 use progress::Progress;
 use std::{
@@ -115,6 +117,7 @@ pub struct Observer {
     position: Position,
     returned: VecDeque<Item>,
     observation: Arc<Observation>,
+    reserve: Option<ReserveMemory>,
 }
 
 /// An entry in a watch's queue, which preserves the arrival order.
@@ -195,7 +198,7 @@ impl Client {
         observation: Observation,
         deadline: Instant,
     ) -> Result<Observer, RequestError> {
-        self.begin(observation, false, deadline).await
+        self.begin(observation, false, None, deadline).await
     }
 
     /// Starts a watch on containers that first returns each container's newest instance, if that instance is retained.
@@ -207,13 +210,14 @@ impl Client {
         observation: Observation,
         deadline: Instant,
     ) -> Result<Observer, RequestError> {
-        self.begin(observation, true, deadline).await
+        self.begin(observation, true, None, deadline).await
     }
 
-    async fn begin(
+    pub(crate) async fn begin(
         &self,
         observation: Observation,
         with_retained: bool,
+        reserve: Option<ReserveMemory>,
         deadline: Instant,
     ) -> Result<Observer, RequestError> {
         let mut observer = Observer {
@@ -227,6 +231,7 @@ impl Client {
             position: Position::default(),
             returned: VecDeque::new(),
             observation: Arc::new(observation),
+            reserve,
         };
         // Waits for the first map.
         self.state().shard(RequestTarget::Slot(observer.observation.scope.slot()), deadline).await?;
@@ -397,8 +402,9 @@ impl Observer {
 
     fn add_part(&mut self, range: SlotRange, target: RequestTarget, progress: Progress, was_open: bool) {
         self.owing_retained += usize::from(progress.owes_retained());
-        let part =
-            WatchPart::new(self.client.clone(), Arc::clone(&self.observation), target, progress, was_open);
+        let observation = Arc::clone(&self.observation);
+        let reserve = self.reserve.clone();
+        let part = WatchPart::new(self.client.clone(), observation, target, progress, was_open, reserve);
         let (attached, detach) = oneshot::channel();
         self.running.push((range, Some(attached)));
         self.parts.push(part.events(detach).map(move |event| (range, event)).boxed());

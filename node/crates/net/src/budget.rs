@@ -109,6 +109,16 @@ impl TenantMemory {
         self.reserve_if(Usage { bytes, output: bytes }, |ledger, own| ledger.fits_output(own, bytes))
     }
 
+    /// Reserves memory for data that will become output, within the limits of output. The share does not count as output,
+    /// because its stream would then wait for itself. It is at most a quarter of the budget, so that any size can fit.
+    pub fn reserve_incoming(&self, bytes: usize) -> Option<Share> {
+        let bytes = bytes.min(self.ledger.lock().capacity / 4);
+        self.reserve_if(Usage { bytes, output: 0 }, |ledger, own| {
+            own.bytes + bytes <= ledger.allowance(own) / 4 * 3
+                && ledger.total.bytes + bytes <= ledger.capacity / 8 * 7
+        })
+    }
+
     /// Returns true if [`TenantMemory::reserve_output`] would succeed.
     pub fn fits_output(&self, bytes: usize) -> bool {
         let ledger = self.ledger.lock();
@@ -230,6 +240,14 @@ mod tests {
         let queued: Vec<_> = from_fn(|| bob.reserve_queued(KIB)).collect();
         let output: Vec<_> = from_fn(|| bob.reserve_output(KIB)).collect();
         assert_eq!([queued.len(), output.len(), fill(&bob).len()], [24, 12, 12]);
+    }
+
+    #[test]
+    fn incoming_data_of_any_size_fits_and_blocks_neither_its_output_nor_requests() {
+        let [_, bob] = tenants(64);
+        let incoming: Vec<_> = from_fn(|| bob.reserve_incoming(100 * KIB)).collect();
+        let requests = fill(&bob);
+        assert_eq!((incoming.len(), requests.len(), bob.fits_output(0)), (2, 16, true));
     }
 
     #[test]

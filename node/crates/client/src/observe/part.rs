@@ -1,6 +1,10 @@
 //! The part of a watch that follows one shard across leader changes.
 
-use super::{Arrival, BACKOFF_MAX, Observation, progress::Progress};
+use super::{
+    Arrival, BACKOFF_MAX, Observation,
+    messages::{Messages, ReserveMemory},
+    progress::Progress,
+};
 use crate::{Client, RequestError, request::ATTEMPT_TIMEOUT, target::RequestTarget};
 use banyan_model::{
     Path, Timestamp,
@@ -8,14 +12,14 @@ use banyan_model::{
     readings::MeasuredInstance,
 };
 use banyan_program::backoff::Backoff;
-use banyan_proto::v1::{self, observe_client::ObserveClient};
+use banyan_proto::v1;
 use futures_util::{Stream, stream};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(30);
 /// Retry-After value when a node has reached its watch limit.
@@ -27,7 +31,8 @@ pub(super) struct WatchPart {
     observation: Arc<Observation>,
     target: RequestTarget,
     progress: Progress,
-    arrivals: Option<Streaming<v1::Arrivals>>,
+    arrivals: Option<Messages>,
+    reserve: Option<ReserveMemory>,
     backoff: Backoff,
     /// Number of attempts without a known leader, which go to the replicas round-robin.
     turn: usize,
@@ -64,6 +69,7 @@ impl WatchPart {
         target: RequestTarget,
         progress: Progress,
         was_open: bool,
+        reserve: Option<ReserveMemory>,
     ) -> WatchPart {
         WatchPart {
             client,
@@ -71,6 +77,7 @@ impl WatchPart {
             target,
             progress,
             arrivals: None,
+            reserve,
             backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             turn: 0,
             was_open,
@@ -104,7 +111,7 @@ impl WatchPart {
                 return event;
             }
             if let Some(arrivals) = &mut self.arrivals {
-                match arrivals.message().await {
+                match arrivals.next(self.reserve.as_ref()).await {
                     Ok(Some(message)) => self.receive(message, false),
                     Ok(None) => self.arrivals = None,
                     Err(status) => {
@@ -152,8 +159,9 @@ impl WatchPart {
             NoStream::Later
         })?;
         let opening = async {
-            let mut arrivals = ObserveClient::new(channel).stream(request).await?.into_inner();
-            let first = arrivals.message().await?;
+            let mut arrivals = Messages::open(channel, request).await?;
+            // The first message has no instances.
+            let first = arrivals.next(None).await?;
             Ok::<_, Status>((arrivals, first))
         };
         match timeout(ATTEMPT_TIMEOUT, opening).await {

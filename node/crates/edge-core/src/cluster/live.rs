@@ -1,14 +1,15 @@
 //! Live streams: the new instances of a container, for clients that wait for them (docs/decisions/0071).
 //!
 //! An idle stream costs no requests. A stream reads the next instance only after the connection has consumed the
-//! previous one, so a slow client holds one HTTP/2 window and nothing else. The id of the last event records the
-//! progress, and any edge can resume from it: ids ascend in arrival order, even if the container was deleted and
-//! recreated.
+//! previous one, and receives a large message only when its tenant has memory for it. The id of the last event
+//! records the progress, and any edge can resume from it: ids ascend in arrival order, even if the container was
+//! deleted and recreated.
 
 use super::{Forwarder, text_content};
 use crate::metrics::GaugeGuard;
 use banyan_client::{
     RequestError,
+    internal::{ReserveMemory, observe_with_budget},
     observe::{Arrival, News, Observation, Observer, Position},
 };
 use banyan_codec::readings::stored;
@@ -24,9 +25,9 @@ use banyan_model::{
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
     restored::NameEpoch,
 };
-use banyan_net::FairPermit;
+use banyan_net::{FairPermit, TenantId, TenantMemory};
 use futures_util::{Stream, StreamExt, stream};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -35,6 +36,8 @@ use tracing::debug;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a watch on the container is reopened.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Estimated memory for a message and its encoded events, as a multiple of the message's size.
+const MESSAGE_COPIES: usize = 3;
 
 /// The live streams of this edge.
 #[derive(Clone)]
@@ -159,8 +162,24 @@ impl Watch {
             entity: self.request.requesting_entity.clone(),
             since: Some(self.beginning.clone()),
         };
-        self.observer = Some(self.forwarder.client.observe(observation, Instant::now() + timeout).await?);
+        let reserve = self.reserve_memory();
+        let deadline = Instant::now() + timeout;
+        let observer = observe_with_budget(&self.forwarder.client, observation, reserve, deadline).await?;
+        self.observer = Some(observer);
         Ok(())
+    }
+
+    /// Returns the function that charges the node's messages to the client's tenant (docs/decisions/0118).
+    fn reserve_memory(&self) -> ReserveMemory {
+        let tenant = TenantId::of(&self.forwarder.contacts.scl, &self.request.requesting_entity);
+        let memory = self.forwarder.guard.memory(tenant);
+        Arc::new(move |bytes: usize| -> Option<Box<dyn Send>> {
+            if bytes <= TenantMemory::UNCHARGED_BYTES_MAX {
+                return Some(Box::new(()));
+            }
+            let share = memory.reserve_incoming(MESSAGE_COPIES * bytes)?;
+            Some(Box::new(share))
+        })
     }
 
     /// Returns the response for a failure to open a watch, unless a retry may succeed.
