@@ -1,7 +1,7 @@
 //! Ages the reference installation through simulated days (docs/year.md).
 //!
 //! A day starts when all wall clocks jump ahead together. The fleet then reports, the consumers receive the day's values,
-//! and the operator responds to the alerts. A failed request is not retried but panics, which prints the logs.
+//! and the operator responds to the alerts. No report is retried, and any failed request panics, which prints the logs.
 
 mod alerts;
 mod census;

@@ -1,9 +1,7 @@
 //! A device of the registry, and its daily report in each protocol.
 
 use std::error::Error;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
 use banyan_coap::protocol::{Code, Message, option};
 use banyan_testkit::mqtt::connect_packet;
@@ -20,8 +18,6 @@ use crate::{body, coap};
 
 /// Number of days after which a device repeats its occasional actions, and of slots after which the protocols repeat.
 pub(super) const CYCLE: u32 = 10;
-const HANDSHAKE_REPEATS_MAX: u32 = 10;
-const HANDSHAKE_DELAY: Duration = Duration::from_secs(1);
 const SENML_JSON: u32 = 110;
 const FIRMWARE: &str = "Device.DeviceInfo.SoftwareVersion";
 
@@ -256,22 +252,7 @@ impl Device {
         Ok(value)
     }
 
-    /// Repeats the handshake if the edge closes a new session, which it does if revocations arrive during the handshake.
     async fn exchange(&mut self, site: &Site, request: Message) -> Outcome<Message> {
-        let repeats = if self.session.is_none() { HANDSHAKE_REPEATS_MAX } else { 0 };
-        let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::UnexpectedEof;
-        for _ in 0..repeats {
-            match self.exchange_once(site, request.clone()).await {
-                Err(error) if error.downcast_ref().is_some_and(is_closed) => self.session = None,
-                outcome => return outcome,
-            }
-            println!("day {}: the edge closed the new DTLS session of {}", site.day, self.name);
-            tokio::time::sleep(HANDSHAKE_DELAY).await;
-        }
-        self.exchange_once(site, request).await
-    }
-
-    async fn exchange_once(&mut self, site: &Site, request: Message) -> Outcome<Message> {
         let edge = SocketAddr::new(site.installation.edges[self.edge].host.parse()?, 5684);
         let session = match self.session.take() {
             Some(session) => session,

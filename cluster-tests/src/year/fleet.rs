@@ -47,8 +47,10 @@ impl Fleet {
             }
         }
         let reports = stream::iter(devices).map(|device| Box::pin(pass_day(site, device)));
-        let (mut values, forwarded) =
-            tokio::join!(reports.buffer_unordered(concurrency(site)).concat(), measure(site, meter, at_gateway));
+        let (mut values, forwarded) = tokio::join!(
+            reports.buffer_unordered(concurrency(site)).concat(),
+            measure(site, meter, at_gateway)
+        );
         values.extend(forwarded);
         values
     }
