@@ -1,6 +1,7 @@
 //! UDP and DTLS over loopback sockets, with OpenSSL as the client.
 
 mod mobility;
+mod revocations;
 
 use banyan_coap::protocol::{
     Answer, Code, DtlsListener, KeyFuture, Limits, Link, Message, PskLookup, PskOwner, Request, Server,
@@ -59,13 +60,17 @@ impl PskLookup for Mock {
     }
 }
 
+fn server() -> Arc<Server> {
+    let limits =
+        Limits { block_bytes: 512, body_bytes_max: 1_024, in_flight_max: 16, source_messages_per_second: 0 };
+    Server::new(Arc::new(Mock), limits, Budget::new(1_024), Arc::default())
+}
+
 /// Starts a listener and returns its port.
 async fn listen(address: &str, is_secure: bool) -> u16 {
     let socket = Arc::new(UdpSocket::bind((address, 0)).await.unwrap());
     let port = socket.local_addr().unwrap().port();
-    let limits =
-        Limits { block_bytes: 512, body_bytes_max: 1_024, in_flight_max: 16, source_messages_per_second: 0 };
-    let server = Server::new(Arc::new(Mock), limits, Budget::new(1_024), Arc::default());
+    let server = server();
     if is_secure {
         let listener = DtlsListener::new(socket, Arc::new(Mock), 2_000, 0, Default::default()).unwrap();
         tokio::spawn(async move { listener.serve(&server).await });
