@@ -138,7 +138,7 @@ pub enum LaterFeature {
     /// In a cluster without `authorities`, requesters and creators that are URIs of other SCLs. An older release would
     /// take them for the local entities with the same paths.
     RemoteEntities,
-    /// The time of a device's deletion in its record, and the query for a subscriber's access.
+    /// The time of a device's deletion in its record, the query for a subscriber's access, and copies of remote accessRights.
     SubscriberAccess,
     /// Setting back the time of a shard that is ahead, and recording the first attempt of a scheduled request.
     ClockRepair,

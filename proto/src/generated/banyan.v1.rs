@@ -3289,6 +3289,32 @@ pub struct BrokerBatch {
     /// Only the leader sets this field. It requires the feature `unused-topics`.
     #[prost(message, repeated, tag = "10")]
     pub new_containers: ::prost::alloc::vec::Vec<MqttNewContainer>,
+    /// Only the leader sets this field. It requires the feature `subscriber-access`.
+    #[prost(message, repeated, tag = "11")]
+    pub remote_copies: ::prost::alloc::vec::Vec<RemoteCopiesUpdate>,
+}
+/// The copies that one permission check of a container has used.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoteCopiesUpdate {
+    #[prost(message, optional, tag = "1")]
+    pub container: ::core::option::Option<Path>,
+    #[prost(message, repeated, tag = "2")]
+    pub copies: ::prost::alloc::vec::Vec<RemoteCopy>,
+}
+/// The copies of a container, most recently stored first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoteCopiesRecord {
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<RemoteCopy>,
+}
+/// An accessRight or a holder as another SCL has returned it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteCopy {
+    #[prost(string, tag = "1")]
+    pub uri: ::prost::alloc::string::String,
+    /// An encoded `Representation`. It is empty if the SCL has rejected the request.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub representation: ::prost::bytes::Bytes,
 }
 /// A container that the leader has created for an MQTT client, and that is removed once it is unused.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,6 +10,7 @@ use banyan_testkit::wait::eventually;
 use bytes::Bytes;
 use cluster_tests::body::{self, permission};
 use cluster_tests::fake::Server;
+use cluster_tests::fault::Signal;
 use cluster_tests::mqtt::{Connection, QoS};
 use cluster_tests::reference::{Client, Installation, Options, TIMEOUT};
 use futures_util::{StreamExt, stream};
@@ -36,8 +37,6 @@ fn an_unreachable_access_right_affects_only_its_container() {
         let alice = customer(&site, "alice", &["c"]).await;
         let bob = customer(&site, "bob", &[]).await;
         let carol = customer(&site, "carol", &["c"]).await;
-        // Only the leader that has seen the accessRight knows its readers.
-        wait_for_preferred_leaders(&site).await;
         let holders = [BOB, CAROL].map(|holder| format!("{}{holder}", site.base().trim_end_matches("/m2m")));
         let all = [permission("all", &["READ", "CREATE"], &[&holders[0], &holders[1]])];
         let gateway = Remote::start(200, body::access_right(Some("a"), &all, &all)).await;
@@ -99,6 +98,58 @@ fn an_unreachable_access_right_affects_only_its_container() {
             (reply.status == 200 && reply.text().contains("bob/c")).then_some(()).ok_or("bob/c is missing")
         })
         .await;
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn the_readers_of_an_unreachable_access_right_are_known_after_a_restart_of_all_nodes() {
+    beside(LIMIT, || async {
+        let mut site = start().await;
+        let alice = customer(&site, "alice", &["c"]).await;
+        let bob = customer(&site, "bob", &[]).await;
+        let carol = customer(&site, "carol", &["c"]).await;
+        let holders = [BOB, CAROL].map(|holder| format!("{}{holder}", site.base().trim_end_matches("/m2m")));
+        let all = [permission("all", &["READ", "CREATE"], &[&holders[0], &holders[1]])];
+        let gateway = Remote::start(200, body::access_right(Some("a"), &all, &all)).await;
+        let right = gateway.uri("/gw/accessRights/a");
+        let since = Timestamp(clock::now_ms());
+        // Nobody reads the containers before the outage.
+        for name in ["c", "deleted"] {
+            let container = body::container(name, Some(&right), None);
+            bob.post(&format!("{BOB}/containers"), container).await.expect(201);
+            store(&site.administrator(), BOB, name, "1").await;
+        }
+        site.administrator().delete(&format!("{BOB}/containers/deleted")).await.expect(204);
+
+        gateway.status.store(HANGING, Ordering::Relaxed);
+        site.stop_cluster(Signal::Kill).await;
+        site.start_cluster().await;
+        eventually(TIMEOUT, async || {
+            let reply = carol.get("/m2m/readings").await;
+            assert_ne!(reply.status, 200, "the response is incomplete: {reply:?}");
+            reply.text().contains("bob/containers/c").then_some(()).ok_or(format!("{reply:?}"))
+        })
+        .await;
+        let window =
+            format!("/m2m/readings?arrivedSince={since}&arrivedUntil={}", Timestamp(clock::now_ms()));
+        assert!(!alice.get("/m2m/readings").await.expect(200).text().contains("bob"));
+        assert!(!alice.get(&window).await.expect(200).text().contains("bob"));
+        let feed = carol.get(&window).await.expect(200);
+        assert!(["gap", "bob/c", "bob/deleted"].iter().all(|text| feed.text().contains(*text)), "{feed:?}");
+
+        let password = std::fs::read_to_string(site.path("carol.password")).unwrap();
+        let mut mqtt = Connection::log_in(&mqtt_address(&site), "carol", password.trim()).await.unwrap();
+        mqtt.subscribe("$apps/+/c", QoS::AtLeastOnce).await.unwrap();
+        let undecided = "banyan_permissions_undecided_total";
+        let before = sum(&site, undecided).await;
+        store(&site.administrator(), BOB, "c", "2").await;
+        eventually(TIMEOUT, async || {
+            (sum(&site, undecided).await > before).then_some(()).ok_or("no check has failed")
+        })
+        .await;
+        gateway.status.store(200, Ordering::Relaxed);
+        while timeout(TIMEOUT, mqtt.receive()).await.unwrap().unwrap().payload != "2" {}
     });
 }
 
@@ -252,20 +303,6 @@ async fn start() -> Installation {
     });
     site.start_cluster().await;
     site
-}
-
-/// Waits until the nodes lead the shards in turn, after which a new cluster transfers no leadership.
-async fn wait_for_preferred_leaders(site: &Installation) {
-    eventually(TIMEOUT, async || {
-        let output = site.try_banyan("ctl status -o json");
-        let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        // The metadata group comes first.
-        let groups = status["groups"].as_array().into_iter().flatten().skip(1);
-        let leaders: Vec<_> = groups.map(|group| group["leader_address"].as_str()).collect();
-        let take_turns = leaders.windows(4).all(|next| next[0] != next[1] && next[0] == next[3]);
-        (leaders.len() > 4 && take_turns && !leaders.contains(&None)).then_some(()).ok_or(status.to_string())
-    })
-    .await;
 }
 
 fn mqtt_address(site: &Installation) -> String {

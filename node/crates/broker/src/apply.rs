@@ -6,6 +6,7 @@
 mod client;
 mod group;
 mod message;
+mod remote_copies;
 mod reserve;
 mod subscriptions;
 mod unused;
@@ -46,6 +47,9 @@ pub fn apply<V: TreeView>(
     let mut context = Context { tree, subtree, hints, lacks_container: false };
     for container in &batch.new_containers {
         context.mark_removable(container)?;
+    }
+    for update in batch.remote_copies {
+        context.store_copies(update)?;
     }
     let results = batch.operations.into_iter().map(|operation| context.run(operation.kind));
     let results = results.collect::<Result<_, _>>()?;
@@ -147,7 +151,10 @@ impl<V: TreeView> Context<'_, V> {
     }
 
     fn timer(&mut self, path: &Path, timer: &v1::MqttTimer) -> Applied<V> {
-        self.tree.delete(records::timer_key(timer, path));
+        let key = records::timer_key(timer, path);
+        // A repeated operation must not schedule a second check.
+        let checks_copies = timer.suffix == records::COPIES && self.tree.view().has(&key)?;
+        self.tree.delete(key);
         if timer.suffix == records::CLIENT {
             self.client_timer(path, timer)?;
         } else if timer.suffix.starts_with(records::WRITER) {
@@ -156,6 +163,8 @@ impl<V: TreeView> Context<'_, V> {
             self.removal_timer(path, timer)?;
         } else if timer.suffix.starts_with(records::RESERVE) {
             self.reserve_timer(timer)?;
+        } else if checks_copies {
+            self.copies_timer(path)?;
         }
         Ok(result(BrokerStatus::Done))
     }

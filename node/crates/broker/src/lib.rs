@@ -5,6 +5,7 @@
 //! - [`Trie`]: finds the patterns that match an address
 //! - [`apply`]: the changes that a batch of messages and session operations makes
 //! - [`records`]: the stored sessions, and the indexes that a leader reads
+//! - [`remote_copies`]: the last known state of accessRights on other SCLs
 //! - [`Reserve`]: shares the end of a space's resource quota among its members
 //! - [`search`]: finds and orders stored messages
 //!
@@ -15,6 +16,7 @@ pub mod address;
 pub mod apply;
 mod position;
 pub mod records;
+pub mod remote_copies;
 mod reserve;
 pub mod search;
 mod trie;

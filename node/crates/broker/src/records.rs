@@ -35,12 +35,15 @@ pub(crate) const GROUP: &[u8] = b"g";
 pub(crate) const MEMBER: &[u8] = b"m";
 pub(crate) const WRITER: &[u8] = b"w";
 pub(crate) const RESERVE: &[u8] = b"n";
+/// The suffix of the timer of [`crate::remote_copies`].
+pub(crate) const COPIES: &[u8] = b"a";
 
 /// The name of the container that holds the sessions of an entity.
 pub const SESSIONS: &str = "$mqtt";
 
 const TIMERS: u8 = b't';
 const CONNECTIONS: u8 = b'e';
+pub(crate) const COPIES_INDEX: u8 = b'a';
 
 pub(crate) fn digest(text: &str) -> [u8; 16] {
     xxh3_128(text.as_bytes()).to_be_bytes()

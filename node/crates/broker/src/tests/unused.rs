@@ -174,3 +174,25 @@ fn a_search_passes_more_nested_containers_than_one_step_scans() {
         [550, 1_100]
     );
 }
+
+#[test]
+fn remote_copies_are_bounded_and_last_as_long_as_the_container_or_its_tombstone() {
+    let mut shard = Shard::new();
+    let before = shard.keys();
+    shard.create_container("c");
+    let names = Some(banyan_model::name_index::NameSet::from_iter([]).into());
+    shard.publish(v1::MqttPublish { names, ..message("c", "1") });
+    for (uri, bytes) in [("old", 200_000), ("a", 1), ("b", 200_000), ("a", 2)] {
+        let copies = vec![v1::RemoteCopy { uri: uri.to_owned(), representation: vec![0_u8; bytes].into() }];
+        let remote_copies = vec![v1::RemoteCopiesUpdate { container: Some(container("c").into()), copies }];
+        shard.apply(v1::BrokerBatch { remote_copies, ..Default::default() });
+    }
+    shard.pass_days(10);
+    shard.delete(&container("c").to_string());
+    shard.pass_days(6);
+    let stored = crate::remote_copies::stored(&shard.tree, &container("c")).unwrap();
+    let sizes: Vec<_> = stored.iter().map(|copy| (copy.uri.as_str(), copy.representation.len())).collect();
+    assert_eq!(sizes, [("a", 2), ("b", 200_000)]);
+    shard.pass_days(6);
+    assert_eq!(shard.keys(), before);
+}

@@ -61,7 +61,7 @@ impl RequestRouter {
         answer: pending::Answer,
     ) {
         let mut batch = match v1::BrokerBatch::decode(batch) {
-            Ok(batch) => v1::BrokerBatch { new_containers: Vec::new(), ..batch },
+            Ok(batch) => v1::BrokerBatch { new_containers: Vec::new(), remote_copies: Vec::new(), ..batch },
             Err(error) => return answer(What::Refused(error.to_string())),
         };
         let subtree = batch.subtree.clone().map(Path::from).unwrap_or_default();

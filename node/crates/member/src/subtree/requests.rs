@@ -17,6 +17,7 @@ mod device_records;
 mod discover;
 mod explain;
 mod fleet;
+mod known_readers;
 mod reading_names;
 mod readings;
 mod scl_removal;

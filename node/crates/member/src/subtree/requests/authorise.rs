@@ -3,6 +3,7 @@
 //!
 //! An accessRight in the same shard is read from the view, without a lease or a delay. Others are leased.
 
+use super::known_readers;
 use crate::{
     clock,
     subtree::{
@@ -27,6 +28,9 @@ use std::{sync::Arc, time::Instant};
 
 /// Leases that a request has waited for. The cache may have dropped them by the time the request continues.
 pub(crate) type Leases = Vec<(Source, Lease)>;
+
+/// The responses of other SCLs that a check has used, by URI.
+pub(crate) type RemoteResources = Vec<(String, Option<Arc<Representation>>)>;
 
 pub(crate) enum Verdict {
     Granted(Admission),
@@ -65,6 +69,7 @@ pub(crate) struct Grounds<'a> {
     pub(crate) because: DecisionReason<'a>,
     /// The URI of the accessRight or of one of its holders, if it is on another SCL that did not respond.
     pub(crate) unreachable: Option<String>,
+    pub(crate) remote: RemoteResources,
 }
 
 pub(crate) fn authorise(
@@ -76,7 +81,17 @@ pub(crate) fn authorise(
     if hidden::is_target(&Tree::new(view, &shard.scl), request)? {
         return Ok(Verdict::Refused(Refusal::not_found()));
     }
-    judge(shard, view, request, leases, |_| Ok(()))
+    judge(shard, view, request, leases, |Grounds { admission, remote, unreachable, .. }| {
+        if remote.is_empty() && unreachable.is_none() {
+            return Ok(());
+        }
+        let Some(container) = known_readers::container_of(&admission.target) else { return Ok(()) };
+        if let Some(uri) = unreachable {
+            // The container may be newer than the outage, and have no copy yet.
+            known_readers::copy(shard, view, &container, &uri)?;
+        }
+        known_readers::store(shard, view, &container, remote)
+    })
 }
 
 /// Authorizes a request and passes the grounds for the verdict to `explain`. There are no grounds for a resource that
@@ -98,7 +113,8 @@ pub(crate) fn judge(
         Err(Lookup::Missing(source)) => return Ok(Verdict::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
-    let (governing, resolved) = match resolve(shard, view, admission.governing.clone(), leases) {
+    let mut remote = RemoteResources::new();
+    let (governing, resolved) = match resolve(shard, view, admission.governing.clone(), leases, &mut remote) {
         Ok(found) => found,
         Err(Lookup::Missing(source)) => return Ok(Verdict::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
@@ -112,7 +128,7 @@ pub(crate) fn judge(
         (&request.requesting_entity, &Circumstances::of(request, clock::now())),
         (admission.flag, options::attributes(request)),
         &mut |asked| {
-            let holder = find(shard, view, asked, leases)?;
+            let holder = find(shard, view, asked, leases, &mut remote)?;
             if let (None, HolderLookup::At(uri)) = (&holder, asked)
                 && is_unreachable(shard, uri, leases)
             {
@@ -132,6 +148,7 @@ pub(crate) fn judge(
         resolved: resolved.as_deref(),
         because,
         unreachable,
+        remote,
     })?;
     Ok(match (outcome, method) {
         // The edge decides whether an originator without any permission learns that the resource exists.
@@ -339,12 +356,12 @@ pub(crate) fn sight_in(
     needed: Option<Flag>,
     leases: &Leases,
 ) -> Result<Visibility, ViewError> {
-    let (governing, resolved) = match resolve(shard, view, governing.clone(), leases) {
+    let (governing, resolved) = match resolve(shard, view, governing.clone(), leases, &mut Vec::new()) {
         Ok(found) => found,
         Err(Lookup::Missing(source)) => return Ok(Visibility::Missing(source)),
         Err(Lookup::Failed(error)) => return Err(error),
     };
-    let mut find = |asked: HolderLookup<'_>| find(shard, view, asked, leases);
+    let mut find = |asked: HolderLookup<'_>| find(shard, view, asked, leases, &mut Vec::new());
     let flag = needed.unwrap_or(Flag::Discover);
     let decision = access::judge_in(&shard.scl, &governing, resolved.as_deref(), requester, flag, &mut find);
     match decision
@@ -364,13 +381,14 @@ fn resolve(
     view: &View<'_>,
     mut governing: GoverningRight,
     leases: &Leases,
+    remote: &mut RemoteResources,
 ) -> Result<(GoverningRight, Option<Arc<Representation>>), Lookup> {
     if let Some(collection) = governing.root_collection().cloned() {
         let representation = lookup(shard, view, Source::Here(collection), leases)?;
         governing = governing.with_collection(representation.as_deref());
     }
     let resolved = match governing.access_right_uri() {
-        Some(uri) => find(shard, view, HolderLookup::At(uri), leases)?,
+        Some(uri) => find(shard, view, HolderLookup::At(uri), leases, remote)?,
         None => None,
     };
     Ok((governing, resolved))
@@ -398,12 +416,13 @@ fn is_unreachable(shard: &Inner, uri: &str, leases: &Leases) -> bool {
     waited_for.or_else(|| Some(shard.rights.cached(&source)?.is_unsure)).unwrap_or_default()
 }
 
-/// Looks up an accessRight or a holder.
+/// Looks up an accessRight or a holder, and adds another SCL's response to `remote`.
 fn find(
     shard: &Inner,
     view: &View<'_>,
     asked: HolderLookup<'_>,
     leases: &Leases,
+    remote: &mut RemoteResources,
 ) -> Result<Option<Arc<Representation>>, Lookup> {
     let source = match asked {
         HolderLookup::At(uri) if is_below_link(shard, uri, leases)? => {
@@ -411,7 +430,12 @@ fn find(
         }
         _ => Source::asked(&shard.scl, asked),
     };
-    lookup(shard, view, source, leases)
+    let Source::Elsewhere(uri) = &source else { return lookup(shard, view, source, leases) };
+    let Some(lease) = valid_lease(shard, &source, leases) else { return Err(Lookup::Missing(source)) };
+    if !lease.is_unsure {
+        remote.push((uri.clone(), lease.representation.clone()));
+    }
+    Ok(lease.representation)
 }
 
 /// Returns true if an address looks local because the cluster has no `authorities`, but belongs to another SCL.
@@ -453,10 +477,13 @@ fn leased(
     leases: &Leases,
     believed: impl Fn(&Lease) -> bool,
 ) -> Result<Option<Arc<Representation>>, Lookup> {
-    let waited_for = leases.iter().find(|(known, lease)| *known == source && lease.is_fresh());
-    let lease = waited_for.map(|(_, lease)| lease.clone()).or_else(|| shard.rights.cached(&source));
-    match lease.filter(believed) {
+    match valid_lease(shard, &source, leases).filter(believed) {
         Some(lease) => Ok(lease.representation),
         None => Err(Lookup::Missing(source)),
     }
+}
+
+fn valid_lease(shard: &Inner, source: &Source, leases: &Leases) -> Option<Lease> {
+    let waited_for = leases.iter().find(|(known, lease)| known == source && lease.is_fresh());
+    waited_for.map(|(_, lease)| lease.clone()).or_else(|| shard.rights.cached(source))
 }

@@ -1,7 +1,7 @@
 //! One shard's part of a query for the readings of many containers (docs/decisions/0092).
 
 use super::{
-    authorise::{self, Leases, Visibility},
+    authorise::{self, Leases, RemoteResources, Visibility},
     scan_permission::{CheckStep, Grantee, ScanPermission},
 };
 use crate::subtree::{
@@ -221,7 +221,7 @@ impl PageReader<'_> {
         let Some((tombstone, governing)) = found else { return Ok(None) };
         let shard = &self.shard.inner;
         let requester = (&self.entity, Some(Flag::Read));
-        let check = |leases: &Leases| {
+        let check = |leases: &Leases, _: &mut RemoteResources| {
             Ok(match self.read(|view| authorise::sight(shard, view, &governing, requester, leases))? {
                 Visibility::Visible => CheckStep::Granted(Grantee::Requester),
                 Visibility::Hidden => {
@@ -230,7 +230,7 @@ impl PageReader<'_> {
                 Visibility::Missing(source) => CheckStep::Missing(source),
             })
         };
-        Ok(match self.shard.scan_permission(check, self.deadline).await? {
+        Ok(match self.shard.scan_permission(path, check, self.deadline).await? {
             // A tombstone only reports missing data, which a former reader must learn of.
             ScanPermission::Granted | ScanPermission::Undecided { before: Some(_) } => Some(tombstone),
             ScanPermission::Denied | ScanPermission::Undecided { before: None } => None,

@@ -4,13 +4,17 @@
 //! Any customer can name an accessRight on an SCL that does not respond, so that is a result for one resource and not an
 //! error of the scan. A shard of this cluster that does not respond is still an error.
 
-use super::authorise::{self, Leases, Verdict};
-use crate::subtree::{Lease, ShardError, ShardHandle, Source};
+use super::{
+    authorise::{self, Leases, RemoteResources, Verdict},
+    known_readers,
+};
+use crate::subtree::{Lease, ShardError, ShardHandle, Source, state::view::View};
 use banyan_broker::Slots;
 use banyan_model::{
     Entity, Method, Path, Representation, RequestPrimitive,
     access::{DecisionReason, Holder},
 };
+use banyan_proto::release::LaterFeature;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -31,7 +35,7 @@ pub(crate) enum Grantee {
 pub(crate) enum ScanPermission {
     Granted,
     Denied,
-    /// Another SCL does not respond. `before` is set if its last response to this node allowed the requester to read.
+    /// Another SCL does not respond. `before` is set if its last response allowed the requester to read.
     Undecided {
         before: Option<Grantee>,
     },
@@ -64,7 +68,7 @@ impl ShardHandle {
         }
         let request =
             RequestPrimitive::new(Method::Retrieve, container.child("contentInstances"), entity.clone());
-        let check = |leases: &Leases| {
+        let check = |leases: &Leases, remote: &mut RemoteResources| {
             let mut unreachable = None;
             let mut grantee = Grantee::Requester;
             let verdict = self.read_slots(Slots::only(container.slot()), |view| {
@@ -73,6 +77,7 @@ impl ShardHandle {
                         grantee = Grantee::Everybody;
                     }
                     unreachable = grounds.unreachable;
+                    *remote = grounds.remote;
                     Ok(())
                 })
             })?;
@@ -82,21 +87,35 @@ impl ShardHandle {
                 Verdict::Missing(source) => CheckStep::Missing(source),
             })
         };
-        self.scan_permission(check, deadline).await
+        match self.scan_permission(container, check, deadline).await? {
+            // Without stored copies, any client may be a reader.
+            ScanPermission::Undecided { .. } if !self.group().uses_later(LaterFeature::SubscriberAccess) => {
+                Err(ShardError::busy("cannot fetch an accessRight from another SCL"))
+            }
+            permission => Ok(permission),
+        }
     }
 
     /// Repeats a check until it has all leases that can be fetched.
     pub(super) async fn scan_permission(
         &self,
-        check: impl Fn(&Leases) -> Result<CheckStep, ShardError>,
+        container: &Path,
+        check: impl Fn(&Leases, &mut RemoteResources) -> Result<CheckStep, ShardError>,
         deadline: Instant,
     ) -> Result<ScanPermission, ShardError> {
         let mut leases = Leases::new();
         let mut failing = FailingScl::Skip;
         // Once this is true, the leases include expired copies.
         let mut is_undecided = false;
+        let mut uses_memory = false;
+        let slots = Slots::only(container.slot());
         let before = loop {
-            let (source, lease) = match check(&leases)? {
+            let mut remote = RemoteResources::new();
+            let step = check(&leases, &mut remote)?;
+            if !is_undecided && !remote.is_empty() {
+                self.read_slots(slots, |view| known_readers::store(&self.inner, view, container, remote))?;
+            }
+            let (source, lease) = match step {
                 CheckStep::Granted(_) if !is_undecided => return Ok(ScanPermission::Granted),
                 CheckStep::Denied { unreachable: None } if !is_undecided => {
                     return Ok(ScanPermission::Denied);
@@ -109,11 +128,23 @@ impl ShardHandle {
                     continue;
                 }
                 CheckStep::Granted(grantee) => break Some(grantee),
+                // This node may have fetched a newer version for another container.
+                CheckStep::Denied { unreachable: None } if !uses_memory => {
+                    uses_memory = true;
+                    is_undecided = false;
+                    leases.clear();
+                    continue;
+                }
                 CheckStep::Denied { unreachable: None } => break None,
                 CheckStep::Denied { unreachable: Some(uri) } => {
                     is_undecided = true;
-                    let lease = own_lease(self.inner.remote_rights.last_copy(&uri));
-                    (Source::Elsewhere(uri), lease)
+                    let copy = if uses_memory {
+                        self.inner.remote_rights.last_copy(&uri)
+                    } else {
+                        let copy = |view: &View<'_>| known_readers::copy(&self.inner, view, container, &uri);
+                        self.read_slots(slots, copy)?
+                    };
+                    (Source::Elsewhere(uri), own_lease(copy))
                 }
                 CheckStep::Missing(source) => {
                     let lease = self.fetch_for_scan(&source, failing, deadline).await?;
