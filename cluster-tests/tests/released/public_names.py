@@ -114,9 +114,10 @@ def implementations(index: Json, item: Json) -> list[Json]:
 
 
 def is_settings(path: str, index: Json, item: Json) -> bool:
-    """Returns true for a type that is read from a settings file."""
+    """Returns true for a type that is read from a settings file, or holds the validated settings."""
     traits = {block["trait"]["path"].rpartition("::")[2] for block in implementations(index, item) if block["trait"]}
-    return "Deserialize" in traits and bool(re.search(r"::config::|::Config$", path))
+    holds_settings = "Deserialize" in traits or path.endswith("::ValidConfig")
+    return holds_settings and bool(re.search(r"::config::|::Config$", path))
 
 
 def methods(index: Json, item: Json) -> Iterator[str]:
