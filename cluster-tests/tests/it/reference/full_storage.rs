@@ -33,8 +33,14 @@ fn a_cluster_that_one_application_fills_keeps_serving_and_resumes_after_a_deleti
         let mut first = None;
         // The log must not take over the space of the deleted data.
         for _ in 0..5 {
-            let stored = fill(&bob, BOB, 1_000_000, FULL).await;
-            assert!(stored >= *first.get_or_insert(stored) / 2 && stored > 10, "{stored} after {first:?}");
+            let mut stored = 0;
+            // A value takes space twice until its log entry is purged, so the first rejection can be temporary.
+            eventually(TIMEOUT, async || {
+                stored += fill(&bob, BOB, 1_000_000, FULL).await;
+                let is_enough = stored >= *first.get_or_insert(stored) / 2 && stored > 10;
+                is_enough.then_some(()).ok_or(format!("{stored} after {first:?}"))
+            })
+            .await;
             let largest = &usage(&site)["usage"][0];
             assert_eq!((&largest["path"], &largest["instances"]), (&json!(BOB), &json!(stored)));
             alice.get(&format!("{ALICE}/containers/data")).await.expect(200);
