@@ -26,6 +26,8 @@ pub struct ValidConfig {
     pub raft: banyan_raft::Config,
     pub storage: banyan_storage::Config,
     pub subtree: subtree::Config,
+    #[doc(hidden)]
+    pub subtree_bytes_max: Option<u64>,
     pub request: request::Config,
     pub delivery: delivery::Config,
     pub keys: security::Config,
@@ -108,6 +110,7 @@ impl Config {
             raft,
             storage,
             subtree,
+            subtree_bytes_max: self.policy.subtree_bytes_max.filter(|bytes| *bytes > 0),
             request,
             delivery,
             keys,

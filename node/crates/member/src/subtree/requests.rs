@@ -7,6 +7,8 @@ pub(super) mod broker;
 mod onem2m;
 pub(super) mod read;
 pub(super) mod registry;
+pub(super) mod scan_permission;
+pub(super) mod topics;
 pub(super) mod write;
 
 mod actor;
@@ -15,9 +17,10 @@ mod device_records;
 mod discover;
 mod explain;
 mod fleet;
+mod known_readers;
 mod reading_names;
 mod readings;
 mod scl_removal;
-mod topics;
+mod time_repair;
 
 pub use explain::Explanation;
