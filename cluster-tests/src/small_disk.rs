@@ -64,12 +64,8 @@ impl SmallDisk {
     }
 
     fn free_bytes(&self) -> u64 {
-        let output =
-            Command::new("stat").args(["-f", "-c", "%a %S"]).arg(&self.folder).output().expect("stat runs");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let mut numbers =
-            text.split_whitespace().map(|number| number.parse::<u64>().expect("stat prints numbers"));
-        numbers.next().unwrap_or_default() * numbers.next().unwrap_or_default()
+        let stats = rustix::fs::statvfs(&self.folder).expect("the file system is mounted");
+        stats.f_bavail * stats.f_frsize
     }
 }
 

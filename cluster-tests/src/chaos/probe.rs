@@ -1,8 +1,8 @@
 //! An application with which a fault checks its own consequences. Every method panics on a violation.
 
 use banyan_model::Timestamp;
+use banyan_program::clock::now_ms;
 use futures_util::future::join_all;
-use std::time::SystemTime;
 
 use super::round_context::{RESPONSE_TIMEOUT, create, until_success};
 use crate::body;
@@ -110,9 +110,4 @@ impl Probe {
         })
         .await
     }
-}
-
-fn now_ms() -> i64 {
-    let elapsed = SystemTime::UNIX_EPOCH.elapsed().expect("the clock is after 1970");
-    i64::try_from(elapsed.as_millis()).expect("the time fits in 64 bits")
 }

@@ -54,7 +54,7 @@ fn a_cluster_that_one_application_fills_keeps_serving_and_resumes_after_a_deleti
                     // Of the 80 MiB next to the reserve and the ballast, the log keeps about half for reuse.
                     if state > (10 * MIB) as f64 || free < ((256 + 24) * MIB) as f64 {
                         return Err(format!(
-                            "{free} bytes are free, {} in the log",
+                            "{free} bytes are free, {state} in the state, {} in the log",
                             metric(node, "banyan_log_disk_bytes").await
                         ));
                     }

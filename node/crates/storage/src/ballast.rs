@@ -16,7 +16,7 @@ const NAME: &str = "ballast";
 const AMPLE_BYTES: u64 = 1 << 30;
 const SHORT_LIFE: Duration = Duration::from_secs(60);
 
-fn wanted_bytes(free_bytes_min: u64) -> u64 {
+pub(crate) fn wanted_bytes(free_bytes_min: u64) -> u64 {
     free_bytes_min / 4
 }
 

@@ -51,8 +51,8 @@ pub(crate) trait LogEngine: Send + Sync + 'static {
         to: u64,
         bytes_max: usize,
     ) -> Result<Vec<(u64, Bytes)>, EngineError>;
-    /// Frees the space of compacted entries. Runs concurrently with `write`.
-    fn reclaim(&self) -> Result<(), EngineError>;
+    /// Frees the space of compacted entries, unless that may copy more than `free_bytes`. Runs concurrently with `write`.
+    fn reclaim(&self, free_bytes: u64) -> Result<(), EngineError>;
     /// Frees more than `reclaim`, by copying at most `free_bytes`. Must not run concurrently with `reclaim`.
     fn shrink(&self, _free_bytes: u64) -> Result<(), EngineError> {
         Ok(())

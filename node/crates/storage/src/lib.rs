@@ -55,5 +55,6 @@ mod tests;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::space::{DiskGauge, DiskLevel};
+    pub use crate::state::mark_background;
     pub use crate::store::disk_gauge;
 }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use crate::Config;
+use crate::{Config, ballast};
 
-/// The log files get at most one in this many bytes of the space that is available to the node.
+/// The log's size limit is at most one in this many bytes of the space that is available to the node. raft-engine keeps up
+/// to half as much again for reuse.
 const LOG_SHARE: u64 = 16;
 const LOG_FILES_MIN: u64 = 4;
 const LOG_FILE_BYTES_MIN: u64 = 1 << 20;
+const OVERLAY_BYTES_MIN: u64 = 1 << 20;
 
 /// How full a disk is. Nodes exchange the numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +81,14 @@ pub(crate) fn fit_log(config: &Config, available_bytes: u64) -> Config {
     Config { log_bytes_max, log_file_bytes, ..config.clone() }
 }
 
+/// Returns the limit on unwritten changes, given the space that remains once they are written. It falls as the disk
+/// approaches its reserve, because the replay after a crash on a full disk must fit into the ballast.
+pub(crate) fn overlay_bytes_max(config: &Config, remaining_bytes: u64) -> usize {
+    let lowest = (ballast::wanted_bytes(config.free_bytes_min) / 8).max(OVERLAY_BYTES_MIN);
+    let spare = remaining_bytes.saturating_sub(config.free_bytes_min).max(lowest);
+    config.overlay_bytes_max.min(usize::try_from(spare).unwrap_or(usize::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{DiskLevel::*, *};
@@ -90,6 +100,12 @@ mod tests {
             [Available, Reserve, Reserve, Exhausted]
         );
         assert_eq!(DiskLevel::of(0, 0), Available);
+    }
+
+    #[test]
+    fn fewer_changes_stay_unwritten_near_the_reserve() {
+        let limit = |mib: u64| overlay_bytes_max(&Config::default(), mib << 20) >> 20;
+        assert_eq!([8_000, 300, 256, 0].map(limit), [128, 44, 8, 8]);
     }
 
     #[test]

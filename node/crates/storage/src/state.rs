@@ -36,6 +36,12 @@ pub struct GroupState {
 #[derive(Debug, Default)]
 pub struct Batch {
     changes: Vec<BatchChange>,
+    is_background: bool,
+}
+
+/// Marks a batch as a step of long background work, whose changes reach the disk in smaller parts than usual.
+pub fn mark_background(batch: &mut Batch) {
+    batch.is_background = true;
 }
 
 #[derive(Debug)]

@@ -458,12 +458,14 @@ impl StoreContext {
         self.log_queue.record_rounds()
     }
 
-    /// Queries the file system, and updates the gauge.
+    /// Queries the file system, and updates the gauge and the limit on unwritten changes.
     fn measure_free_bytes(&self) -> Option<u64> {
         // Read first, so that changes that are being written count twice rather than not at all.
         let unwritten = self.budget.bytes() as u64;
         let free = disk::free_bytes(&self.dir)?;
-        self.gauge.set_level(DiskLevel::of(free.saturating_sub(unwritten), self.config.free_bytes_min));
+        let remaining = free.saturating_sub(unwritten);
+        self.gauge.set_level(DiskLevel::of(remaining, self.config.free_bytes_min));
+        self.budget.set_limit(space::overlay_bytes_max(&self.config, remaining));
         Some(free)
     }
 
@@ -502,7 +504,7 @@ impl StoreContext {
                 return;
             }
             parking_lot::MutexGuard::unlocked(&mut closing, || {
-                if let Err(error) = self.log_engine.reclaim() {
+                if let Err(error) = self.log_engine.reclaim(self.measure_free_bytes().unwrap_or(u64::MAX)) {
                     self.failure.record("reclaim log files", error);
                 } else if let Err(error) = self.shrink_if_tight() {
                     self.failure.record("shrink its files", error);

@@ -234,7 +234,7 @@ impl LogEngine for SimulatedDisk {
         Ok(read)
     }
 
-    fn reclaim(&self) -> Result<(), EngineError> {
+    fn reclaim(&self, _: u64) -> Result<(), EngineError> {
         self.0.lock().result()
     }
 }

@@ -31,6 +31,9 @@ const SHRINK_BYTES_MIN: u64 = 2 << 20;
 /// The delay after shrinking, as a multiple of its duration.
 const SHRINK_DELAY_FACTOR: u32 = 20;
 
+/// Bytes that are read at a time to measure the entries.
+const MEASURE_STEP_BYTES: usize = 1 << 20;
+
 /// Prefix of our keys; raft-engine uses keys of its own.
 const KEY: &[u8] = b"v:";
 
@@ -123,6 +126,35 @@ impl RaftLog {
         }
         Ok(RaftLog { engine, has_garbage: AtomicBool::new(true), next_shrink: Mutex::new(Instant::now()) })
     }
+
+    /// Returns true if a copy of all entries fits into `bytes_max`. The engine does not report their size, so they are
+    /// read if its files are larger than that.
+    fn entries_fit(&self, bytes_max: u64) -> Result<bool, EngineError> {
+        if self.engine.get_used_size() as u64 <= bytes_max {
+            return Ok(true);
+        }
+        let mut bytes = 0;
+        for group in self.groups() {
+            let mut next = 0;
+            while let Some((first, last)) = self.span(group).filter(|(_, last)| next <= *last) {
+                next = next.max(first);
+                let mut entries = Vec::new();
+                let step = Some(MEASURE_STEP_BYTES);
+                match self.engine.fetch_entries_to::<Entry>(group.0, next, last + 1, step, &mut entries) {
+                    // The group has changed concurrently, and the next round measures it again.
+                    Ok(0) | Err(raft_engine::Error::EntryCompacted | raft_engine::Error::EntryNotFound) => {
+                        return Ok(false);
+                    }
+                    count => next += count? as u64,
+                }
+                bytes += entries.iter().map(|entry| entry.value.len() as u64).sum::<u64>();
+                if bytes > bytes_max {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
 }
 
 impl LogEngine for RaftLog {
@@ -211,7 +243,11 @@ impl LogEngine for RaftLog {
         })
     }
 
-    fn reclaim(&self) -> Result<(), EngineError> {
+    fn reclaim(&self, free_bytes: u64) -> Result<(), EngineError> {
+        // The rest remains for concurrent writes.
+        if !contain(|| self.entries_fit(free_bytes / 4 * 3))? {
+            return Ok(());
+        }
         // The engine returns the groups whose old entries pin files, so that the caller can compact them; after nine
         // rounds it rewrites these entries itself. The groups purge their logs at their own pace, so this code relies
         // on the rewrite, which keeps an idle group from pinning a file forever.
@@ -220,5 +256,34 @@ impl LogEngine for RaftLog {
             tracing::debug!(groups = ?lagging_groups, "old entries of some groups prevent reclaiming log files");
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reclaiming_copies_no_more_than_the_free_space() {
+        const MIB: u64 = 1 << 20;
+        let dir = tempfile::tempdir().unwrap();
+        let config = crate::Config { log_file_bytes: MIB, log_bytes_max: 4 * MIB, ..Default::default() };
+        let log = RaftLog::open(dir.path(), &config).unwrap();
+        let bytes_of = |extension: &str| -> u64 {
+            let files = fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
+            let files = files.filter(|path| path.extension().is_some_and(|own| own == extension));
+            files.map(|path| path.metadata().unwrap().len()).sum()
+        };
+        let group = GroupId(1);
+        for index in 1..=16 {
+            let entries = vec![(index, vec![7; MIB as usize].into())];
+            log.write(vec![LogWrite::Append { group, entries }]).unwrap();
+        }
+        log.reclaim(4 * MIB).unwrap();
+        assert!(bytes_of("rewrite") < 4 * MIB);
+
+        log.write(vec![LogWrite::Compact { group, first: 15 }]).unwrap();
+        log.reclaim(4 * MIB).unwrap();
+        assert!(bytes_of("raftlog") < 8 * MIB);
     }
 }

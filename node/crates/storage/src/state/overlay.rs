@@ -59,6 +59,7 @@ pub(crate) struct Change {
     pub(crate) saved: u64,
     /// Number of changes of the group that wait to be written.
     pub(crate) waiting: usize,
+    pub(crate) is_background: bool,
 }
 
 impl Changes {
@@ -127,7 +128,7 @@ impl Overlay {
     }
 
     pub(crate) fn commit(&self, batch: Batch) -> Change {
-        let mut change = Change::default();
+        let mut change = Change { is_background: batch.is_background, ..Change::default() };
         let _no_import = self.import_gate.read();
         let mut generations = self.generations.write();
         for capture in &generations.captures {

@@ -28,13 +28,14 @@ const SHARED_CHANGES_MAX: usize = 512;
 /// Number of pending changes in one group that triggers an immediate write, because all readers wait while its batch is
 /// written.
 const WAITING_CHANGES_MAX: usize = 4_096;
+/// The same during background work, which must not slow requests down.
+const BACKGROUND_CHANGES_MAX: usize = 128;
 
 /// The memory used by overlays, and the callers that wait for the disk.
 pub(crate) struct OverlayBudget {
     state: Mutex<State>,
     work: Condvar,
     done: Condvar,
-    bytes_max: i64,
     write_behind: Duration,
     failure: FailureLatch,
     pub(crate) counters: Counters,
@@ -55,6 +56,7 @@ struct State {
     /// Bytes of all overlays, including frozen generations. Briefly negative if a change is written before its
     /// committer has counted it.
     bytes: i64,
+    bytes_max: i64,
     /// Time at which the oldest waiting change was committed.
     dirty_since: Option<Instant>,
     /// True if a group has so many changes that they must not wait longer.
@@ -69,13 +71,21 @@ struct State {
 impl OverlayBudget {
     pub(crate) fn new(bytes_max: usize, write_behind: Duration, failure: FailureLatch) -> OverlayBudget {
         OverlayBudget {
-            state: Mutex::default(),
+            state: Mutex::new(State { bytes_max: bytes_max as i64, ..State::default() }),
             work: Condvar::new(),
             done: Condvar::new(),
-            bytes_max: bytes_max as i64,
             write_behind,
             failure,
             counters: Counters::default(),
+        }
+    }
+
+    /// Changes the memory limit.
+    pub(crate) fn set_limit(&self, bytes_max: usize) {
+        let bytes_max = bytes_max as i64;
+        if std::mem::replace(&mut self.state.lock().bytes_max, bytes_max) != bytes_max {
+            self.work.notify_one();
+            self.done.notify_all();
         }
     }
 
@@ -84,7 +94,7 @@ impl OverlayBudget {
     pub(crate) fn admit(&self) {
         let mut state = self.state.lock();
         let full =
-            |state: &State| state.bytes >= self.bytes_max && !state.writer_gone && !self.failure.is_set();
+            |state: &State| state.bytes >= state.bytes_max && !state.writer_gone && !self.failure.is_set();
         if full(&state) {
             self.counters.waits.fetch_add(1, Ordering::Relaxed);
         }
@@ -101,8 +111,9 @@ impl OverlayBudget {
         if first {
             state.dirty_since = Some(Instant::now());
         }
-        let many = state.bytes >= self.bytes_max / 2;
-        let urgent = change.waiting >= WAITING_CHANGES_MAX && !state.urgent;
+        let many = state.bytes >= state.bytes_max / 2;
+        let waiting_max = if change.is_background { BACKGROUND_CHANGES_MAX } else { WAITING_CHANGES_MAX };
+        let urgent = change.waiting >= waiting_max && !state.urgent;
         state.urgent |= urgent;
         drop(state);
         if first || many || urgent {
@@ -158,7 +169,7 @@ impl OverlayBudget {
         let mut state = self.state.lock();
         loop {
             let due = state.dirty_since.map(|since| since + self.write_behind);
-            let many = state.bytes >= self.bytes_max / 2;
+            let many = state.bytes >= state.bytes_max / 2;
             let over = due.is_some_and(|due| due <= Instant::now());
             if state.closed || state.rounds_requested > state.rounds_finished || many || over || state.urgent
             {

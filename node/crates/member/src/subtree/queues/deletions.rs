@@ -13,9 +13,10 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 /// The size of a step, in small records.
-const RECORDS_MAX: u32 = 256;
+const RECORDS_MAX: u32 = 64;
 const AWAITED_RECORDS_MAX: u32 = 2_048;
-/// Maximum delay between two steps. Otherwise the delay is as long as the step, which leaves a busy shard more time.
+/// The delay after a step, as a multiple of its duration, and its maximum. A busy shard gets more time for its requests.
+const DELAY_FACTOR: u32 = 4;
 const DELAY_MAX: Duration = Duration::from_millis(50);
 /// Delay after a failed step.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -86,7 +87,7 @@ impl ShardHandle {
         match awaited {
             Some(path) if self.has_deletion(&path)? => self.deletion_step(&path, AWAITED_RECORDS_MAX).await?,
             Some(_) => *self.inner.signals.awaited_deletion.lock() = None,
-            None => sleep(started.elapsed().min(DELAY_MAX)).await,
+            None => sleep((started.elapsed() * DELAY_FACTOR).min(DELAY_MAX)).await,
         }
         Ok(())
     }

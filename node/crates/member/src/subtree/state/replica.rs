@@ -62,6 +62,8 @@ struct AppliedState {
     knows_features: bool,
     /// True if the last batch had commands, until it is visible.
     has_commands: bool,
+    /// True if the current batch has a step of a deletion.
+    has_deletion_step: bool,
     /// True if the last batch may have stored instances that are not in the journal.
     is_unrecorded: bool,
     /// Effects of the last batch, until it is visible.
@@ -116,6 +118,7 @@ impl ShardReplica {
                 .get_or_insert(banyan_model::envelope::order_at(Timestamp(newest.0.saturating_add(1))));
             *newest = entry.at();
         }
+        applied.has_deletion_step |= matches!(entry, ShardEntry::Deletion { .. });
         let AppliedState { effects, arrivals, journal, hints, .. } = applied;
         journal.names = journal.names.at(*newest);
         staged.below().show_deleted(matches!(entry, ShardEntry::Deletion { .. }));
@@ -345,6 +348,9 @@ impl Replica for ShardReplica {
         };
         if !commands.is_empty() {
             staged.write(clock, batch);
+        }
+        if mem::take(&mut applied.has_deletion_step) {
+            banyan_storage::internal::mark_background(batch);
         }
         applied.clock = Some(clock);
         self.owned_slots.wrote(&slots);
