@@ -422,7 +422,19 @@ impl Group {
             }
             // The metrics change several times for each entry. Until the role changes, only `acked` needs them.
             if is_current && now.ready == now.is_me {
-                let _ = tokio::time::timeout(config.heartbeat, roles.changed()).await;
+                // The role's metrics also have the time of the last append, which does not count as a change.
+                let change = async {
+                    while roles.changed().await.is_ok() {
+                        let new = roles.borrow_watched();
+                        if (new.vote, new.state, new.current_leader)
+                            != (role.vote, role.state, role.current_leader)
+                            || !Arc::ptr_eq(&new.membership_config, &role.membership_config)
+                        {
+                            break;
+                        }
+                    }
+                };
+                let _ = tokio::time::timeout(config.heartbeat, change).await;
             }
             // The core reports why it exited, unless it panicked.
             if metrics.changed().await.is_err() && metrics.borrow_watched().running_state.is_ok() {

@@ -1,6 +1,7 @@
-//! tokio as used by openraft, with a cheaper watch channel. In a simulation, tasks belong to their node, which also draws
+//! tokio as used by openraft, with cheaper channels. In a simulation, tasks belong to their node, which also draws
 //! the random numbers.
 
+mod mpsc;
 mod watch;
 
 use std::time::Duration;
@@ -11,6 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::task;
+use mpsc::Mpsc;
 use watch::Watch;
 
 #[derive(Debug)]
@@ -26,7 +28,7 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + Send> = <Tokio as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = StdRng;
-    type Mpsc = <Tokio as AsyncRuntime>::Mpsc;
+    type Mpsc = Mpsc;
     type Watch = Watch;
     type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
     type Mutex<T: Send + 'static> = <Tokio as AsyncRuntime>::Mutex<T>;
@@ -81,6 +83,18 @@ impl AsyncRuntime for Runtime {
 #[cfg(test)]
 mod tests {
     type Suite = openraft::rt::testing::Suite<super::Runtime>;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_bounded_channel_passes_the_tests_of_openraft() {
+        Suite::test_mpsc_recv_empty().await;
+        Suite::test_mpsc_recv_channel_closed().await;
+        Suite::test_mpsc_weak_sender_wont_prevent_channel_close().await;
+        Suite::test_mpsc_weak_sender_upgrade().await;
+        Suite::test_mpsc_send().await;
+        Suite::test_mpsc_send_to_closed_channel().await;
+        Suite::test_mpsc_buffer_size_range().await;
+        Suite::test_mpsc_backpressure().await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_watch_channel_passes_the_tests_of_openraft() {
