@@ -7,6 +7,7 @@
 pub(super) mod fleet;
 mod memory;
 mod merge;
+mod query_threads;
 mod selected;
 
 use super::Forwarder;
@@ -29,6 +30,9 @@ use std::{mem, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 
+/// Size up to which a page is decoded without changing threads.
+const SMALL_PAGE_BYTES: usize = 16 << 10;
+
 /// Readings that are fetched page by page.
 struct Source {
     client: Client,
@@ -50,9 +54,9 @@ pub(super) async fn read(
     request.readings = Some(ReadingsRequest::Read(selected.query()));
     let mut response = forwarder.handle(request.clone()).await;
     let Body::Readings(page) = mem::replace(&mut response.body, Body::None) else { return Err(response) };
-    let mut source =
-        Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
-    let mut first = vec![source.selected.add(page)];
+    let source = Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
+    let (mut lines, mut source) = source.decode(page).await?;
+    let mut first = vec![lines];
     let mut memory = QueryMemory::new(forwarder, &source.request.requesting_entity);
     // The lines of the last page are encoded immediately, and then count as output.
     let mut first_bytes = 0;
@@ -64,7 +68,8 @@ pub(super) async fn read(
         first_bytes += first.last().map_or(0, footprint);
         memory.charge(first_bytes + source.selected.footprint())?;
         let page = source.next_page().await?;
-        first.push(source.selected.add(page));
+        (lines, source) = source.decode(page).await?;
+        first.push(lines);
     }
     if source.selected.is_complete() {
         return Ok(SelectedLines { first, rest: None, next: source.selected.next() });
@@ -83,12 +88,11 @@ async fn next_lines(
     if source.selected.is_complete() {
         return Ok(None);
     }
-    let page =
-        source.next_page().await.map_err(|response| listing_error(&source.request.target, response))?;
-    let lines = source.selected.add(page);
-    memory
-        .charge(source.selected.footprint())
-        .map_err(|response| listing_error(&source.request.target, response))?;
+    let target = source.request.target.clone();
+    let failure = |response| listing_error(&target, response);
+    let page = source.next_page().await.map_err(failure)?;
+    let (lines, source) = source.decode(page).await.map_err(failure)?;
+    memory.charge(source.selected.footprint()).map_err(failure)?;
     Ok(Some((lines, (source, permit, memory))))
 }
 
@@ -110,6 +114,12 @@ fn hashes(names: &[String]) -> Vec<NameHash> {
 }
 
 impl Source {
+    async fn decode(mut self, page: ReadingsPage) -> Result<(Lines, Source), ResponsePrimitive> {
+        let bytes: usize = page.instances.iter().map(|instance| instance.content.bytes.len()).sum();
+        let step = Box::pin(async move { Ok((self.selected.add(page), self)) });
+        if bytes <= SMALL_PAGE_BYTES { step.await } else { query_threads::run(step).await }
+    }
+
     /// Continues at the newest reading that may have one of these names. The first page has shown that the requester may
     /// read the container.
     async fn skip_other_names(&mut self, names: &[NameHash]) -> Result<(), ResponsePrimitive> {

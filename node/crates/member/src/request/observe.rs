@@ -59,12 +59,13 @@ impl RequestRouter {
             Ok(observer) => {
                 if let Some(watched) = watched {
                     let router = self.clone();
+                    let check_permission = observer.permission_check();
                     crate::task::spawn(async move {
                         // If this fails, a revoked permission still closes the watch at the next instance.
-                        if router.depend_on_rights_over(&shard, [watched.clone()].into()).await.is_ok() {
+                        if router.depend_on_rights_over(&shard, [watched].into()).await.is_ok() {
                             // The permission may have been revoked earlier and still be cached until its lease expires.
                             tokio::time::sleep(router.inner.config.rights_lease).await;
-                            shard.check_observer(&watched);
+                            check_permission();
                         }
                     });
                 }

@@ -13,7 +13,7 @@ mod rows;
 mod scope;
 mod series;
 
-use super::{Forwarder, listing_error, memory::QueryMemory};
+use super::{Forwarder, listing_error, memory::QueryMemory, query_threads};
 use banyan_client::Client;
 use banyan_codec::internal::Footprint;
 use banyan_codec::readings::FleetRows;
@@ -72,18 +72,20 @@ pub(in crate::cluster) async fn read(
     }
     let permit = forwarder.guard.take_listing(&entity).map_err(|full| *full)?;
     let is_buffered = matches!(selection.rows, RowSelection::Gauges { .. });
-    let mut query = Query::open(forwarder, &entity, &scope, selection).await?;
+    let query = Query::open(forwarder, &entity, &scope, selection).await?;
     // As long as nothing is sent, an error is the status of the response.
-    let mut first = vec![query.next_part().await?];
+    let (mut part, mut query) = query.next_part().await?;
+    let mut first = vec![part];
     while is_buffered && !query.is_complete {
         query.buffered_bytes += first.last().map_or(0, |part| part.footprint());
-        first.push(query.next_part().await?);
+        (part, query) = query.next_part().await?;
+        first.push(part);
     }
-    let rest = stream::try_unfold((query, scope, permit), |(mut query, scope, permit)| async move {
+    let rest = stream::try_unfold((query, scope, permit), |(query, scope, permit)| async move {
         if query.is_complete {
             return Ok(None);
         }
-        let part = query.next_part().await.map_err(|response| listing_error(&scope, response))?;
+        let (part, query) = query.next_part().await.map_err(|response| listing_error(&scope, response))?;
         Ok(Some((part, (query, scope, permit))))
     });
     Ok(stream::iter(first).map(Ok).chain(rest).boxed())
@@ -95,7 +97,7 @@ impl Query {
         entity: &Entity,
         scope: &Path,
         mut selection: FleetSelection,
-    ) -> Result<Query, ResponsePrimitive> {
+    ) -> Result<Box<Query>, ResponsePrimitive> {
         let requester = Requester {
             client: forwarder.client.clone(),
             scl: forwarder.contacts.scl.clone(),
@@ -115,16 +117,20 @@ impl Query {
         }
         let mut memory = QueryMemory::new(forwarder, entity);
         memory.charge(pages.page_bytes)?;
-        Ok(Query {
+        Ok(Box::new(Query {
             pages,
             rows: Rows::new(requester, selection),
             is_complete: false,
             memory,
             buffered_bytes: 0,
-        })
+        }))
     }
 
-    async fn next_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
+    async fn next_part(mut self: Box<Self>) -> Result<(Vec<FleetRows>, Box<Query>), ResponsePrimitive> {
+        query_threads::run(async move { Ok((self.read_part().await?, self)) }).await
+    }
+
+    async fn read_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
         let mut part = Vec::new();
         let mut count = 0;
         let mut bytes = 0;

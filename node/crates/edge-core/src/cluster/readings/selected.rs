@@ -19,7 +19,7 @@ struct PageSize {
 }
 
 /// Page size for responses of any length.
-const LONG: PageSize = PageSize { instances: 1_000, octets: 512 << 10 };
+const LONG: PageSize = PageSize { instances: 1_000, octets: 128 << 10 };
 /// Page size for a single reading. An instance's readings are final only once the next instance has arrived too.
 const SHORT: PageSize = PageSize { instances: 2, octets: 8 << 10 };
 /// Estimated size in bytes of a reading with its name and time.

@@ -7,7 +7,7 @@
 //! Invariants: a watch stores one position per container, however many instances are new; without watches, an instance
 //! costs nothing here; a watch that is reported complete up to a time was sent every earlier instance that it may read.
 
-use crate::subtree::{ShardError, ShardHandle, TopicFilter, handle::Inner, state::view::View};
+use crate::subtree::{ShardError, ShardHandle, TopicFilter, state::view::View};
 use banyan_model::{
     Entity, Path, Timestamp,
     query::{self, ArrivalsPage, Beginning},
@@ -31,6 +31,9 @@ const RIGHTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum lag in milliseconds of the last reported `complete_before` while there are no new instances.
 const LAG_MAX_MS: i64 = 1_000;
+
+/// A sequence that makes a watch check its permission without reading an instance again.
+const NO_INSTANCE: u64 = u64::MAX;
 
 /// New instances of a container, with the sequence of the first one.
 pub(crate) struct NewInstances {
@@ -296,22 +299,32 @@ impl ShardHandle {
     /// containers check it with the next instance.
     pub(crate) fn check_observers(&self) {
         for scope in self.inner.signals.observers().scopes() {
-            self.check_observer(&scope);
+            if self.is_container(&scope) {
+                self.inner.signals.observers().announce(&scope, NO_INSTANCE);
+            }
         }
     }
 
-    /// Makes the watches on one container check their read permission.
-    pub(crate) fn check_observer(&self, container: &Path) {
-        let Inner { signals, scl, .. } = &*self.inner;
-        let state = self.inner.read_at(container, |view| Tree::new(view, scl).instances(container));
-        if matches!(state, Ok(Some(_))) {
-            // No instance has this sequence, so none is read again.
-            signals.observers().announce(container, u64::MAX);
-        }
+    fn is_container(&self, container: &Path) -> bool {
+        let state =
+            self.inner.read_at(container, |view| Tree::new(view, &self.inner.scl).instances(container));
+        matches!(state, Ok(Some(_)))
     }
 }
 
 impl Observer {
+    /// Returns a function that makes this watch, and no other one on its container, check its read permission.
+    pub(crate) fn permission_check(&self) -> impl FnOnce() + Send + use<> {
+        let shard = self.shard.clone();
+        let scope = self.scope.clone();
+        let news = Arc::clone(&self.news);
+        move || {
+            if shard.is_container(&scope) {
+                news.add(&scope, NO_INSTANCE);
+            }
+        }
+    }
+
     fn has_container(&self) -> Result<bool, ShardError> {
         let inner = &self.shard.inner;
         inner.read_at(&self.scope, |view| Ok(Tree::new(view, &inner.scl).instances(&self.scope)?.is_some()))

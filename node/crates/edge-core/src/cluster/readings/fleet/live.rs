@@ -27,7 +27,7 @@ struct Follower {
     selection: FleetSelection,
     /// The end of the current window, and its unsent rows.
     until: Timestamp,
-    query: Query,
+    query: Box<Query>,
     /// Time spent fetching the current window.
     busy: Duration,
     _permit: FairPermit,
@@ -54,10 +54,9 @@ pub(super) async fn follow(
         busy: started.elapsed(),
         _permit,
     };
-    let parts = stream::try_unfold(follower, |mut follower| async move {
-        let part = follower.next_part().await;
-        let part = part.map_err(|response| listing_error(&follower.scope, response))?;
-        Ok(Some((part, follower)))
+    let parts = stream::try_unfold(follower, |follower| async move {
+        let scope = follower.scope.clone();
+        follower.next_part().await.map(Some).map_err(|response| listing_error(&scope, response))
     });
     let start = stream::iter([Ok(vec![FleetRows::Position(since)])]);
     Ok(forwarder.live.counted(start.chain(parts)).boxed())
@@ -70,7 +69,7 @@ async fn window(
     scope: &Path,
     selection: &FleetSelection,
     since: Timestamp,
-) -> Result<(Query, Timestamp), ResponsePrimitive> {
+) -> Result<(Box<Query>, Timestamp), ResponsePrimitive> {
     let until = Timestamp(now().0 - CLOCK_MARGIN_MS);
     let mut selection = selection.clone();
     selection.rows = RowSelection::Arrived(since.min(until)..until);
@@ -78,7 +77,7 @@ async fn window(
 }
 
 impl Follower {
-    async fn next_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
+    async fn next_part(mut self) -> Result<(Vec<FleetRows>, Follower), ResponsePrimitive> {
         if self.query.is_complete {
             self.query.memory.release();
             sleep((std::mem::take(&mut self.busy) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
@@ -88,9 +87,10 @@ impl Follower {
             (self.query, self.until) =
                 window(&self.forwarder, &self.entity, &self.scope, &self.selection, self.until).await?;
         }
-        let mut part = self.query.next_part().await?;
+        let (mut part, query) = self.query.next_part().await?;
+        self.query = query;
         part.extend(self.query.is_complete.then_some(FleetRows::Position(self.until)));
         self.busy += started.elapsed();
-        Ok(part)
+        Ok((part, self))
     }
 }

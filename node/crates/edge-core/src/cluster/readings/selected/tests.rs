@@ -188,10 +188,10 @@ fn a_few_readings_need_a_short_page() {
         size(Selection { newest: Some(900), limit: Some(100), ..Selection::default() }),
         (102, 10_000)
     );
-    assert_eq!(size(Selection { newest: Some(u64::MAX), ..Selection::default() }), (1_000, 512 << 10));
+    assert_eq!(size(Selection { newest: Some(u64::MAX), ..Selection::default() }), (1_000, 128 << 10));
     let named = Selection { names: vec!["a".to_owned()], ..Selection::default() };
     assert_eq!(size(Selection { newest: Some(1), ..named.clone() }), (3, 8 << 10));
-    assert_eq!(size(Selection { limit: Some(1), ..named }), (1_000, 512 << 10));
+    assert_eq!(size(Selection { limit: Some(1), ..named }), (1_000, 128 << 10));
     let mut selected = Selected::new(Selection { newest: Some(1), ..Selection::default() });
     selected.add(ReadingsPage::default());
     assert_eq!(selected.query().octets_max, 64 << 10);
