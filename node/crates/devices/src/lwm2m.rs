@@ -52,7 +52,7 @@ use banyan_edge_core::{
 use banyan_http::Client as HttpClient;
 use banyan_management::lwm2m::Resources;
 use banyan_model::{Entity, Path, Scl, Uri};
-use banyan_net::{TenantId, TenantMemory};
+use banyan_net::{FairPool, TenantId, TenantMemory};
 use banyan_registry::profile::Profile;
 use definitions::ObjectDefinitions;
 use device::{Device, DeviceCache};
@@ -65,6 +65,8 @@ use tracing::warn;
 
 /// Maximum number of concurrent sessions. Further sessions wait, and new devices must retransmit their registration.
 const SESSIONS_MAX: usize = 10_000;
+/// Maximum number of one device's sessions that bootstrap it. One that a reboot has interrupted lasts until its timeout.
+const DEVICE_BOOTSTRAPS_MAX: usize = 8;
 /// Maximum number of concurrent searches for devices without a key. Each one queries every node.
 const SEARCHES_MAX: usize = 256;
 
@@ -91,7 +93,8 @@ pub(crate) struct LwM2m {
     plain_uri: Option<String>,
     secure_uri: Option<String>,
     permits: Arc<Semaphore>,
-    searches: Semaphore,
+    bootstraps: FairPool,
+    searches: FairPool,
     memory: Mutex<DeviceCache>,
     stop: CancellationToken,
 }
@@ -153,7 +156,8 @@ impl LwM2m {
             plain_uri: plain_port.map(|port| format!("coap://{host}:{port}")),
             secure_uri: secure_port.map(|port| format!("coaps://{host}:{port}")),
             permits: Arc::new(Semaphore::new(SESSIONS_MAX)),
-            searches: Semaphore::new(SEARCHES_MAX),
+            bootstraps: FairPool::per_owner(DEVICE_BOOTSTRAPS_MAX),
+            searches: FairPool::new(SEARCHES_MAX),
             memory: Mutex::new(DeviceCache::new()),
             stop: edge.stop.clone(),
         });

@@ -324,31 +324,22 @@ impl DtlsListener {
         mut datagrams: mpsc::Receiver<Bytes>,
     ) {
         let address = path.peer;
-        let handshake =
-            async { Handshake::start(&self, path, prelude, saved).await?.finish(&mut datagrams).await };
+        let handshake = async {
+            let completion =
+                Handshake::start(&self, path, prelude, saved).await?.finish(&mut datagrams).await?;
+            self.establish(completion, path, &mut datagrams).await
+        };
         let result = timeout(HANDSHAKE_TIMEOUT, handshake)
             .await
             .unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
-        // The lock makes every datagram reach either the channel or the new session.
-        let mut handshakes = self.handshakes.lock();
-        datagrams.close();
-        if handshakes.get(&address).is_some_and(|handshake| handshake.datagrams.is_closed()) {
-            handshakes.remove(&address);
-        }
-        let Completion { stream, login, revocations, early_data } = match result {
-            Ok(completion) => completion,
-            Err(why) => return tracing::debug!(%address, why, "DTLS handshake failed"),
+        let (session, early_data) = match result {
+            Ok(established) => established,
+            Err(why) => {
+                end_handshake(&mut self.handshakes.lock(), address, &mut datagrams);
+                return tracing::debug!(%address, why, "DTLS handshake failed");
+            }
         };
-        let saved = SavedSession::new(&stream, &login);
-        let session =
-            Arc::new(DtlsSession::new(stream, login, self.socket.clone(), path, self.options.gauge.clone()));
-        let predecessor = saved.and_then(|saved| self.cache.put(saved, session.number));
-        self.sessions.lock().insert(Arc::clone(&session), predecessor);
-        drop(handshakes);
         session.flush();
-        if revocations != self.revocations.load(Ordering::Acquire) {
-            return session.close();
-        }
         let counters = &self.options.counters;
         let counter = if session.is_resumed { &counters.resumed } else { &counters.established };
         counter.inc();
@@ -356,5 +347,48 @@ impl DtlsListener {
         for datagram in early_data.into_iter().chain(std::iter::from_fn(|| datagrams.try_recv().ok())) {
             self.deliver(&server, &session, &datagram, path);
         }
+    }
+
+    /// Replaces a completed handshake with its session, and returns that with the early data. The revocation of any device
+    /// since the lookup of the credential requires another lookup.
+    async fn establish(
+        &self,
+        completion: Completion,
+        path: DatagramPath,
+        datagrams: &mut mpsc::Receiver<Bytes>,
+    ) -> Result<(Arc<DtlsSession>, Vec<Bytes>), String> {
+        let Completion { stream, mut login, mut revocations, early_data } = completion;
+        loop {
+            {
+                // The first lock makes every datagram reach either the channel or the new session. The second makes every
+                // revocation either count here or find the session.
+                let mut handshakes = self.handshakes.lock();
+                let mut sessions = self.sessions.lock();
+                let current = self.revocations.load(Ordering::Acquire);
+                if std::mem::replace(&mut revocations, current) == current {
+                    end_handshake(&mut handshakes, path.peer, datagrams);
+                    let saved = SavedSession::new(&stream, &login);
+                    let gauge = self.options.gauge.clone();
+                    let session = Arc::new(DtlsSession::new(stream, login, self.socket.clone(), path, gauge));
+                    let predecessor = saved.and_then(|saved| self.cache.put(saved, session.number));
+                    sessions.insert(Arc::clone(&session), predecessor);
+                    return Ok((session, early_data));
+                }
+            }
+            let renewed = self.renew_login(&login, path.peer).await;
+            login = renewed.map_err(|(LoginError::Rejected(why) | LoginError::Unavailable(why))| why)?;
+        }
+    }
+}
+
+/// Removes a handshake, unless a newer one has taken its address.
+fn end_handshake(
+    handshakes: &mut HashMap<SocketAddr, HandshakeHandle>,
+    address: SocketAddr,
+    datagrams: &mut mpsc::Receiver<Bytes>,
+) {
+    datagrams.close();
+    if handshakes.get(&address).is_some_and(|handshake| handshake.datagrams.is_closed()) {
+        handshakes.remove(&address);
     }
 }

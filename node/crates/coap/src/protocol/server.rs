@@ -14,7 +14,7 @@ use super::{
     replies::ReplyCache,
 };
 use aws_lc_rs::digest;
-use banyan_net::{Budget, ConnectionSlot, Rates, Source, TenantId};
+use banyan_net::{Budget, ConnectionSlot, FairPermit, FairPool, Rates, Source, TenantId};
 use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -106,6 +106,8 @@ pub struct Server {
     order: Arc<ArrivalOrder>,
     echoes: Challenges,
     permits: Arc<Semaphore>,
+    /// Divides the permits among the clients.
+    shares: FairPool,
     rates: Option<Rates>,
     pub(super) counters: Arc<MessageCounters>,
 }
@@ -127,6 +129,7 @@ impl Server {
             order: ArrivalOrder::new(ORDERED_MAX.min(limits.in_flight_max.div_ceil(2))),
             echoes: Challenges::new(),
             permits: Arc::new(Semaphore::new(limits.in_flight_max)),
+            shares: FairPool::new(limits.in_flight_max),
             rates: Rates::new(limits.source_messages_per_second),
             counters,
         })
@@ -192,7 +195,7 @@ impl Server {
             return self.acknowledge(&link, &message, hash);
         }
         let is_ordered = !is_request || self.service.needs_order(&message);
-        let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        let permit = self.take_share(&link).zip(Arc::clone(&self.permits).try_acquire_owned().ok());
         let Some(permit) = permit.filter(|_| !is_ordered || !self.order.is_full(link.id())) else {
             self.counters.dropped.inc();
             return self.replies.forget(hash);
@@ -224,6 +227,8 @@ impl Server {
         }
         let is_admitted = self.admits(&link);
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed");
+        let share = self.take_share(&link);
+        let exceeds_share = share.is_none();
         self.counters.taken.inc();
         let server = Arc::clone(self);
         let peer = link.id();
@@ -243,13 +248,21 @@ impl Server {
                     on_sent.into_iter().for_each(|on_sent| on_sent());
                 }
             }
-            drop(permit);
+            drop((permit, share));
         }));
         // A TCP peer does not retransmit, so the edge stops reading instead of dropping messages.
-        if self.order.is_full(peer)
+        if (exceeds_share || self.order.is_full(peer))
             && let Err(error) = task.await
         {
             tracing::debug!(%error, "failed to handle a CoAP message");
+        }
+    }
+
+    /// Counts a message for the owner of its DTLS key, or else for its source. Returns `None` beyond that client's share.
+    fn take_share(&self, link: &Link) -> Option<FairPermit> {
+        match link.owner() {
+            Some(owner) => self.shares.take(&owner.entity, 1),
+            None => self.shares.take(&format!("{:?}", Source::of(link.address())), 1),
         }
     }
 

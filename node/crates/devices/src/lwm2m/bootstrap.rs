@@ -46,6 +46,8 @@ impl LwM2m {
             Ok(device) => device,
             Err(why) => return reject(why),
         };
+        let share = self.bootstraps.take(&device.to_string(), 1);
+        let share = share.ok_or_else(|| "too many concurrent bootstraps of this device".to_owned())?;
         let permit = Arc::clone(&self.permits)
             .try_acquire_owned()
             .map_err(|_| "too many concurrent device sessions".to_owned())?;
@@ -63,7 +65,7 @@ impl LwM2m {
         let server = Arc::clone(self);
         let link = link.clone();
         let work = Box::pin(async move {
-            let _permit = permit;
+            let _permits = (share, permit);
             let endpoint = &registration.endpoint;
             let mut requester =
                 Requester::new(&server.settings, link.clone(), &registration, profile, resources);

@@ -131,15 +131,18 @@ impl LwM2m {
         {
             return Ok(Some((device.path.clone(), record)));
         }
-        match Box::pin(self.search(clue)).await? {
+        match Box::pin(self.search(link, clue)).await? {
             Some((path, record)) if self.admits_keyless(&path).await? => Ok(Some((path, record))),
             _ => Ok(None),
         }
     }
 
     /// Returns the device that has used a clue last.
-    async fn search(&self, clue: Clue) -> Result<Option<(Path, Record)>, String> {
-        let _permit = self.searches.try_acquire().map_err(|_| "too many unknown devices without a key")?;
+    async fn search(&self, link: &Link, clue: Clue) -> Result<Option<(Path, Record)>, String> {
+        let _permit = self
+            .searches
+            .take(&link.address().ip().to_string(), 1)
+            .ok_or("too many unknown devices without a key")?;
         let resources = self.tree().discover(clue.search_string()).await?;
         if resources.len() > CANDIDATES_MAX {
             return Ok(None);

@@ -54,3 +54,21 @@ fn the_profile_has_the_values() {
         assert_eq!(device.received(Code::PUT, "/11/0"), [&b"\xc3\x01iot"[..]]);
     });
 }
+
+#[test]
+fn one_device_cannot_take_all_sessions() {
+    with_scl(async |scl| {
+        let device = Device::new(scl, "looping");
+        // An empty acknowledgement keeps each bootstrap waiting for a response.
+        device.state().behave(|_, request, _| Some(reply(request, Code::EMPTY)));
+        let request = || message(Code::POST, "/bs?ep=looping");
+        for _ in 0..8 {
+            assert_eq!(device.exchange(request()).await.code, Code::CHANGED);
+        }
+        tokio::select! {
+            biased;
+            response = device.exchange(request()) => panic!("the ninth bootstrap got {response:?}"),
+            _ = bootstrap(scl, None) => {}
+        }
+    });
+}

@@ -11,12 +11,14 @@ use banyan_proto::v1::{self, LoginKind, RegistryStatus, registry_operation::Kind
 use banyan_registry::{Protocol, device};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::{num::NonZeroUsize, sync::Arc};
+use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
 
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("more than 0");
 /// Maximum number of concurrent lookups, so that devices which reconnect together leave capacity for the connected ones.
 const LOOKUPS_MAX: usize = 256;
+/// Timeout for the first use of a new secret. Unlike a lookup, it waits for three commits in two Raft groups.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Names a credential of a device without revealing it. All edges compute the same value.
 pub type CredentialId = [u8; 16];
@@ -27,6 +29,8 @@ pub(super) const UNLESS_BLOCKED: CredentialId = [0; 16];
 /// The accounts of the registry, as one edge knows them.
 pub struct Accounts {
     registry: Registry,
+    /// The registry with [`CONFIRMATION_TIMEOUT`].
+    confirmations: Registry,
     /// `None` is cached only for a resource that is no device.
     pub(super) cache: Mutex<RevocableCache<Option<Arc<Account>>>>,
     lookups: Semaphore,
@@ -66,7 +70,8 @@ pub enum Verdict {
 impl Accounts {
     pub(super) fn new(client: Client) -> Accounts {
         Accounts {
-            registry: Registry::new(client, ANSWER_WITHIN),
+            registry: Registry::new(client.clone(), ANSWER_WITHIN),
+            confirmations: Registry::new(client, CONFIRMATION_TIMEOUT),
             cache: Mutex::new(RevocableCache::with_capacity(CACHED_MAX)),
             lookups: Semaphore::new(LOOKUPS_MAX),
         }
@@ -183,7 +188,7 @@ impl Accounts {
     /// The cluster did not respond.
     pub async fn confirm(&self, login: &DeviceLogin) -> Result<bool, RequestError> {
         let Some(digest) = login.unconfirmed.clone() else { return Ok(true) };
-        let result = self.registry.apply(&login.account.stored.name, Kind::Confirm(digest)).await;
+        let result = self.confirmations.apply(&login.account.stored.name, Kind::Confirm(digest)).await;
         // The revocation may arrive after the device's next request.
         self.forget(&login.account.path);
         Ok(matches!(result?.status(), RegistryStatus::Changed | RegistryStatus::Unchanged))

@@ -4,8 +4,8 @@
 //! `max_session_age_s`, so that a revocation takes effect even if the edge missed it. There are never more sessions
 //! than connections.
 //!
-//! Invariant: a key that was revoked during its lookup creates no session: `open` rejects lookups from an earlier
-//! epoch.
+//! Invariant: a key that was revoked during its lookup creates no session: `open` checks the revocations since the
+//! lookup's epoch.
 
 use banyan_client::keys::Closure;
 use banyan_edge_core::cluster::now;
@@ -16,7 +16,7 @@ use banyan_model::{
 use banyan_net::session::{KeyOwner, Session};
 use parking_lot::Mutex;
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
     hash::Hash,
     sync::Arc,
     time::Duration,
@@ -28,6 +28,8 @@ use tokio::{
 
 /// How long after the key group's last response the edge's view of revocations counts as current.
 const CURRENT_FOR: Duration = Duration::from_secs(2);
+/// Number of revocations that are kept for the lookups in progress.
+const RECENT_MAX: usize = 4_096;
 
 /// The open sessions of an edge.
 #[derive(Debug)]
@@ -54,6 +56,9 @@ pub(crate) struct Owner {
 #[derive(Debug, Default)]
 struct Inner {
     epoch: u64,
+    /// All revocations after the epoch `complete_after`, each with its epoch.
+    recent: VecDeque<(u64, Closure)>,
+    complete_after: u64,
     updated_at: Option<Instant>,
     last: u64,
     sessions: HashMap<u64, Entry>,
@@ -89,7 +94,7 @@ impl Sessions {
         self.inner.lock().updated_at = Some(asked_at);
     }
 
-    /// Opens a session for an owner that was looked up in this epoch; `None` if a revocation has arrived since.
+    /// Opens a session for an owner that was looked up in this epoch; `None` if it may have been revoked since.
     pub(crate) fn open(self: &Arc<Self>, owner: Owner, epoch: Epoch) -> Option<KeyOwner> {
         let Owner { node, scl, key, expires, identity } = owner;
         let (close, closed) = watch::channel(false);
@@ -97,7 +102,7 @@ impl Sessions {
         let (until, mut end) = watch::channel(end_time(self.age_max, expires));
         let id = {
             let mut inner = self.inner.lock();
-            if inner.epoch != epoch.0 {
+            if inner.may_be_revoked(node, &key, epoch) {
                 return None;
             }
             inner.last += 1;
@@ -137,7 +142,7 @@ impl Sessions {
         epoch: Epoch,
     ) -> bool {
         let mut inner = self.inner.lock();
-        if inner.epoch != epoch.0 {
+        if inner.may_be_revoked(session.node, &key, epoch) {
             return false;
         }
         let of_node = inner.by_node.get(&session.node).into_iter().flatten().copied();
@@ -163,7 +168,7 @@ impl Sessions {
     /// Closes the sessions that depend on revoked keys or nodes, and returns their number.
     pub(crate) fn close(&self, closures: &[Closure]) -> usize {
         let mut inner = self.inner.lock();
-        inner.epoch += 1;
+        inner.remember(closures);
         let mut ids = BTreeSet::new();
         for closure in closures {
             let closed_ids = match closure {
@@ -181,6 +186,8 @@ impl Sessions {
     pub(crate) fn expire_unknown(&self) -> HashSet<Arc<[u8]>> {
         let mut inner = self.inner.lock();
         inner.epoch += 1;
+        inner.complete_after = inner.epoch;
+        inner.recent.clear();
         let unknown = inner.sessions.iter().filter(|(_, entry)| entry.identity.is_none());
         let ids: BTreeSet<u64> = unknown.map(|(id, _)| *id).collect();
         inner.end(&ids);
@@ -219,6 +226,22 @@ fn end_time(age_max: Duration, expires: Timestamp) -> Instant {
 }
 
 impl Inner {
+    /// Starts a new epoch with these revocations.
+    fn remember(&mut self, closures: &[Closure]) {
+        self.epoch += 1;
+        self.recent.extend(closures.iter().map(|closure| (self.epoch, closure.clone())));
+        let excess = self.recent.len().saturating_sub(RECENT_MAX);
+        if let Some((epoch, _)) = self.recent.drain(..excess).next_back() {
+            self.complete_after = epoch;
+        }
+    }
+
+    fn may_be_revoked(&self, node: M2mNodeId, key: &KeyRef, Epoch(since): Epoch) -> bool {
+        let own = [Closure::Node(node), Closure::Key(key.clone())];
+        let mut later = self.recent.iter().rev().take_while(|(epoch, _)| *epoch > since);
+        since < self.complete_after || later.any(|(_, closure)| own.contains(closure))
+    }
+
     fn end(&mut self, ids: &BTreeSet<u64>) -> usize {
         for id in ids {
             if let Some(entry) = self.forget(*id) {
@@ -314,7 +337,10 @@ mod tests {
     async fn a_lookup_from_before_a_revocation_opens_no_session() {
         let sessions = Sessions::new(Duration::from_secs(60));
         let before = sessions.epoch();
-        sessions.close(&[]);
-        assert!(sessions.open(owner(1, 1), before).is_none());
+        sessions.close(&[Closure::Key(owner(1, 1).key), Closure::Node(owner(2, 1).node)]);
+        let opens = |node, index| sessions.open(owner(node, index), before).is_some();
+        assert_eq!([opens(1, 1), opens(2, 7), opens(1, 2), opens(3, 1)], [false, false, true, true]);
+        sessions.close(&vec![Closure::Node(owner(4, 1).node); RECENT_MAX]);
+        assert!(!opens(1, 1));
     }
 }

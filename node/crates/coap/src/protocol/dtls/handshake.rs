@@ -192,7 +192,7 @@ impl<'a> Handshake<'a> {
     /// a session ID or an identity whose secret it does not have, and then use another credential.
     async fn authenticate(&mut self) -> Result<Login, String> {
         let ssl = self.stream.ssl();
-        let mut login = if ssl.session_reused() {
+        let login = if ssl.session_reused() {
             let (saved, login) = self.offer.take().ok_or("an unknown session was resumed")?;
             self.stream.get_mut().fragment_bytes_max = saved.fragment_bytes_max;
             login
@@ -202,15 +202,7 @@ impl<'a> Handshake<'a> {
         } else {
             self.check_certificate().await?
         };
-        // The revocation of any device makes a lookup outdated, also the repeated one. The handshake's timeout ends the loop.
-        loop {
-            let revocations = self.listener.revocations.load(Ordering::Acquire);
-            if std::mem::replace(&mut self.revocations, revocations) == revocations {
-                return Ok(login);
-            }
-            let renewed = self.listener.renew_login(&login, self.path.peer).await;
-            login = renewed.map_err(|(LoginError::Rejected(why) | LoginError::Unavailable(why))| why)?;
-        }
+        Ok(login)
     }
 
     async fn check_certificate(&mut self) -> Result<Login, String> {

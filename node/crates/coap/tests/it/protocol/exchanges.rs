@@ -271,3 +271,25 @@ async fn a_burst_is_handled_in_arrival_order_up_to_the_limit_of_the_queue() {
     peer.send(&observe(Code::CONTENT, 510)).await;
     assert_eq!(peer.call().await.message.id, 510);
 }
+
+#[tokio::test]
+async fn one_source_leaves_capacity_to_the_others() {
+    let (mut peer, _) = Peer::new().await;
+    let server = peer.socket.peer_addr().unwrap();
+    // The sockets stay open, so that each one has another port.
+    let mut sockets = Vec::new();
+    for (address, count) in
+        [("127.0.0.1:0", 400), ("127.0.0.1:0", 400), ("127.0.0.1:0", 400), ("127.0.0.2:0", 1)]
+    {
+        sockets.push(std::mem::replace(&mut peer.socket, UdpSocket::bind(address).await.unwrap()));
+        peer.socket.connect(server).await.unwrap();
+        for id in 0..count {
+            peer.send(&message(Kind::Confirmable, Code::POST, id, b"")).await;
+            peer.drain().await;
+        }
+    }
+    let mut pending = Vec::<Call>::new();
+    while pending.last().is_none_or(|call| call.link.address() != peer.socket.local_addr().unwrap()) {
+        pending.push(peer.call().await);
+    }
+}
