@@ -138,9 +138,11 @@ pub enum LaterFeature {
     /// In a cluster without `authorities`, requesters and creators that are URIs of other SCLs. An older release would
     /// take them for the local entities with the same paths.
     RemoteEntities,
-    /// The time of a device's deletion in its record, the query for a subscriber's access, and copies of remote accessRights.
+    /// The time of a device's deletion in its record, the query for a subscriber's access, copies of remote accessRights, and
+    /// root keys that are added atomically.
     SubscriberAccess,
-    /// Setting back the time of a shard that is ahead, and recording the first attempt of a scheduled request.
+    /// Setting back the time of a shard that is ahead, recording the first attempt of a scheduled request, and resuming an MQTT
+    /// session that has expired only by a doubtful clock.
     ClockRepair,
     /// Deleted trees whose keys are removed by later log entries.
     SteppedDeletion,

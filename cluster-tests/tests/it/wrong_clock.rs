@@ -127,6 +127,25 @@ fn an_mqtt_session_with_a_position_in_the_future_misses_nothing_after_a_repair()
     });
 }
 
+#[test]
+#[ignore = "extended: gateways"]
+fn a_single_node_that_starts_with_a_wrong_clock_keeps_its_mqtt_sessions() {
+    beside(Duration::from_secs(180), || async {
+        let mut cluster =
+            cluster(Config { nodes: 1, mqtt: true, disks: true, shards: 1, ..Config::default() }).await;
+        drop(Peer::connect(cluster.mqtt(0), "reader", "door/state").await.expect("an edge"));
+        let mut publisher = Publisher::connect(cluster.mqtt(0), "publisher").await.expect("an edge");
+        publisher.publish("door/state", "missed").await.expect("an edge");
+        cluster.kill_node(0);
+        cluster.disk(0).set_clock_ahead(30 * 86_400);
+        cluster.start_node(0);
+        let mut peer =
+            eventually(WITHIN, async || Peer::connect(cluster.mqtt(0), "reader", "door/state").await).await;
+        let packet = tokio::time::timeout(WITHIN, peer.receive()).await.expect("a message").expect("an edge");
+        assert!(matches!(packet, ServerPacket::Message(content, _) if content == "missed"));
+    });
+}
+
 /// Waits until `/readyz` of an edge contains a text.
 async fn wait_for_readyz_reason(admin: &str, text: &str) {
     let mut operator = Device::new([admin], "");

@@ -3091,6 +3091,9 @@ pub struct AddKmr {
     pub record: ::core::option::Option<KmrRecord>,
     #[prost(message, optional, tag = "2")]
     pub bind: ::core::option::Option<BindNode>,
+    /// If the names are rejected, no key is evicted. It requires the feature `subscriber-access`.
+    #[prost(bool, tag = "3")]
+    pub is_atomic: bool,
 }
 /// Sets the provisioned names of a node, and unblocks the node if it was barred.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3292,6 +3295,10 @@ pub struct BrokerBatch {
     /// Only the leader sets this field. It requires the feature `subscriber-access`.
     #[prost(message, repeated, tag = "11")]
     pub remote_copies: ::prost::alloc::vec::Vec<RemoteCopiesUpdate>,
+    /// Identifies the client of each operation; it is not logged. If it is set, a message to a tree that is being removed
+    /// does not hold back the batch. That message and the client's later operations get BROKER_STATUS_WAIT instead.
+    #[prost(fixed64, repeated, tag = "12")]
+    pub senders: ::prost::alloc::vec::Vec<u64>,
 }
 /// The copies that one permission check of a container has used.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3527,6 +3534,9 @@ pub struct MqttConnect {
     pub entity: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "8")]
     pub creation: ::core::option::Option<MqttCreation>,
+    /// The leader doubts the clock by which the session has expired. It requires the feature `clock-repair`.
+    #[prost(bool, tag = "9")]
+    pub ignores_expiry: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MqttWill {

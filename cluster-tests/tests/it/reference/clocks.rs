@@ -147,6 +147,7 @@ fn a_gateway_follows_its_clock_only_with_the_cluster() {
         site.link.set(LinkState::Cut).await;
         restart_offline_gateway(&mut site).await;
         meters.client.register("early", &["c"]).await;
+        meters.write().await;
         site.gateway.set_clock_ahead(0);
         site.link.set(LinkState::Open).await;
         let is_repaired =

@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use banyan_model::Timestamp;
 use banyan_program::clock;
+use banyan_testkit::mqtt::{connect_packet, publish_packet};
 use banyan_testkit::wait::eventually;
 use bytes::Bytes;
 use cluster_tests::body::{self, permission};
 use cluster_tests::fake::Server;
 use cluster_tests::fault::Signal;
 use cluster_tests::mqtt::{Connection, QoS};
-use cluster_tests::reference::{Client, Installation, Options, TIMEOUT};
+use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, Options, TIMEOUT};
 use futures_util::{StreamExt, stream};
 use http::Response;
 use http_body_util::Full;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
 use super::forwarding::create_container;
 use crate::support::beside;
@@ -171,13 +172,14 @@ fn a_hanging_webhook_leaves_slots_to_other_subscribers() {
         subscribe(&alice, "own", &site.contact.uri("/alice")).await;
         store(&alice, ALICE, "shared", "1").await;
         eventually(TIMEOUT, async || {
-            (webhook.requests() >= SLOTS / 2).then_some(()).ok_or("too few requests")
+            (webhook.open_requests() >= SLOTS / 2).then_some(()).ok_or("too few requests")
         })
         .await;
 
         store(&alice, ALICE, "own", "2").await;
         wait_for(&site, "/alice", "2").await;
-        assert!(webhook.requests() < SLOTS, "the notification waited for {} others", webhook.requests());
+        let open = webhook.open_requests();
+        assert!(open < SLOTS * 3 / 4, "the hanging webhook holds {open} slots");
     });
 }
 
@@ -233,6 +235,65 @@ fn a_block_pauses_the_subscriptions_of_a_device_and_a_deletion_ends_them() {
 
 #[test]
 #[ignore = "extended: gateways"]
+fn a_block_pauses_the_subscriptions_of_the_applications_at_a_gateway() {
+    beside(LIMIT, || async {
+        let site = Installation::start().await;
+        let alice = customer(&site, "alice", &[]).await;
+        create_container(&alice, ALICE, "data", &[ALICE, &format!("{GATEWAY_BASE}/applications/meter")])
+            .await;
+        subscribe(&alice, "data", &site.contact.uri("/alice")).await;
+        let meter = site.gateway_application("meter");
+        meter.register("meter", &[]).await;
+        let target = subscriptions("data").replacen("/m2m", &site.base(), 1);
+        meter.post(&target, body::subscription("meter", &site.contact.uri("/meter"))).await.expect(201);
+
+        site.ctl("device block gw-1");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for value in ["1", "2", "3"] {
+            store(&alice, ALICE, "data", value).await;
+            wait_for(&site, "/alice", value).await;
+        }
+        assert_eq!(received(&site, "/meter"), [""; 0]);
+        site.ctl("device unblock gw-1");
+        wait_for(&site, "/meter", "3").await;
+        assert_eq!(received(&site, "/meter"), ["1", "2", "3"]);
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn a_message_to_a_deleted_tree_delays_only_its_own_client() {
+    beside(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &["tree", "log"]).await;
+        let password = std::fs::read_to_string(site.path("alice.password")).unwrap();
+        let connect = |id| connect_packet(&[4, 0xc2, 0, 0], &[id, "alice", password.trim()]);
+        let socket = async || TcpStream::connect(mqtt_address(&site)).await.unwrap();
+        let mut other = Connection::start(socket().await, &connect("other")).await.unwrap();
+        other.subscribe("log", QoS::AtLeastOnce).await.unwrap();
+        let publish = |topic: &str, payload: &str| publish_packet(1, topic, &[0, 1], payload.as_bytes());
+        let topics: Vec<u8> = (0..4_000).flat_map(|number| publish(&format!("tree/{number}"), "1")).collect();
+        let mut delayed = socket().await;
+        delayed.write_all(&[connect("delayed"), topics, publish("log", "filled")].concat()).await.unwrap();
+        assert_eq!(other.receive().await.unwrap().payload, "filled");
+
+        alice.delete(&format!("{ALICE}/containers/tree")).await.expect(204);
+        delayed.write_all(&[publish("tree/1", "new"), publish("log", "delayed")].concat()).await.unwrap();
+        // The second message is certain to reach the edge after those of the delayed client.
+        for payload in ["first", "second"] {
+            other.publish("log", payload, QoS::AtLeastOnce).await.unwrap();
+        }
+        for payload in ["first", "second", "delayed"] {
+            assert_eq!(other.receive().await.unwrap().payload, payload);
+        }
+        let topic =
+            alice.get(&format!("{ALICE}/containers/tree/subcontainers/1/contentInstances")).await.expect(200);
+        assert_eq!(topic.json()["contentInstances"]["currentNrOfInstances"], 1);
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
 fn a_failed_forward_does_not_reveal_the_point_of_contact() {
     beside(LIMIT, || async {
         let site = start().await;
@@ -255,6 +316,7 @@ fn a_failed_forward_does_not_reveal_the_point_of_contact() {
 struct Remote {
     server: Server,
     status: Arc<AtomicU16>,
+    /// Each request holds a weak reference until it gets its response or the edge closes its connection.
     requests: Arc<AtomicUsize>,
 }
 
@@ -266,9 +328,11 @@ impl Remote {
         let counter = Arc::clone(&requests);
         let server = Server::start(move |_| {
             counter.fetch_add(1, Ordering::Relaxed);
+            let open = Arc::downgrade(&counter);
             let status = current.load(Ordering::Relaxed);
             let body = Bytes::from(if status == 200 { document.clone() } else { String::new() });
             async move {
+                let _open = open;
                 if status == HANGING {
                     std::future::pending::<()>().await;
                 }
@@ -288,6 +352,10 @@ impl Remote {
 
     fn requests(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
+    }
+
+    fn open_requests(&self) -> usize {
+        Arc::weak_count(&self.requests)
     }
 }
 

@@ -4,6 +4,8 @@ use crate::{
     Client, RequestError,
     observe::{Observation, Observer},
 };
+use banyan_model::Path;
+use banyan_proto::v1;
 use tokio::time::Instant;
 
 pub use crate::observe::messages::ReserveMemory;
@@ -22,4 +24,17 @@ pub async fn observe_with_budget(
     deadline: Instant,
 ) -> Result<Observer, RequestError> {
     client.begin(observation, false, Some(reserve), deadline).await
+}
+
+/// Like [`Client::write_batch`], for a batch that the caller has built and keeps.
+///
+/// # Errors
+/// [`RequestError`].
+pub async fn submit_batch(
+    client: &Client,
+    subtree: &Path,
+    batch: &v1::BrokerBatch,
+    on_failure: impl FnMut(&str),
+) -> Result<Vec<v1::BrokerResult>, RequestError> {
+    client.submit_batch(subtree, batch, on_failure).await
 }

@@ -20,6 +20,7 @@ pub(crate) mod footprint;
 pub mod import;
 mod json;
 mod members;
+pub(crate) mod message;
 mod names;
 mod number;
 mod place;

@@ -238,23 +238,17 @@ impl Inner {
     }
 
     /// Proposes a command and waits until it is applied.
-    async fn propose(&self, kind: Kind) -> Result<keys_outcome::Kind, KeysError> {
+    async fn propose(&self, mut kind: Kind) -> Result<keys_outcome::Kind, KeysError> {
         let group = self.leading()?;
         let has_registry = group.uses_later(LaterFeature::DeviceRegistry);
         if !has_registry && matches!(kind, Kind::DeviceNotices(_) | Kind::RecordAudit(_)) {
             return Err(KeysError::Busy("the key group does not use the device registry yet"));
         }
-        let may_evict = matches!(kind, Kind::AddKmr(v1::AddKmr { bind: Some(_), .. }));
+        if let Kind::AddKmr(add) = &mut kind {
+            add.is_atomic = group.uses_later(LaterFeature::SubscriberAccess);
+        }
         let audit = changes::RECORD.try_with(Clone::clone).ok().flatten().filter(|_| has_registry);
         let command = v1::KeysCommand { at_ms: clock::now().0, kind: Some(kind), audit }.encode_to_vec();
-        // The ledger evicts a root key before it checks the names of the new one. Replicas of all releases must keep that
-        // order, so a command that they would reject stays out of the log.
-        if may_evict {
-            let outcome = replica::dry_run(&self.state.view(), command.clone().into())?;
-            if let Some(keys_outcome::Kind::Refused(why)) = outcome.said.kind {
-                return Err(KeysError::Refused(why));
-            }
-        }
         let (sender, receiver) = oneshot::channel();
         group.propose(command.into(), move |outcome| {
             // The receiver is gone if the request was canceled.

@@ -159,6 +159,7 @@ impl ComparisonSchedule {
     }
 }
 
-fn uptime_ms() -> i64 {
+/// Returns the milliseconds since the process first read its clock.
+pub fn uptime_ms() -> i64 {
     clock::millis(START.elapsed())
 }

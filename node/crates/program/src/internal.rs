@@ -2,4 +2,5 @@
 
 pub use crate::confirmed_clock::{
     ClockReading, ComparisonSchedule, has_node, jump, register_node, system_ms, system_offset_seconds,
+    uptime_ms,
 };

@@ -142,7 +142,7 @@ fn keys_commands() -> Vec<(&'static str, v1::keys_command::Kind)> {
     let kinds = vec![
         Kind::PutDataKey(data_key()),
         Kind::RewrapDataKey(v1::RewrapDataKey { from_kek: Bytes::from_static(b"old"), to: Some(data_key()) }),
-        Kind::AddKmr(v1::AddKmr { record: Some(kmr()), bind: Some(bind()) }),
+        Kind::AddKmr(v1::AddKmr { record: Some(kmr()), bind: Some(bind()), is_atomic: false }),
         Kind::AddConnection(v1::AddConnection { record: Some(connection()) }),
         Kind::Revoke(v1::Revoke { node: M2M_NODE, index: Some(2) }),
         Kind::Sweep(v1::Sweep {}),

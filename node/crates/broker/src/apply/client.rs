@@ -42,8 +42,8 @@ impl<V: TreeView> Context<'_, V> {
             self.tree.delete(records::connection_key(previous, session));
             self.end_connection(&mut client, true)?;
         }
-        let is_resumed =
-            !connect.is_clean && client.record.session != 0 && client.record.expires_at_ms > self.now();
+        let is_expired = client.record.expires_at_ms <= self.now() && !connect.ignores_expiry;
+        let is_resumed = !connect.is_clean && client.record.session != 0 && !is_expired;
         if client.record.will.is_some() && (!is_resumed || client.record.will_due_ms <= self.now()) {
             client.record.will_due_ms = client.record.will_due_ms.min(self.now());
             self.store(client);

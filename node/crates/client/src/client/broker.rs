@@ -35,15 +35,22 @@ impl Client {
         &self,
         subtree: &Path,
         operations: Vec<Kind>,
-        mut on_failure: impl FnMut(&str),
+        on_failure: impl FnMut(&str),
     ) -> Result<Vec<v1::BrokerResult>, RequestError> {
-        let count = operations.len();
         let operations =
             operations.into_iter().map(|kind| v1::BrokerOperation { kind: Some(kind) }).collect();
-        let batch = Bytes::from(
-            v1::BrokerBatch { subtree: Some(subtree.into()), operations, ..Default::default() }
-                .encode_to_vec(),
-        );
+        let batch = v1::BrokerBatch { subtree: Some(subtree.into()), operations, ..Default::default() };
+        self.submit_batch(subtree, &batch, on_failure).await
+    }
+
+    pub(crate) async fn submit_batch(
+        &self,
+        subtree: &Path,
+        batch: &v1::BrokerBatch,
+        mut on_failure: impl FnMut(&str),
+    ) -> Result<Vec<v1::BrokerResult>, RequestError> {
+        let count = batch.operations.len();
+        let batch = Bytes::from(batch.encode_to_vec());
         if batch.len() > REQUEST_BYTES_MAX {
             return Err(RequestError::Refused(format!("the message exceeds {REQUEST_BYTES_MAX} bytes")));
         }

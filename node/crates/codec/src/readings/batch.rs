@@ -91,9 +91,10 @@ fn read_stored(
     created: Timestamp,
     span: Option<MeasuredSpan>,
 ) -> Vec<Reading> {
-    if span.is_some()
+    if let Some(span) = span
         && media_type.is_some_and(|declared| Shape::of(declared) == Shape::Csv)
         && let Some(table) = Regular::read(bytes)
+        && table.readings.last().is_none_or(|newest| newest.time <= span.last)
     {
         return table.readings;
     }
@@ -101,11 +102,16 @@ fn read_stored(
         return Vec::new();
     }
     let Some(span) = span else { return builder.readings_at(created) };
-    // The span omits metrics that were too far ahead. For a compressed payload, release 0.4.0 stored that of the envelope.
+    // For a compressed payload, release 0.4.0 stored the span of the envelope.
     if media_type.is_some_and(sparkplug::is_media_type) {
         for reading in &mut builder.dated {
             reading.time = reading.time.max(span.first).min(span.last);
         }
+    }
+    // The span of a message covers only a part of its readings if others were too far ahead when it reached the edge, a
+    // moment before `created`.
+    if !builder.undated.is_empty() || builder.dated.iter().any(|reading| reading.time <= span.last) {
+        builder.undate_after(span.last.max(Timestamp(created.0.saturating_add(AHEAD_MAX / 2))));
     }
     builder.readings(span.last)
 }

@@ -39,6 +39,8 @@ pub(super) struct Builder {
     pub(super) now: Timestamp,
     /// How far a new reading may be in the future, in milliseconds.
     pub(super) ahead_ms: i64,
+    /// True if a timestamp beyond `ahead_ms` is no error.
+    pub(super) accepts_future: bool,
     /// `None` when parsing stored content.
     pub(super) arrival: Option<Arrival>,
     /// True if the units of binary values start with [`BINARY`].
@@ -75,6 +77,7 @@ impl Builder {
             names: HashSet::new(),
             now,
             ahead_ms: AHEAD_MAX,
+            accepts_future: false,
             arrival,
             marks_binary: false,
         }
@@ -184,7 +187,9 @@ impl Builder {
     /// Rejects times that would put a new reading at the wrong position in the series.
     fn check(&self, place: &ErrorLocation<'_>, time: MeasurementTime) -> Result<(), Refusal> {
         match time {
-            MeasurementTime::At(time) if self.is_too_new(time) => Err(place.reject(self.too_new())),
+            MeasurementTime::At(time) if self.is_too_new(time) && !self.accepts_future => {
+                Err(place.reject(self.too_new()))
+            }
             MeasurementTime::AfterArrival(delay) if delay > self.ahead_ms => {
                 Err(place.reject(self.too_new()))
             }
@@ -197,6 +202,12 @@ impl Builder {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Treats the readings after a time as if they had no timestamp.
+    pub(super) fn undate_after(&mut self, latest: Timestamp) {
+        let later = self.dated.extract_if(.., |reading| reading.time > latest);
+        self.undated.extend(later.map(|reading| Reading { time: Timestamp(0), ..reading }));
     }
 
     /// Returns the span of a new batch, or `None` if every reading has the arrival time.

@@ -51,6 +51,13 @@ impl Samples {
             }
             Some(())
         })?;
+        // The span of a message ends before its timestamps that were too far ahead, which `stored` replaces.
+        let last = span?.last;
+        let ends =
+            || series.iter().flat_map(|(_, samples)| samples.first().into_iter().chain(samples.last()));
+        if ends().any(|one| one.time > last) && ends().any(|one| one.time <= last) {
+            return None;
+        }
         series.sort_by(|one, other| one.0.cmp(&other.0));
         series.is_sorted_by(|one, other| one.0 < other.0).then_some(Samples { series })
     }

@@ -6,7 +6,6 @@
 
 mod compression;
 mod definitions;
-pub(crate) mod message;
 mod metric;
 mod parameter;
 mod payload;

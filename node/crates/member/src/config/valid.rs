@@ -26,7 +26,6 @@ pub struct ValidConfig {
     pub raft: banyan_raft::Config,
     pub storage: banyan_storage::Config,
     pub subtree: subtree::Config,
-    #[doc(hidden)]
     pub subtree_bytes_max: Option<u64>,
     pub request: request::Config,
     pub delivery: delivery::Config,

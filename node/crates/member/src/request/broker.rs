@@ -69,7 +69,8 @@ impl RequestRouter {
             Ok(replica) => replica,
             Err(elsewhere) => return answer(elsewhere),
         };
-        let missing = match shard.missing_containers(&subtree, id, &mut batch) {
+        let deferred = shard.defer_blocked(&subtree, &mut batch);
+        let missing = match deferred.and_then(|()| shard.missing_containers(&subtree, id, &mut batch)) {
             Ok(missing) => missing,
             Err(error) => return answer(responsible.encode(Err(error))),
         };

@@ -327,7 +327,7 @@ impl Inner {
                 created_ms: now,
                 fingerprint: fingerprint(&data_key, key).into(),
             };
-            let add = v1::AddKmr { record: Some(record), bind: bind.clone() };
+            let add = v1::AddKmr { record: Some(record), bind: bind.clone(), is_atomic: false };
             match self.propose(keys_command::Kind::AddKmr(add)).await? {
                 keys_outcome::Kind::Kmr(stands) if index.is_none_or(|index| index == stands) => {
                     let stored: Option<v1::KmrRecord> = self.find(&storage_keys::kmr(node, stands))?;

@@ -232,15 +232,21 @@ impl<R: Records> Ledger<'_, R> {
         if record.index <= of_node.last_index {
             return Ok(OutcomeKind::Taken(true));
         }
-        if !self.make_room(node)? {
+        let keys = self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)?;
+        let is_full = keys.len() >= KMRS_MAX;
+        let mut evictable = if is_full { self.evictable(keys)? } else { None };
+        if is_full && evictable.is_none() {
             return Ok(refused(format!(
                 "the node already has the maximum of {KMRS_MAX} active root keys: revoke one"
             )));
         }
+        // Releases before 0.5.0 evict the key even if they then reject the names.
+        self.evict(node, evictable.take_if(|_| !add.is_atomic))?;
         of_node = match self.named(node, of_node, add.bind.as_ref())? {
             Ok(named) => named,
             Err(why) => return Ok(refused(why)),
         };
+        self.evict(node, evictable)?;
         (of_node.last_index, of_node.barred) = (of_node.last_index.max(record.index), false);
         self.put(storage_keys::node(node), &of_node);
         self.store_kmr(node, &record);
@@ -260,13 +266,8 @@ impl<R: Records> Ledger<'_, R> {
         self.records.delete(key);
     }
 
-    /// Returns true if there is capacity for another root key. If necessary, evicts a key that is no longer valid, or
-    /// else one that has never been used.
-    fn make_room(&mut self, node: M2mNodeId) -> Result<bool, ConversionError> {
-        let keys = self.records.keys(storage_keys::kmrs(node), KMRS_MAX + 1)?;
-        if keys.len() < KMRS_MAX {
-            return Ok(true);
-        }
+    /// Returns a root key that is no longer valid, or else one that has never been used.
+    fn evictable(&self, keys: Vec<Vec<u8>>) -> Result<Option<(Vec<u8>, v1::KmrRecord)>, ConversionError> {
         let mut stored = Vec::with_capacity(keys.len());
         for key in keys {
             let record: v1::KmrRecord =
@@ -276,11 +277,19 @@ impl<R: Records> Ledger<'_, R> {
         let over = |record: &v1::KmrRecord| has_ended(record, self.now);
         let goes = stored.iter().position(|(_, record)| over(record));
         let goes = goes.or_else(|| stored.iter().position(|(_, record)| record.state() == KmrState::Pending));
-        let Some(goes) = goes else { return Ok(false) };
-        let (key, record) = stored.swap_remove(goes);
-        self.remove_kmr(key, &record);
-        self.close_kmr(node, record.index)?;
-        Ok(true)
+        Ok(goes.map(|goes| stored.swap_remove(goes)))
+    }
+
+    fn evict(
+        &mut self,
+        node: M2mNodeId,
+        kmr: Option<(Vec<u8>, v1::KmrRecord)>,
+    ) -> Result<(), ConversionError> {
+        if let Some((key, record)) = kmr {
+            self.remove_kmr(key, &record);
+            self.close_kmr(node, record.index)?;
+        }
+        Ok(())
     }
 
     fn add_connection(&mut self, add: v1::AddConnection) -> Result<OutcomeKind, ConversionError> {

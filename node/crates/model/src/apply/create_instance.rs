@@ -243,7 +243,7 @@ impl<'a> Target<'a> {
         writer.put_instance(container, instance);
         let is_oldest_kept = due_before.is_some_and(|due| due > writer.at) && !limits.exceeded_by(&state);
         if !is_oldest_kept {
-            instances::evict(writer, container, &mut state, &limits)?;
+            instances::evict(writer, container, &mut state, &limits.for_write(writer, due_before))?;
             let due_after = instances::due(writer, container, &state, &limits)?;
             instances::reschedule_expiry(writer, container, due_before, due_after);
         }

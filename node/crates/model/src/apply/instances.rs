@@ -16,6 +16,9 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
+/// Delay after which only the expiry evicts an instance that is too old. Replicas must agree on it.
+const OVERDUE_MS: i64 = 60_000;
+
 /// The limits set by a container's attributes; zero, negative and absent mean no limit
 /// (docs/standard/procedures.md 5.2).
 pub(crate) struct Limits {
@@ -44,6 +47,17 @@ impl Limits {
     /// Returns limits that also evict all instances below a sequence.
     pub(super) fn clearing_below(self, sequence_min: u64) -> Limits {
         Limits { sequence_min, ..self }
+    }
+
+    /// Returns the limits that a write enforces if the oldest instance expires at `due`. If that was long ago, the leader may
+    /// have paused the expiry because it doubts its clock, so the age limit does not apply (docs/decisions/0113).
+    pub(super) fn for_write<V: TreeView>(
+        &self,
+        writer: &CommandContext<'_, V>,
+        due: Option<Timestamp>,
+    ) -> Limits {
+        let is_overdue = due.is_some_and(|due| writer.at.0.saturating_sub(due.0) > OVERDUE_MS);
+        Limits { age: self.age.filter(|_| !(is_overdue && writer.journal.deletes_in_steps)), ..*self }
     }
 
     /// Returns the time at which an instance created at `creation_time` exceeds maxInstanceAge.

@@ -242,7 +242,7 @@ fn enforce_limits<V: TreeView>(
         && after.representation.get(extra::HIDES_INSTANCES) == Some(&Value::Bool(false));
     let limits = Limits::of(&after.representation).clearing_below(if is_cleared { state.next } else { 0 });
     let due_before = instances::due(writer, path, &state, &Limits::of(&before.representation))?;
-    let evicted = instances::evict(writer, path, &mut state, &limits)?;
+    let evicted = instances::evict(writer, path, &mut state, &limits.for_write(writer, due_before))?;
     let due_after = instances::due(writer, path, &state, &limits)?;
     instances::reschedule_expiry(writer, path, due_before, due_after);
     if evicted > 0 {

@@ -3,15 +3,18 @@
 //! Everything that arrives while a batch is being committed forms the next batch. Operations on one subtree therefore stay
 //! in order, and a busy subtree needs few log entries. A batch is retried until the cluster responds, because nearly all
 //! devices send a message once and never check the outcome.
+//!
+//! A message to a deleted tree must wait until the tree is removed. Its client then moves to a second queue, so that the
+//! other clients do not wait with it.
 
 use crate::metrics::MqttMetrics;
 use banyan_broker::{apply::rejection, batch_length};
-use banyan_client::Client;
+use banyan_client::{Client, internal::submit_batch};
 use banyan_model::{Path, Refusal, StatusCode};
 use banyan_proto::v1::{self, BrokerStatus, broker_operation::Kind};
 use parking_lot::Mutex;
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
@@ -24,8 +27,10 @@ const ATTEMPTS_UNREPORTED: u32 = 3;
 /// Queue length at which abandoned operations are first removed.
 const PURGE_MIN: usize = 1_024;
 
-/// Who has sent an operation, for reports to the operator.
+/// The connection that has sent an operation.
 pub(super) struct Origin {
+    /// A hash of the session's path, which all connections of a client share.
+    pub(super) client: u64,
     pub(super) entity: String,
     /// The client id, or empty if the server assigned it.
     pub(super) client_id: String,
@@ -36,7 +41,21 @@ pub(super) struct Batcher {
     client: Client,
     metrics: Arc<MqttMetrics>,
     /// The subtrees with a batch in flight. Each connection limits its own operations.
-    queues: Mutex<HashMap<Path, Queue>>,
+    queues: Mutex<HashMap<Path, SubtreeQueues>>,
+}
+
+#[derive(Default)]
+struct SubtreeQueues {
+    /// For each [`QueueKind`]. A queue exists while its task runs.
+    queues: [Option<Queue>; 2],
+    /// The clients that use the deferred queue.
+    deferred: HashSet<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum QueueKind {
+    Main,
+    Deferred,
 }
 
 #[derive(Default)]
@@ -89,67 +108,105 @@ impl Batcher {
         let (result, written) = oneshot::channel();
         let queued = Queued { operation, origin: Arc::clone(origin), result };
         let mut queues = self.queues.lock();
-        if let Some(queue) = queues.get_mut(subtree) {
-            queue.operations.push_back(queued);
-            if queue.operations.len() >= PURGE_MIN.max(2 * queue.purged_length) {
-                queue.operations.retain(|queued| !queued.is_abandoned());
-                queue.purged_length = queue.operations.len();
-            }
-        } else {
-            queues.insert(subtree.clone(), Queue { operations: [queued].into(), purged_length: 0 });
-            tokio::spawn(Arc::clone(self).drain(subtree.clone()));
+        match queues.get_mut(subtree) {
+            Some(queues) => self.enqueue(subtree, queues, queued),
+            None => self.enqueue(subtree, queues.entry(subtree.clone()).or_default(), queued),
         }
         Written(written)
     }
 
-    async fn drain(self: Arc<Self>, subtree: Path) {
+    fn enqueue(self: &Arc<Self>, subtree: &Path, queues: &mut SubtreeQueues, queued: Queued) {
+        let kind = if queues.deferred.contains(&queued.origin.client) {
+            QueueKind::Deferred
+        } else {
+            QueueKind::Main
+        };
+        let queue = queues.queues[kind as usize].get_or_insert_with(|| {
+            tokio::spawn(Arc::clone(self).drain(subtree.clone(), kind));
+            Queue::default()
+        });
+        queue.operations.push_back(queued);
+        if queue.operations.len() >= PURGE_MIN.max(2 * queue.purged_length) {
+            queue.operations.retain(|queued| !queued.is_abandoned());
+            queue.purged_length = queue.operations.len();
+        }
+    }
+
+    async fn drain(self: Arc<Self>, subtree: Path, kind: QueueKind) {
         // Lets the other connections that are ready add their messages.
         tokio::task::yield_now().await;
-        while let Some(batch) = self.take(&subtree) {
-            let mut operations = Vec::with_capacity(batch.len());
-            let mut waiting = Vec::with_capacity(batch.len());
-            for Queued { operation, origin, result } in batch {
-                waiting.push((origin, result, undo(&operation)));
-                operations.push(operation);
+        while let Some(queued) = self.take(&subtree, kind) {
+            let mut batch = v1::BrokerBatch { subtree: Some((&subtree).into()), ..Default::default() };
+            batch.operations.reserve_exact(queued.len());
+            let mut waiting = Vec::with_capacity(queued.len());
+            for Queued { operation, origin, result } in queued {
+                batch.senders.extend((kind == QueueKind::Main).then_some(origin.client));
+                batch.operations.push(v1::BrokerOperation { kind: Some(operation) });
+                waiting.push((origin, result));
             }
-            let Some((first, ..)) = waiting.first() else { continue };
-            let mut attempts = 0;
-            let report = |why: &str| {
-                attempts += 1;
-                if attempts == ATTEMPTS_UNREPORTED {
-                    self.metrics.report(first, "", &format!("delayed: {why}"));
-                }
-            };
-            let results = self.client.write_batch(&subtree, operations, report).await;
-            let results = results.unwrap_or_else(|error| vec![failure(&error.to_string()); waiting.len()]);
-            for ((origin, sender, undo), result) in waiting.into_iter().zip(results) {
-                if let (Err(result), Some(undo)) = (sender.send(result), undo)
+            let Some((first, _)) = waiting.first() else { continue };
+            let results = self.submit(&subtree, &batch, first).await;
+            let operations = batch.operations.into_iter().flat_map(|operation| operation.kind);
+            let mut deferred = Vec::new();
+            for ((operation, (origin, sender)), result) in operations.zip(waiting).zip(results) {
+                if result.status() == BrokerStatus::Wait && !matches!(operation, Kind::Connect(_)) {
+                    deferred.push(Queued { operation, origin, result: sender });
+                } else if let (Err(result), Kind::Connect(connect)) = (sender.send(result), operation)
                     && result.status() == BrokerStatus::Done
                 {
-                    drop(self.write(&subtree, Kind::Disconnect(*undo), &origin));
+                    // The connection has started after its client stopped waiting.
+                    let end =
+                        v1::MqttDisconnect { session: connect.session, id: connect.id, ..Default::default() };
+                    drop(self.write(&subtree, Kind::Disconnect(end), &origin));
                 }
             }
+            if !deferred.is_empty() {
+                self.defer(&subtree, deferred);
+            }
+        }
+    }
+
+    async fn submit(&self, subtree: &Path, batch: &v1::BrokerBatch, first: &Origin) -> Vec<v1::BrokerResult> {
+        let mut attempts = 0;
+        let report = |why: &str| {
+            attempts += 1;
+            if attempts == ATTEMPTS_UNREPORTED {
+                self.metrics.report(first, "", &format!("delayed: {why}"));
+            }
+        };
+        let results = submit_batch(&self.client, subtree, batch, report).await;
+        results.unwrap_or_else(|error| vec![failure(&error.to_string()); batch.operations.len()])
+    }
+
+    /// Moves operations of the main queue's last batch to the deferred queue, with all later ones of their clients.
+    fn defer(self: &Arc<Self>, subtree: &Path, operations: Vec<Queued>) {
+        let mut queues = self.queues.lock();
+        let queues = queues.get_mut(subtree).expect("a queue exists while its task runs");
+        queues.deferred.extend(operations.iter().map(|queued| queued.origin.client));
+        let later = queues.queues[QueueKind::Main as usize].as_mut().map(std::mem::take).unwrap_or_default();
+        for queued in operations.into_iter().chain(later.operations) {
+            self.enqueue(subtree, queues, queued);
         }
     }
 
     /// Returns the next batch, or `None` if the queue is empty. The queue is then removed.
-    fn take(&self, subtree: &Path) -> Option<Vec<Queued>> {
-        let mut queues = self.queues.lock();
-        let operations = &mut queues.get_mut(subtree)?.operations;
+    fn take(&self, subtree: &Path, kind: QueueKind) -> Option<Vec<Queued>> {
+        let mut all = self.queues.lock();
+        let SubtreeQueues { queues, deferred } = all.get_mut(subtree)?;
+        let operations = &mut queues[kind as usize].as_mut()?.operations;
         let count = batch_length(operations.iter().map(|queued| &queued.operation));
-        if count == 0 {
-            queues.remove(subtree);
-            return None;
+        if count > 0 {
+            return Some(operations.drain(..count).filter(|queued| !queued.is_abandoned()).collect());
         }
-        Some(operations.drain(..count).filter(|queued| !queued.is_abandoned()).collect())
+        queues[kind as usize] = None;
+        if kind == QueueKind::Deferred {
+            deferred.clear();
+        }
+        if queues.iter().all(Option::is_none) {
+            all.remove(subtree);
+        }
+        None
     }
-}
-
-/// Returns the operation that ends a connection which has started after its client stopped waiting.
-fn undo(operation: &Kind) -> Option<Box<v1::MqttDisconnect>> {
-    let Kind::Connect(connect) = operation else { return None };
-    let session = connect.session.clone();
-    Some(Box::new(v1::MqttDisconnect { session, id: connect.id, ..v1::MqttDisconnect::default() }))
 }
 
 fn failure(why: &str) -> v1::BrokerResult {

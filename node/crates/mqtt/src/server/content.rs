@@ -9,7 +9,7 @@ mod sparkplug_topic;
 
 use crate::protocol::{MessageRefusal, RefusalCause};
 use banyan_codec::readings::{
-    Arrival, NewBatch, READINGS_MAX,
+    READINGS_MAX,
     sparkplug::{self, Definitions},
 };
 use banyan_http::request::readings::{guess_media_type, now};
@@ -142,13 +142,7 @@ fn span(media_type: &str, payload: &[u8]) -> Result<Option<MeasuredSpan>, Messag
 
 /// Parses a payload and returns the span of its readings. A payload that is not a valid batch has no span.
 fn read_span(media_type: &str, payload: &[u8]) -> Result<Option<MeasuredSpan>, MessageRefusal> {
-    let span = if sparkplug::is_media_type(media_type) {
-        banyan_codec::internal::sparkplug_span(media_type, payload, now())
-    } else {
-        let arrival = Arrival { at: now(), time: None, zone: None };
-        NewBatch::read(Some(media_type), payload, arrival).map(|batch| batch.span)
-    };
-    match span {
+    match banyan_codec::internal::message_span(media_type, payload, now()) {
         Ok(span) => Ok(span),
         Err(refusal) if refusal.status == StatusCode::PayloadTooLarge => {
             let why = format!(

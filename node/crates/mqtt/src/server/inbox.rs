@@ -5,7 +5,7 @@
 
 use super::message::{ActiveSubscription, Delivery, Message};
 use banyan_broker::Slots;
-use banyan_net::TenantMemory;
+use banyan_net::{Share, TenantMemory};
 use parking_lot::Mutex;
 use std::{
     collections::VecDeque,
@@ -78,6 +78,8 @@ pub(super) enum Dismissal {
     Unconfirmed,
     /// The edge was suspended for longer than a fence lasts, so nothing of this connection may be stored any more.
     Stale,
+    /// The client's tenant has no memory for a message of a shared subscription.
+    OutOfMemory,
 }
 
 impl Inbox {
@@ -91,10 +93,7 @@ impl Inbox {
         let is_under_pressure = self.edge_bytes.load(Ordering::Relaxed) > EDGE_BYTES_MAX;
         let bytes_max = if is_under_pressure { BYTES_MAX_UNDER_PRESSURE } else { BYTES_MAX };
         self.change(|state| {
-            let has_memory = || {
-                state.bytes + message.bytes() <= TenantMemory::UNCHARGED_BYTES_MAX
-                    || message.charge(&self.memory)
-            };
+            let has_memory = || state.admits(message, |bytes| self.memory.reserve_queued(bytes));
             if state.bytes >= bytes_max || !state.missed.is_empty() || !has_memory() {
                 let order = message.instance.order;
                 return state.miss(message.slots, order.saturating_sub(1), order);
@@ -103,9 +102,16 @@ impl Inbox {
         });
     }
 
-    /// Queues a message of a shared subscription. The member's credit limits their number.
+    /// Queues a message of a shared subscription. No backlog can stand for it, so a member without memory is dismissed, and
+    /// its group sends the message again.
     pub(super) fn deliver_shared(&self, delivery: Delivery) {
-        self.change(|state| self.push(state, delivery));
+        self.change(|state| {
+            if state.admits(&delivery.message, |bytes| self.memory.reserve_incoming(bytes)) {
+                self.push(state, delivery);
+            } else {
+                state.dismissal.get_or_insert(Dismissal::OutOfMemory);
+            }
+        });
     }
 
     fn push(&self, state: &mut State, delivery: Delivery) {
@@ -207,6 +213,10 @@ impl Inbox {
 }
 
 impl State {
+    fn admits(&self, message: &Message, reserve: impl FnOnce(usize) -> Option<Share>) -> bool {
+        self.bytes + message.bytes() <= TenantMemory::UNCHARGED_BYTES_MAX || message.charge(reserve)
+    }
+
     fn miss(&mut self, slots: Slots, after: u64, until: u64) {
         // A backlog for other slots of the same shard, from before a split or a merge, must not grow past this one.
         if self.missed.iter().any(|known| known.slots != slots && known.slots.overlap(slots).is_some()) {
@@ -230,5 +240,35 @@ impl State {
 impl Drop for Inbox {
     fn drop(&mut self) {
         self.edge_bytes.fetch_sub(self.state.get_mut().bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::QoS;
+    use banyan_net::{Budget, TenantId};
+    use banyan_proto::v1;
+
+    #[test]
+    fn members_of_shared_subscriptions_stay_within_the_budget() {
+        let memory = TenantMemory::new(&Budget::new(8 << 20), TenantId::named("workers"));
+        let edge_bytes = Arc::new(AtomicUsize::new(0));
+        let inboxes = [(); 20].map(|()| Inbox::new(Arc::clone(&edge_bytes), memory.clone()));
+        for inbox in &inboxes {
+            let message = v1::TopicMessage { payload: vec![0; 1 << 20].into(), ..Default::default() };
+            inbox.deliver_shared(Delivery {
+                message: Message::new(message, Slots::ALL),
+                topic: "jobs".into(),
+                filter: None,
+                qos: QoS::AtLeastOnce,
+                is_retained: false,
+                subscription_ids: None.into_iter().collect(),
+                shared: None,
+            });
+            let state = inbox.state.lock();
+            assert_eq!(state.dismissal, state.items.is_empty().then_some(Dismissal::OutOfMemory));
+        }
+        assert!((4 << 20..8 << 20).contains(&edge_bytes.load(Ordering::Relaxed)));
     }
 }

@@ -6,7 +6,7 @@ use crate::{
 };
 use banyan_broker::{Position, Slots, address};
 use banyan_model::{Entity, path::Slot};
-use banyan_net::{Share, TenantMemory};
+use banyan_net::Share;
 use banyan_proto::v1;
 use bytes::Bytes;
 use prost::Message as _;
@@ -90,8 +90,8 @@ impl Message {
 
     /// Charges the message to a subscriber in whose inbox it waits, unless another subscriber already pays for it. Returns
     /// false if the subscriber has no memory for it.
-    pub(super) fn charge(&self, memory: &TenantMemory) -> bool {
-        let reserve = || memory.reserve_queued(self.bytes()).map(|share| self.share.get_or_init(|| share));
+    pub(super) fn charge(&self, reserve: impl FnOnce(usize) -> Option<Share>) -> bool {
+        let reserve = || reserve(self.bytes()).map(|share| self.share.get_or_init(|| share));
         self.share.get().or_else(reserve).is_some()
     }
 

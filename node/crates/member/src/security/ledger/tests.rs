@@ -52,8 +52,11 @@ impl Memory {
     }
 
     fn bootstrap(&mut self, at: i64, node: M2mNodeId, index: u32, key: u8) -> OutcomeKind {
-        self.apply(at, Kind::AddKmr(v1::AddKmr { record: Some(kmr(at, node, index, key)), bind: None }))
-            .outcome
+        self.apply(
+            at,
+            Kind::AddKmr(v1::AddKmr { record: Some(kmr(at, node, index, key)), ..Default::default() }),
+        )
+        .outcome
     }
 
     fn connect(&mut self, at: i64, number: u64, kmr_index: Option<u32>, key: u8) -> Applied {
@@ -229,7 +232,14 @@ fn no_command_sequence_leaves_a_dangling_record() {
                 let name = ["gw1", "gw2"][draw(2) as usize].to_owned();
                 let bind = v1::BindNode { node: of(), scl_id: Some(name), alias: Vec::new() };
                 let bind = (draw(4) == 0).then_some(bind);
-                keys.apply(at, Kind::AddKmr(v1::AddKmr { record: Some(record), bind }));
+                keys.apply(
+                    at,
+                    Kind::AddKmr(v1::AddKmr {
+                        record: Some(record),
+                        bind,
+                        is_atomic: index.is_multiple_of(2),
+                    }),
+                );
             }
             4..=8 => {
                 let record = v1::ConnectionRecord {

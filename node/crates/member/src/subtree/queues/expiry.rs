@@ -51,13 +51,10 @@ pub(crate) async fn run(shard: Arc<Inner>) {
     }
 }
 
-/// Returns true if `Expire` would get a time that may be far in the future: the shard is ahead, or a single node has just
-/// started with a clock that is far beyond the shard's last entry.
+/// Returns true if `Expire` would get a time that may be far in the future.
 fn is_time_suspect(shard: &Inner) -> bool {
-    let started_at = shard.signals.time().initial();
-    let now = clock::now();
-    shard.signals.time().ahead_ms(now) > clock::SUSPECT_MS.unsigned_abs()
-        || clock::is_provisional() && started_at.is_some_and(|last| now.0 - last.0 > clock::SUSPECT_MS)
+    let time = shard.signals.time();
+    time.ahead_ms(clock::now()) > clock::SUSPECT_MS.unsigned_abs() || time.is_start_suspect()
 }
 
 async fn expire(shard: &Arc<Inner>, checked: &mut Option<Vec<u8>>) -> bool {

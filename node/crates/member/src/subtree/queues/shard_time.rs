@@ -3,7 +3,9 @@
 //! Watches resume at a time, so instances from before and after the start of a watch must have different times, even
 //! while the wall clock is behind the shard (docs/decisions/0071).
 
+use crate::clock;
 use banyan_model::Timestamp;
+use banyan_program::internal::uptime_ms;
 use std::sync::{
     OnceLock,
     atomic::{AtomicI64, AtomicUsize, Ordering},
@@ -83,8 +85,15 @@ impl ShardTime {
         }
     }
 
-    pub(crate) fn initial(&self) -> Option<Timestamp> {
-        self.initial.get().copied()
+    /// Returns true if a single node has just started with a clock that is far beyond the shard's last entry.
+    pub(crate) fn is_start_suspect(&self) -> bool {
+        clock::is_provisional()
+            && self.initial.get().is_some_and(|last| clock::now().0 - last.0 > clock::SUSPECT_MS)
+    }
+
+    /// Returns true if a deadline may have passed only because the clock was wrong at startup.
+    pub(crate) fn is_deadline_suspect(&self, deadline_ms: i64) -> bool {
+        self.is_start_suspect() && deadline_ms < clock::now().0 - uptime_ms()
     }
 
     /// Returns the milliseconds by which the next command would be later than `now`.

@@ -18,7 +18,7 @@ use banyan_broker::{
 };
 use banyan_model::{
     Entity, Method, Path, Refusal, RequestId, RequestPrimitive, StatusCode, Timestamp, TreeView, apply,
-    key::Key, onem2m::hidden, tree::Tree, validate,
+    internal::deletion::deleted_root, key::Key, onem2m::hidden, tree::Tree, validate,
 };
 use banyan_proto::{
     convert,
@@ -27,7 +27,7 @@ use banyan_proto::{
 };
 use banyan_storage::planted::{self, BrokerBug};
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{HashMap, HashSet, hash_map::Entry},
     sync::Arc,
 };
 
@@ -56,6 +56,37 @@ pub(crate) fn creation(operation: &v1::BrokerOperation) -> Option<(Path, &str, v
 }
 
 impl ShardHandle {
+    /// Returns the operations that need a container in a deleted tree to their edge, so that the rest of the batch does not
+    /// wait for the removal. The later operations of the same clients are returned too, which keeps their order.
+    pub(crate) fn defer_blocked(
+        &self,
+        subtree: &Path,
+        batch: &mut v1::BrokerBatch,
+    ) -> Result<(), ShardError> {
+        let senders = std::mem::take(&mut batch.senders);
+        if self.inner.read_cache.deletions.is_empty() {
+            return Ok(());
+        }
+        self.inner.read_at(subtree, |view| {
+            let mut deferred: HashSet<u64> = HashSet::new();
+            for (operation, sender) in batch.operations.iter_mut().zip(&senders) {
+                if deferred.contains(sender) {
+                    operation.kind = Some(Kind::Decided(result(BrokerStatus::Wait)));
+                } else if let Some((container, ..)) = creation(operation)
+                    && container.is_below_or_at(subtree)
+                    && container.is_sound()
+                    && let Some(root) = deleted_root(view, &container)?
+                {
+                    self.inner.signals.awaited_deletion.lock().get_or_insert(root);
+                    // A connection that is starting retries by itself.
+                    deferred.extend(matches!(operation.kind, Some(Kind::Publish(_))).then_some(sender));
+                    operation.kind = Some(Kind::Decided(result(BrokerStatus::Wait)));
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Returns the containers that must be created before a batch is written. Marks the messages whose container exists,
     /// and rejects the operations of members that have used their share of the quota.
     pub(crate) fn missing_containers(
@@ -226,12 +257,16 @@ fn must_wait(
     connect.creation = None;
     connect.entity.clear();
     let session = connect.session.clone().map(Path::from).unwrap_or_default();
-    if let Some(root) = banyan_model::internal::deletion::deleted_root(view, &session)? {
+    if let Some(root) = deleted_root(view, &session)? {
         shard.signals.awaited_deletion.lock().get_or_insert(root);
         return Ok(true);
     }
     let Some(client) = records::client(view, &session)? else { return Ok(false) };
-    let Some(id) = client.id else { return Ok(client.will.is_some() && client.will_due_ms <= at.0) };
+    let Some(id) = client.id else {
+        connect.ignores_expiry = shard.group.uses_later(LaterFeature::ClockRepair)
+            && shard.signals.time().is_deadline_suspect(client.expires_at_ms);
+        return Ok(client.will.is_some() && client.will_due_ms <= at.0);
+    };
     let previous = ClosedConnection { id, slot: session.slot(), is_takeover: true };
     connect.is_forced = connect.is_forced || !shard.signals.feeds().request_close(previous);
     Ok(!connect.is_forced)

@@ -18,6 +18,9 @@ use banyan_proto::v1;
 use banyan_storage::planted::{self, BrokerBug};
 use std::{ops::ControlFlow, time::Instant};
 
+/// Interval at which timers are checked again while the clock is in doubt.
+const POSTPONED_MS: i64 = 5_000;
+
 /// The due timers of a shard, each with the will to publish first, and the time of the next timer.
 #[derive(Default)]
 pub(crate) struct DueTimers {
@@ -167,19 +170,31 @@ impl ShardHandle {
         self.read_slots(self.slots(), |view| {
             let mut due = DueTimers::default();
             let mut timers = Vec::new();
+            let mut is_postponed = false;
             records::timers(view, |timer| {
                 if timer.at_ms > now.0 || timers.len() >= count {
                     due.next = Some(Timestamp(timer.at_ms));
                     return ControlFlow::Break(());
                 }
-                timers.extend(is_wanted(&timer).then_some(timer));
+                if !is_wanted(&timer) {
+                    return ControlFlow::Continue(());
+                }
+                match records::due_will(view, &timer) {
+                    // A will deletes nothing, and its client cannot connect before it is published.
+                    Ok(None) if self.inner.signals.time().is_deadline_suspect(timer.at_ms) => {
+                        is_postponed = true
+                    }
+                    will => timers.push((timer, will)),
+                }
                 ControlFlow::Continue(())
             })?;
-            for mut timer in timers {
-                let (connection, will) = records::due_will(view, &timer)?.unzip();
+            for (mut timer, will) in timers {
+                let (connection, will) = will?.unzip();
                 timer.published_will = connection.unwrap_or(0);
                 due.timers.push((timer, will));
             }
+            let retry = is_postponed.then_some(Timestamp(now.0 + POSTPONED_MS));
+            due.next = due.next.into_iter().chain(retry).min();
             Ok(due)
         })
     }

@@ -203,3 +203,21 @@ fn a_metric_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs()
     assert_eq!((readings[0].name.as_deref(), readings[0].time), (Some("tilt"), TIME));
     assert!((before..=now()).contains(&readings[1].time), "{readings:?}");
 }
+
+#[test]
+fn a_row_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs() {
+    for (media_type, payload) in [
+        ("text/csv", "time,value\n2026-01-05T10:00:00Z,1\n2090-01-05T10:00:00Z,2\n"),
+        ("application/json", r#"[{"time": "2090-01-05T10:00:00Z", "x": 2}, {"time": 1767607200, "x": 1}]"#),
+        (
+            "application/senml+json",
+            r#"[{"n": "x", "t": 1767607200, "v": 1}, {"n": "x", "t": 3767607200, "v": 2}]"#,
+        ),
+    ] {
+        let before = now();
+        let span = classify(Some(media_type), payload).unwrap().span;
+        let readings = stored(Some(media_type), payload.as_bytes(), now(), span);
+        assert_eq!(readings[0].time, TIME, "{payload}");
+        assert!((before..=now()).contains(&readings[1].time), "{readings:?}");
+    }
+}

@@ -79,9 +79,14 @@ pub(super) async fn start(
     let assigned = connect.client_id.is_empty().then(|| format!("{:032x}", rand::random::<u128>()));
     let client_id = assigned.as_deref().unwrap_or(&connect.client_id);
     let topics = cluster.topics.for_client(&cluster.scl, &entity, user.as_deref(), client_id);
-    let origin = Arc::new(Origin { entity: entity.0.clone(), client_id: connect.client_id.clone(), address });
     let memory = service.guard.memory(TenantId::of(&cluster.scl, &entity));
     let feed = cluster.feeds.register(topics.session().slot(), memory);
+    let origin = Arc::new(Origin {
+        client: xxhash_rust::xxh3::xxh3_64(topics.session().to_string().as_bytes()),
+        entity: entity.0.clone(),
+        client_id: connect.client_id.clone(),
+        address,
+    });
     let client = service.clients.enter(topics.session().clone(), &origin, &feed.inbox).await;
     let window = Window::new(connect.receive_max, service.limits.in_flight_max, rand::random());
     let mut session = Box::new(Session {
@@ -200,6 +205,7 @@ impl Session {
             expiry_seconds: self.store.expiry.as_secs(),
             will,
             is_forced: false,
+            ignores_expiry: false,
             entity: self.topics.session_entity().0.clone(),
             creation: self.store.is_persistent.then_some(creation),
         };
