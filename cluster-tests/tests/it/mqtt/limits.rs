@@ -183,3 +183,34 @@ fn the_subscriptions_of_one_tenant_do_not_exhaust_the_watches_of_a_node() {
         join_all(connections.iter_mut().map(|client| client.expect_nothing())).await;
     });
 }
+
+#[test]
+#[ignore = "gate"]
+fn the_only_member_of_a_group_misses_nothing_while_its_tenant_has_no_memory() {
+    beside(LIMIT, || async {
+        let edges = ["", "[limits]\nbodies_bytes_max = 8388608"];
+        let cluster = start_with_edges(Config { shards: 2, ..Config::single() }, &edges).await;
+        let mut members = Vec::new();
+        for group in 0..24 {
+            let mut member =
+                Connect::new(&format!("worker{group}")).receive_max(1).open(cluster.mqtt(1)).await;
+            member.subscribe(&format!("$share/g{group}/jobs/#")).await;
+            member.subscribe("start/now").await;
+            members.push(member);
+        }
+        let mut publisher = Connect::new("dispatcher").open(cluster.mqtt(0)).await;
+        // This message fills each window, so the jobs wait at the edge, where they would need twice the budget.
+        publisher.publish("start/now", "1").await;
+        let starts = join_all(members.iter_mut().map(|member| member.receive())).await;
+        let jobs =
+            ["a".repeat(700_000), "b".to_owned(), "c".repeat(100_000)].map(|job| format!("jobs/x {job}"));
+        publisher.publish_all(0, &jobs).await;
+        join_all(members.iter_mut().zip(&starts).map(async |(member, start)| {
+            member.expect_nothing().await;
+            member.acknowledge(start).await;
+            assert!(member.take(3).await == jobs);
+            member.expect_nothing().await;
+        }))
+        .await;
+    });
+}

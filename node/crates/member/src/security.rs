@@ -247,8 +247,17 @@ impl Inner {
         if let Kind::AddKmr(add) = &mut kind {
             add.is_atomic = group.uses_later(LaterFeature::SubscriberAccess);
         }
+        let may_evict = matches!(kind, Kind::AddKmr(v1::AddKmr { bind: Some(_), is_atomic: false, .. }));
         let audit = changes::RECORD.try_with(Clone::clone).ok().flatten().filter(|_| has_registry);
         let command = v1::KeysCommand { at_ms: clock::now().0, kind: Some(kind), audit }.encode_to_vec();
+        // Replicas of release 0.4.0 evict a root key before they check the names of the new one, so a command that they would
+        // reject stays out of the log.
+        if may_evict {
+            let outcome = replica::dry_run(&self.state.view(), command.clone().into())?;
+            if let Some(keys_outcome::Kind::Refused(why)) = outcome.said.kind {
+                return Err(KeysError::Refused(why));
+            }
+        }
         let (sender, receiver) = oneshot::channel();
         group.propose(command.into(), move |outcome| {
             // The receiver is gone if the request was canceled.

@@ -3,6 +3,7 @@
 //! An owner may hold three quarters of the capacity that the other owners leave free. A fixed share would either waste
 //! most of the pool when there is one large client, or let a few clients fill it.
 
+use crate::TenantId;
 use parking_lot::Mutex;
 use std::{collections::HashMap, sync::Arc};
 
@@ -18,14 +19,14 @@ pub struct FairPool {
 struct Usage {
     total: usize,
     /// Only owners that hold a permit have an entry.
-    by_owner: HashMap<String, usize>,
+    by_owner: HashMap<TenantId, usize>,
 }
 
 /// Units of a [`FairPool`], which are returned when the permit is dropped.
 #[derive(Debug)]
 pub struct FairPermit {
     usage: Arc<Mutex<Usage>>,
-    owner: String,
+    owner: TenantId,
     cost: usize,
 }
 
@@ -48,8 +49,13 @@ impl FairPool {
     /// Takes `cost` units. Returns `None` if the pool is full or the owner would exceed its share. An owner's first permit
     /// may take the last units of the pool.
     pub fn take(&self, owner: &str, cost: usize) -> Option<FairPermit> {
+        self.take_for(TenantId::named(owner), cost)
+    }
+
+    /// Like [`FairPool::take`], for an owner that need not have a name.
+    pub fn take_for(&self, owner: TenantId, cost: usize) -> Option<FairPermit> {
         let mut usage = self.usage.lock();
-        let held = usage.by_owner.get(owner).copied().unwrap_or(0);
+        let held = usage.by_owner.get(&owner).copied().unwrap_or(0);
         let left_by_others = self.capacity - (usage.total - held);
         let reserve = if held == 0 { 0 } else { left_by_others.div_ceil(4) };
         let wanted = held.checked_add(cost)?;
@@ -57,8 +63,8 @@ impl FairPool {
             return None;
         }
         usage.total += cost;
-        usage.by_owner.insert(owner.to_owned(), wanted);
-        Some(FairPermit { usage: Arc::clone(&self.usage), owner: owner.to_owned(), cost })
+        usage.by_owner.insert(owner, wanted);
+        Some(FairPermit { usage: Arc::clone(&self.usage), owner, cost })
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     replies::ReplyCache,
 };
 use aws_lc_rs::digest;
-use banyan_net::{Budget, ConnectionSlot, FairPermit, FairPool, Rates, Source, TenantId};
+use banyan_net::{Budget, ConnectionSlot, FairPool, Rates, Source, TenantId};
 use banyan_program::clock;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -195,7 +195,8 @@ impl Server {
             return self.acknowledge(&link, &message, hash);
         }
         let is_ordered = !is_request || self.service.needs_order(&message);
-        let permit = self.take_share(&link).zip(Arc::clone(&self.permits).try_acquire_owned().ok());
+        let permit =
+            self.shares.take_for(tenant(&link), 1).zip(Arc::clone(&self.permits).try_acquire_owned().ok());
         let Some(permit) = permit.filter(|_| !is_ordered || !self.order.is_full(link.id())) else {
             self.counters.dropped.inc();
             return self.replies.forget(hash);
@@ -227,7 +228,7 @@ impl Server {
         }
         let is_admitted = self.admits(&link);
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed");
-        let share = self.take_share(&link);
+        let share = self.shares.take_for(tenant(&link), 1);
         let exceeds_share = share.is_none();
         self.counters.taken.inc();
         let server = Arc::clone(self);
@@ -255,14 +256,6 @@ impl Server {
             && let Err(error) = task.await
         {
             tracing::debug!(%error, "failed to handle a CoAP message");
-        }
-    }
-
-    /// Counts a message for the owner of its DTLS key, or else for its source. Returns `None` beyond that client's share.
-    fn take_share(&self, link: &Link) -> Option<FairPermit> {
-        match link.owner() {
-            Some(owner) => self.shares.take(&owner.entity, 1),
-            None => self.shares.take(&format!("{:?}", Source::of(link.address())), 1),
         }
     }
 
@@ -356,17 +349,18 @@ impl Server {
         let key = link.transfer_key(request);
         let size = if link.is_reliable() { 1_024 } else { self.limits.block_bytes };
         // Without DTLS, a credential is checked only after the last block.
-        let tenant = match link.owner() {
-            Some(owner) => TenantId::named(&owner.entity),
-            None => TenantId::named(Source::of(link.address())),
-        };
-        match self.blocks.receive_from(tenant, key, request, link.block_bytes(size, &Message::default())) {
+        match self.blocks.receive_from(
+            tenant(link),
+            key,
+            request,
+            link.block_bytes(size, &Message::default()),
+        ) {
             Step::Reply(reply) => Some(reply.into()),
             Step::CarryOut(message) => {
                 let response = self.service.call(Request { message, number }, link).await?;
                 let size = link.block_bytes(size, &response.message);
                 Some(Answer {
-                    message: self.blocks.respond_to(tenant, key, request, response.message, size),
+                    message: self.blocks.respond_to(tenant(link), key, request, response.message, size),
                     ..response
                 })
             }
@@ -434,6 +428,14 @@ fn number_of(link: &Link, datagram: &[u8]) -> u64 {
     let source = format!("{period} {} {} ", address.ip().to_canonical(), address.port());
     let hash = digest::digest(&digest::SHA256, &[source.as_bytes(), datagram].concat());
     u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+/// Returns the owner of a peer's DTLS key, or else its source.
+fn tenant(link: &Link) -> TenantId {
+    match link.owner() {
+        Some(owner) => TenantId::named(&owner.entity),
+        None => TenantId::named(Source::of(link.address())),
+    }
 }
 
 fn unavailable() -> Message {

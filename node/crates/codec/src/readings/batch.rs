@@ -113,6 +113,9 @@ fn read_stored(
     if !builder.undated.is_empty() || builder.dated.iter().any(|reading| reading.time <= span.last) {
         builder.undate_after(span.last.max(Timestamp(created.0.saturating_add(AHEAD_MAX / 2))));
     }
+    if builder.contradicts_offsets(span, created) {
+        builder.clear_far_offsets();
+    }
     builder.readings(span.last)
 }
 

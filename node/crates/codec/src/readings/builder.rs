@@ -190,7 +190,7 @@ impl Builder {
             MeasurementTime::At(time) if self.is_too_new(time) && !self.accepts_future => {
                 Err(place.reject(self.too_new()))
             }
-            MeasurementTime::AfterArrival(delay) if delay > self.ahead_ms => {
+            MeasurementTime::AfterArrival(delay) if delay > self.ahead_ms && !self.accepts_future => {
                 Err(place.reject(self.too_new()))
             }
             // A single local time without a zone is replaced by the arrival time. Several different ones would become
@@ -208,6 +208,25 @@ impl Builder {
     pub(super) fn undate_after(&mut self, latest: Timestamp) {
         let later = self.dated.extract_if(.., |reading| reading.time > latest);
         self.undated.extend(later.map(|reading| Reading { time: Timestamp(0), ..reading }));
+    }
+
+    /// Gives the arrival time to the readings whose offset from it is too far ahead.
+    pub(super) fn clear_far_offsets(&mut self) {
+        for reading in self.undated.iter_mut().filter(|reading| !self.is_local && reading.time.0 > AHEAD_MAX)
+        {
+            reading.time = Timestamp(0);
+        }
+    }
+
+    /// Returns true if a stored span cannot have been computed from the offsets as they are written.
+    pub(super) fn contradicts_offsets(&self, span: MeasuredSpan, created: Timestamp) -> bool {
+        let offsets = || self.undated.iter().map(|reading| reading.time.0);
+        offsets().min().zip(offsets().max()).is_some_and(|(oldest, newest)| {
+            let origin = span.last.0.saturating_sub(newest);
+            // Only a batch without absolute times can have another origin than its arrival.
+            origin.saturating_add(oldest) < span.first.0
+                || (!self.dated.is_empty() && origin < created.0.saturating_sub(AHEAD_MAX / 2))
+        })
     }
 
     /// Returns the span of a new batch, or `None` if every reading has the arrival time.

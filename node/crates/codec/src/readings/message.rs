@@ -17,5 +17,6 @@ pub fn message_span(
     let mut builder = Builder { accepts_future: true, ..Builder::new(at, Some(arrival)) };
     shape::read(Some(media_type), payload, &mut builder)?;
     builder.undate_after(Timestamp(at.0.saturating_add(builder.ahead_ms)));
+    builder.clear_far_offsets();
     builder.span(arrival)
 }

@@ -9,6 +9,7 @@ use banyan_coap::protocol::{Answer, Code, Link, Message, mapping::entity_tag};
 use banyan_edge_core::guard::REMOVED;
 use banyan_management::common::DeviceId;
 use banyan_model::{Body, Entity, Method, Path, Representation, ResourceType, StatusCode, Value};
+use banyan_net::{Source, TenantId};
 use data_encoding::HEXLOWER;
 use std::{net::SocketAddr, sync::Arc};
 
@@ -141,7 +142,7 @@ impl LwM2m {
     async fn search(&self, link: &Link, clue: Clue) -> Result<Option<(Path, Record)>, String> {
         let _permit = self
             .searches
-            .take(&link.address().ip().to_string(), 1)
+            .take_for(TenantId::named(Source::of(link.address())), 1)
             .ok_or("too many unknown devices without a key")?;
         let resources = self.tree().discover(clue.search_string()).await?;
         if resources.len() > CANDIDATES_MAX {

@@ -55,9 +55,9 @@ pub(super) async fn read(
     let mut response = forwarder.handle(request.clone()).await;
     let Body::Readings(page) = mem::replace(&mut response.body, Body::None) else { return Err(response) };
     let source = Source { client: forwarder.client.clone(), request, timeout: forwarder.timeout, selected };
-    let (mut lines, mut source) = source.decode(page).await?;
-    let mut first = vec![lines];
     let mut memory = QueryMemory::new(forwarder, &source.request.requesting_entity);
+    let (mut lines, mut source) = source.decode(page, &mut memory, 0).await?;
+    let mut first = vec![lines];
     // The lines of the last page are encoded immediately, and then count as output.
     let mut first_bytes = 0;
     if !newest_of.is_empty() && !source.selected.is_complete() {
@@ -68,7 +68,7 @@ pub(super) async fn read(
         first_bytes += first.last().map_or(0, footprint);
         memory.charge(first_bytes + source.selected.footprint())?;
         let page = source.next_page().await?;
-        (lines, source) = source.decode(page).await?;
+        (lines, source) = source.decode(page, &mut memory, first_bytes).await?;
         first.push(lines);
     }
     if source.selected.is_complete() {
@@ -91,7 +91,7 @@ async fn next_lines(
     let target = source.request.target.clone();
     let failure = |response| listing_error(&target, response);
     let page = source.next_page().await.map_err(failure)?;
-    let (lines, source) = source.decode(page).await.map_err(failure)?;
+    let (lines, source) = source.decode(page, &mut memory, 0).await.map_err(failure)?;
     memory.charge(source.selected.footprint()).map_err(failure)?;
     Ok(Some((lines, (source, permit, memory))))
 }
@@ -114,8 +114,15 @@ fn hashes(names: &[String]) -> Vec<NameHash> {
 }
 
 impl Source {
-    async fn decode(mut self, page: ReadingsPage) -> Result<(Lines, Source), ResponsePrimitive> {
+    /// Charges a page, which may wait for a thread, in addition to `lines_bytes`, and decodes it.
+    async fn decode(
+        mut self,
+        page: ReadingsPage,
+        memory: &mut QueryMemory,
+        lines_bytes: usize,
+    ) -> Result<(Lines, Source), ResponsePrimitive> {
         let bytes: usize = page.instances.iter().map(|instance| instance.content.bytes.len()).sum();
+        memory.charge(lines_bytes + self.selected.footprint() + bytes)?;
         let step = Box::pin(async move { Ok((self.selected.add(page), self)) });
         if bytes <= SMALL_PAGE_BYTES { step.await } else { query_threads::run(step).await }
     }

@@ -78,6 +78,11 @@ impl Replica for KeysReplica {
     }
 }
 
+/// Returns the outcome that a command would have, and changes nothing.
+pub(super) fn dry_run(view: &ReadView<'_>, command: Bytes) -> Result<ledger::Outcome, ConversionError> {
+    ledger::apply(&mut StagedRecords { view, changes: BTreeMap::new() }, command)
+}
+
 /// A view that includes the changes of the current batch.
 struct StagedRecords<'a> {
     view: &'a ReadView<'a>,

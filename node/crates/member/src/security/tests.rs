@@ -342,14 +342,17 @@ async fn a_token_that_cannot_be_audited_is_not_created() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_import_evicts_no_key() {
     let bench = Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await;
-    bench
-        .keys
-        .inner
-        .leading()
-        .unwrap()
-        .enable(banyan_proto::release::Release::this().features)
-        .await
-        .unwrap();
+    let features = banyan_proto::release::Release::this().features;
+    bench.keys.inner.leading().unwrap().enable(features).await.unwrap();
+    check_rejected_import(bench).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_import_evicts_no_key_during_an_upgrade() {
+    check_rejected_import(Bench::start(tempfile::tempdir().unwrap(), 1, &[]).await).await;
+}
+
+async fn check_rejected_import(bench: Bench) {
     // The bootstrapped key is unused, so a ninth key would replace it.
     bench.bootstrap().await.unwrap();
     let key = |index: u8| v1::ProvisionedKey {

@@ -142,7 +142,8 @@ pub(super) fn continue_eviction<V: TreeView>(
     if let (Some(resource), Some(mut state)) = (tree.resource(container)?, tree.instances(container)?) {
         let limits = Limits::of(&resource.representation).clearing_below(sequence_min);
         let due_before = due(writer, container, &state, &limits)?;
-        let eviction = evict_some(writer, container, &mut state, &limits, budget)?;
+        let eviction =
+            evict_some(writer, container, &mut state, &limits.for_write(writer, due_before), budget)?;
         let due_after = due(writer, container, &state, &limits)?;
         reschedule_expiry(writer, container, due_before, due_after);
         state.change(writer.at);

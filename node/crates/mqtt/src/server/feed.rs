@@ -6,6 +6,7 @@
 
 mod connections;
 mod filters;
+mod members;
 mod shards;
 mod stream;
 
@@ -34,7 +35,7 @@ use std::{
 };
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-/// Interval of the checks while all shards are attached, and while some are not.
+/// Interval of the checks normally, and while a shard is detached or a member is paused.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const ATTACH_INTERVAL: Duration = Duration::from_millis(30);
 /// Maximum number of reads that wait for their first page. After a leader change, all subscribers start one.
@@ -115,10 +116,12 @@ impl Feeds {
 
     /// Tells the leader that a member has received a message of its shared subscription.
     pub(super) fn acknowledge(&self, SharedTicket { attachment, ack }: SharedTicket) {
-        self.state.lock().shards.send_to(attachment, Request::Ack(ack));
+        let mut state = self.state.lock();
+        state.filters.members.acknowledge(ack.member);
+        state.shards.send_to(attachment, Request::Ack(ack));
     }
 
-    /// Attaches the shards that need it, and closes unconfirmed connections. Returns true if all shards are attached.
+    /// Attaches the shards that need it, closes unconfirmed connections and resumes members. Returns true if nothing remains.
     fn check(self: &Arc<Self>) -> bool {
         let now = Instant::now();
         let map = self.client.map().borrow().clone();
@@ -136,7 +139,8 @@ impl Feeds {
         for (node, requests) in shards.attach(&self.client, &map, now, |slots| filters.requests(slots)) {
             tokio::spawn(stream::run(Arc::downgrade(self), self.client.clone(), self.edge, node, requests));
         }
-        shards.are_attached()
+        filters.resume_members(shards, now);
+        shards.are_attached() && !filters.members.has_paused()
     }
 
     fn receive(&self, node: NodeId, events: Vec<v1::FeedEvent>) {
@@ -239,9 +243,9 @@ impl Drop for Registration {
 
 async fn keep_attached(feeds: Weak<Feeds>, client: Client, detached: Arc<Notify>) {
     let mut maps = client.map();
-    while let Some(is_attached) = feeds.upgrade().map(|feeds| feeds.check()) {
+    while let Some(is_idle) = feeds.upgrade().map(|feeds| feeds.check()) {
         tokio::select! {
-            () = tokio::time::sleep(if is_attached { IDLE_INTERVAL } else { ATTACH_INTERVAL }) => {}
+            () = tokio::time::sleep(if is_idle { IDLE_INTERVAL } else { ATTACH_INTERVAL }) => {}
             () = detached.notified() => {}
             Ok(()) = maps.changed() => {}
         }

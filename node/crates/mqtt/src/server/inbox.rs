@@ -78,8 +78,6 @@ pub(super) enum Dismissal {
     Unconfirmed,
     /// The edge was suspended for longer than a fence lasts, so nothing of this connection may be stored any more.
     Stale,
-    /// The client's tenant has no memory for a message of a shared subscription.
-    OutOfMemory,
 }
 
 impl Inbox {
@@ -102,16 +100,21 @@ impl Inbox {
         });
     }
 
-    /// Queues a message of a shared subscription. No backlog can stand for it, so a member without memory is dismissed, and
-    /// its group sends the message again.
-    pub(super) fn deliver_shared(&self, delivery: Delivery) {
+    /// Queues a message of a shared subscription, for which no backlog can stand. Returns false if there is no memory for it.
+    pub(super) fn deliver_shared(&self, delivery: Delivery) -> bool {
         self.change(|state| {
-            if state.admits(&delivery.message, |bytes| self.memory.reserve_incoming(bytes)) {
+            let is_admitted = state.admits(&delivery.message, |bytes| self.memory.reserve_incoming(bytes));
+            if is_admitted {
                 self.push(state, delivery);
-            } else {
-                state.dismissal.get_or_insert(Dismissal::OutOfMemory);
             }
-        });
+            is_admitted
+        })
+    }
+
+    /// Returns true if a message of a shared subscription is queued.
+    pub(super) fn has_shared(&self) -> bool {
+        let is_shared = |item: &Item| matches!(item, Item::Delivery(Delivery { shared: Some(_), .. }));
+        self.state.lock().items.iter().any(is_shared)
     }
 
     fn push(&self, state: &mut State, delivery: Delivery) {
@@ -201,14 +204,15 @@ impl Inbox {
         self.state.lock().items.len() >= ITEMS_MAX
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
-        change(&mut state);
+        let result = change(&mut state);
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {
             waker.wake();
         }
+        result
     }
 }
 
@@ -257,7 +261,7 @@ mod tests {
         let inboxes = [(); 20].map(|()| Inbox::new(Arc::clone(&edge_bytes), memory.clone()));
         for inbox in &inboxes {
             let message = v1::TopicMessage { payload: vec![0; 1 << 20].into(), ..Default::default() };
-            inbox.deliver_shared(Delivery {
+            let is_queued = inbox.deliver_shared(Delivery {
                 message: Message::new(message, Slots::ALL),
                 topic: "jobs".into(),
                 filter: None,
@@ -266,8 +270,7 @@ mod tests {
                 subscription_ids: None.into_iter().collect(),
                 shared: None,
             });
-            let state = inbox.state.lock();
-            assert_eq!(state.dismissal, state.items.is_empty().then_some(Dismissal::OutOfMemory));
+            assert_eq!(is_queued, !inbox.state.lock().items.is_empty());
         }
         assert!((4 << 20..8 << 20).contains(&edge_bytes.load(Ordering::Relaxed)));
     }

@@ -120,9 +120,6 @@ impl From<Dismissal> for Ending {
             Dismissal::Unconfirmed => {
                 Ending::Closed(DisconnectReason::ServerBusy, "the edge cannot reach the cluster")
             }
-            Dismissal::OutOfMemory => {
-                Ending::Closed(DisconnectReason::QuotaExceeded, banyan_net::TenantMemory::EXHAUSTED)
-            }
             Dismissal::Stale => Ending::Fenced(DisconnectReason::ServerBusy),
         }
     }

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -24,6 +24,8 @@ pub(crate) struct RaftLog {
     /// True if entries may have been removed since the log was last shrunk.
     has_garbage: AtomicBool,
     next_shrink: Mutex<Instant>,
+    /// The size of the entries that were read since the last removal, which is a lower bound for all of them.
+    measured_bytes: AtomicU64,
 }
 
 /// Smaller rewrite files are not shrunk.
@@ -124,7 +126,12 @@ impl RaftLog {
         for folder in [Some(dir), dir.parent()].into_iter().flatten() {
             File::open(folder)?.sync_all()?;
         }
-        Ok(RaftLog { engine, has_garbage: AtomicBool::new(true), next_shrink: Mutex::new(Instant::now()) })
+        Ok(RaftLog {
+            engine,
+            has_garbage: AtomicBool::new(true),
+            next_shrink: Mutex::new(Instant::now()),
+            measured_bytes: AtomicU64::new(0),
+        })
     }
 
     /// Returns true if a copy of all entries fits into `bytes_max`. The engine does not report their size, so they are
@@ -133,6 +140,11 @@ impl RaftLog {
         if self.engine.get_used_size() as u64 <= bytes_max {
             return Ok(true);
         }
+        if self.measured_bytes.load(Ordering::Acquire) > bytes_max {
+            return Ok(false);
+        }
+        // A concurrent removal replaces this value, which invalidates the measurement.
+        self.measured_bytes.store(1, Ordering::Release);
         let mut bytes = 0;
         for group in self.groups() {
             let mut next = 0;
@@ -149,6 +161,8 @@ impl RaftLog {
                 }
                 bytes += entries.iter().map(|entry| entry.value.len() as u64).sum::<u64>();
                 if bytes > bytes_max {
+                    let _ =
+                        self.measured_bytes.compare_exchange(1, bytes, Ordering::AcqRel, Ordering::Acquire);
                     return Ok(false);
                 }
             }
@@ -202,7 +216,10 @@ impl LogEngine for RaftLog {
         }
         contain(|| {
             self.engine.write(&mut batch, true)?;
-            self.has_garbage.fetch_or(removes_entries, Ordering::AcqRel);
+            if removes_entries {
+                self.has_garbage.store(true, Ordering::Release);
+                self.measured_bytes.store(0, Ordering::Release);
+            }
             Ok(())
         })
     }

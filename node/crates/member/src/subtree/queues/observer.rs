@@ -282,7 +282,7 @@ impl ShardHandle {
             complete_before: Some(
                 since.unwrap_or_else(|| self.inner.signals.time().pass(observer.registered_at)),
             ),
-            is_unreadable: !observer.scope.holds_subtrees() && !observer.has_container()?,
+            is_unreadable: !observer.scope.holds_subtrees() && !self.has_container(&observer.scope)?,
             ..Arrived::default()
         });
         observer.owes_time = since.is_some() || with_retained;
@@ -299,16 +299,14 @@ impl ShardHandle {
     /// containers check it with the next instance.
     pub(crate) fn check_observers(&self) {
         for scope in self.inner.signals.observers().scopes() {
-            if self.is_container(&scope) {
+            if self.has_container(&scope).unwrap_or(false) {
                 self.inner.signals.observers().announce(&scope, NO_INSTANCE);
             }
         }
     }
 
-    fn is_container(&self, container: &Path) -> bool {
-        let state =
-            self.inner.read_at(container, |view| Tree::new(view, &self.inner.scl).instances(container));
-        matches!(state, Ok(Some(_)))
+    fn has_container(&self, path: &Path) -> Result<bool, ShardError> {
+        self.inner.read_at(path, |view| Ok(Tree::new(view, &self.inner.scl).instances(path)?.is_some()))
     }
 }
 
@@ -319,15 +317,10 @@ impl Observer {
         let scope = self.scope.clone();
         let news = Arc::clone(&self.news);
         move || {
-            if shard.is_container(&scope) {
+            if shard.has_container(&scope).unwrap_or(false) {
                 news.add(&scope, NO_INSTANCE);
             }
         }
-    }
-
-    fn has_container(&self) -> Result<bool, ShardError> {
-        let inner = &self.shard.inner;
-        inner.read_at(&self.scope, |view| Ok(Tree::new(view, &inner.scl).instances(&self.scope)?.is_some()))
     }
 
     /// Returns the creationTime of the first of the last `count` instances.

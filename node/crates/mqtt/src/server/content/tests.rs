@@ -221,3 +221,19 @@ fn a_row_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs() {
         assert!((before..=now()).contains(&readings[1].time), "{readings:?}");
     }
 }
+
+#[test]
+fn an_offset_that_is_far_ahead_does_not_move_the_other_readings() {
+    let media_type = Some("application/senml+json");
+    for dated in ["", r#"{"n": "x", "t": 1767607200, "v": 0},"#] {
+        let payload =
+            format!(r#"[{dated} {{"n": "x", "t": -60, "v": 1}}, {{"n": "x", "t": 900000, "v": 2}}]"#);
+        let before = now();
+        let span = classify(media_type, &payload).unwrap().span;
+        let readings = stored(media_type, payload.as_bytes(), now(), span);
+        let [earlier @ .., near, far] = &readings[..] else { panic!("{readings:?}") };
+        assert!((before..=now()).contains(&far.time), "{readings:?}");
+        assert_eq!(far.time.0 - near.time.0, 60_000);
+        assert!(earlier.iter().all(|reading| reading.time == TIME));
+    }
+}

@@ -4,7 +4,7 @@
 //! when that shard's `Synced` arrives. Its retained messages, or those that it has missed while offline, are queued at that
 //! point, so that they end exactly where the feed starts.
 
-use super::shards::Shards;
+use super::{members::Members, shards::Shards};
 use crate::{
     server::{
         inbox::{Backlog, BacklogKind, Inbox},
@@ -18,6 +18,7 @@ use banyan_proto::v1::{self, feed_request::Kind as Request};
 use std::{
     collections::{BTreeSet, HashMap, hash_map::Entry},
     sync::Arc,
+    time::Instant,
 };
 use tokio::sync::oneshot;
 
@@ -45,8 +46,7 @@ pub(super) struct Filters {
     /// By the number of their `Sync`.
     activations: HashMap<u64, Activation>,
     activations_by_scope: ScopeIndex,
-    /// The filter and the connection of each member of a shared subscription.
-    members: HashMap<u64, (u64, u64)>,
+    pub(super) members: Members,
     count: u64,
 }
 
@@ -179,15 +179,27 @@ impl Filters {
         self.count += 1;
         let join = v1::FeedJoin { member: self.count, group: Some(group), selectors: Vec::new(), credit };
         subscriber.membership = Some(Box::new(join.clone()));
-        self.members.insert(join.member, (handle.0, serial));
+        self.members.add(join.member, (handle.0, serial), Arc::clone(&subscriber.inbox));
         shards.send(&entry.scopes, |slots| entry.join_request(&join, slots));
+    }
+
+    /// Resumes the paused members that have memory again.
+    pub(super) fn resume_members(&mut self, shards: &Shards, now: Instant) {
+        for (id, serial) in self.members.resumable(now) {
+            let Some(entry) = self.filters.get_mut(&id) else { continue };
+            let membership = entry.subscribers.get_mut(&serial).and_then(|one| one.membership.take());
+            let Some(join) = membership else { continue };
+            self.members.remove(join.member);
+            shards.send(&entry.scopes, |_| Request::Leave(join.member));
+            self.join(shards, serial, Handle(id), join.group.unwrap_or_default(), join.credit);
+        }
     }
 
     pub(super) fn unsubscribe(&mut self, shards: &Shards, serial: u64, Handle(id): Handle) {
         let Entry::Occupied(mut entry) = self.filters.entry(id) else { return };
         let Some(subscriber) = entry.get_mut().subscribers.remove(&serial) else { return };
         if let Some(join) = subscriber.membership {
-            self.members.remove(&join.member);
+            self.members.remove(join.member);
             shards.send(&entry.get().scopes, |_| Request::Leave(join.member));
         }
         if entry.get().subscribers.is_empty() {
@@ -313,16 +325,16 @@ impl Filters {
 
     /// Queues a message for a member. Returns false if the message does not match the filter exactly, so that no member
     /// needs it.
-    pub(super) fn deliver_shared(&self, message: &Arc<Message>, ticket: SharedTicket) -> bool {
-        let member = self.members.get(&ticket.ack.member);
-        let subscriber = member.and_then(|(id, serial)| self.filters.get(id)?.subscribers.get(serial));
+    pub(super) fn deliver_shared(&mut self, message: &Arc<Message>, ticket: SharedTicket) -> bool {
+        let member = self.members.subscriber(ticket.ack.member);
+        let subscriber = member.and_then(|(id, serial)| self.filters.get(&id)?.subscribers.get(&serial));
         // The leader gives the messages of a member that has left to another one.
-        let Some(Subscriber { inbox, subscription, .. }) = subscriber else { return true };
+        let Some(Subscriber { subscription, .. }) = subscriber else { return true };
         let topic = message.topic(&subscription.filter);
         let Some(delivery) = topic.and_then(|topic| subscription.delivery(message, &topic)) else {
             return false;
         };
-        inbox.deliver_shared(Delivery { shared: Some(ticket), ..delivery });
+        self.members.deliver(ticket.ack.member, Delivery { shared: Some(ticket), ..delivery });
         true
     }
 

@@ -429,3 +429,17 @@ fn a_lowered_limit_evicts_in_steps_while_writes_continue() {
         });
     }
 }
+
+#[test]
+fn the_steps_of_an_eviction_leave_overdue_instances_to_the_expiry() {
+    with_container(3_000, 1, |shard, container| {
+        let hour = banyan_model::time::XsdDuration { millis: 3_600_000, ..Default::default() };
+        let attributes =
+            vec![("maxNrOfInstances", Value::Long(30)), ("maxInstanceAge", Value::Duration(hour))];
+        let changes = Representation { resource_type: ResourceType::Container, attributes };
+        assert_eq!(shard.apply([Operation::Patch { path: container.clone(), changes }]), [StatusCode::Ok]);
+        shard.at.0 += 365 * 86_400_000;
+        shard.finish();
+        assert_eq!(shard.records(*b"i", false).len(), 30);
+    });
+}
