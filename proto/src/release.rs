@@ -148,6 +148,8 @@ pub enum LaterFeature {
     SteppedDeletion,
     /// Removing the containers of unused MQTT topics.
     UnusedTopics,
+    /// Runs of trimmed records in the state store, and compressed snapshots.
+    CompactRecords,
 }
 
 impl LaterFeature {
@@ -166,6 +168,7 @@ impl LaterFeature {
         LaterFeature::ClockRepair,
         LaterFeature::SteppedDeletion,
         LaterFeature::UnusedTopics,
+        LaterFeature::CompactRecords,
     ];
 
     /// Returns the name under which the feature is stored, sent and shown.
@@ -184,6 +187,7 @@ impl LaterFeature {
             LaterFeature::ClockRepair => "clock-repair",
             LaterFeature::SteppedDeletion => "stepped-deletion",
             LaterFeature::UnusedTopics => "unused-topics",
+            LaterFeature::CompactRecords => "compact-records",
         }
     }
 
@@ -202,7 +206,8 @@ impl LaterFeature {
             | LaterFeature::SubscriberAccess
             | LaterFeature::ClockRepair
             | LaterFeature::SteppedDeletion
-            | LaterFeature::UnusedTopics => "0.5.0",
+            | LaterFeature::UnusedTopics
+            | LaterFeature::CompactRecords => "0.5.0",
         }
     }
 

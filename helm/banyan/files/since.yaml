@@ -17,6 +17,7 @@ node:
   request.majority_reads: 0.2.0
   request.observers_max: 0.3.0
   restore_until: 0.4.0
+  storage.memory_bytes: 0.5.0
 edge:
   coap.awake_ms: 0.3.0
   coap.block_bytes: 0.3.0

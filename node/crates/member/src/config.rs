@@ -18,6 +18,7 @@
 mod arguments;
 mod backup;
 mod keys;
+pub(crate) mod memory;
 mod sections;
 mod valid;
 

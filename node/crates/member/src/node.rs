@@ -313,6 +313,7 @@ impl Node {
         let client = Client::new(config.client)?;
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
+        shards.cache_budget().set_bytes_max(crate::config::memory::read_cache_bytes(config.memory_bytes));
         if let Some(quota) = config.subtree_bytes_max {
             shards.storage_limits().subtree_bytes_max.get_or_init(|| quota);
         }
@@ -358,6 +359,7 @@ impl Node {
             rights,
             certificates,
             metrics_groups_max: config.metrics_groups_max,
+            memory_bytes: config.memory_bytes,
             started: Instant::now(),
         });
         let handover = handover.map(|(listener, tls, _)| {

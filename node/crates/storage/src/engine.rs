@@ -14,7 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 
 pub(crate) use log::RaftLog;
-pub(crate) use state::SledState;
+pub(crate) use state::{SledState, deflate, trimmed};
 
 use crate::GroupId;
 
@@ -68,6 +68,19 @@ pub(crate) struct Change<'a> {
     pub(crate) new: bool,
 }
 
+/// The form and the memory of the stored state.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StateStatus {
+    /// True if records are written in their compact form.
+    pub has_runs: bool,
+    /// True if no record has an older form.
+    pub is_converted: bool,
+    /// Bytes of cached pages.
+    pub cache_bytes: u64,
+    /// Estimated bytes of the table of all pages.
+    pub page_table_bytes: u64,
+}
+
 /// The ordered state of all groups.
 pub(crate) trait StateEngine: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
@@ -77,6 +90,16 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError>;
     /// Allows further writes to compress instances. Reading them never depends on this.
     fn enable_compression(&self) {}
+    /// Allows the forms of the feature `compact-records`, for new and existing records.
+    fn enable_runs(&self) {}
+    /// Takes one step of the background work, and writes only if the disk `has_space`. Returns true if the next step should
+    /// follow soon. Runs concurrently with `write`.
+    fn maintain(&self, _has_space: bool) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+    fn status(&self) -> StateStatus {
+        StateStatus::default()
+    }
     /// Returns when everything written before is on disk.
     fn sync(&self) -> Result<(), EngineError>;
     /// Returns the space of deleted keys to the file system, in short steps while `may_continue` returns true. Runs

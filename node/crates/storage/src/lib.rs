@@ -54,7 +54,8 @@ mod tests;
 /// Items for the other crates of this workspace. The compatibility promise does not cover them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::engine::StateStatus;
     pub use crate::space::{DiskGauge, DiskLevel};
     pub use crate::state::mark_background;
-    pub use crate::store::disk_gauge;
+    pub use crate::store::{disk_gauge, enable_compact_records, state_status};
 }

@@ -79,7 +79,7 @@ impl Export {
             dirty_max,
         };
         for _ in 0..PASSES {
-            let mut out = SnapshotFileWriter::create(file)?;
+            let mut out = SnapshotFileWriter::create(file, shared.state_engine.status().has_runs)?;
             if let Some(end) = copy.make(&mut out)? {
                 let result = at_end(&end);
                 drop(end);

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 
 use crate::ballast;
 use crate::disk;
-use crate::engine::{self, Change, EngineError, LogEngine, RaftLog, SledState, StateEngine};
+use crate::engine::{self, Change, EngineError, LogEngine, RaftLog, SledState, StateEngine, StateStatus};
 use crate::failure::FailureLatch;
 use crate::header::{self, Header, corrupt, io};
 use crate::log::{self, GroupIndex, LogQueue};
@@ -53,6 +53,9 @@ const CLOSE_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
 const MEASURE_AFTER_BYTES: u64 = 512 << 10;
 /// Free space that a step of shrinking the state may need.
 const SHRINK_STEP_BYTES: u64 = 4 << 20;
+/// The interval of the state's background work, and the delay after a step of a conversion as a multiple of its duration.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+const MAINTENANCE_DELAY_FACTOR: u32 = 3;
 /// Polling interval while waiting for a thread to exit.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -154,6 +157,7 @@ impl Store {
             state::run(&shared.budget, &*shared.state_engine, &shared.progress, &|| shared.overlays());
         })?;
         threads.start("log-reclaim", |shared| shared.reclaim())?;
+        threads.start("state-upkeep", |shared| shared.maintain())?;
         Ok(store)
     }
 
@@ -373,6 +377,22 @@ pub fn disk_gauge(store: &Store) -> DiskGauge {
     store.shared.gauge.clone()
 }
 
+/// Stores records and snapshots in forms that releases before 0.5.0 cannot read. Blocks until all earlier commits are on
+/// disk, so that such a release finds the feature that it lacks before it misses any record.
+///
+/// # Errors
+/// [`Fatal`].
+pub fn enable_compact_records(store: &Store) -> Result<(), Fatal> {
+    store.shared.make_durable()?;
+    store.shared.state_engine.enable_runs();
+    Ok(())
+}
+
+/// Returns the form and the memory of a store's state.
+pub fn state_status(store: &Store) -> StateStatus {
+    store.shared.state_engine.status()
+}
+
 /// Classifies an engine error: the directory is corrupt, unless the operating system caused the error.
 fn refused(
     dir: &Path,
@@ -494,23 +514,37 @@ impl StoreContext {
         })
     }
 
+    /// Returns false if the store is closed or fails instead.
+    fn sleep(&self, delay: Duration) -> bool {
+        let mut closing = self.closing.lock();
+        self.close.wait_while_for(&mut closing, |closing| !*closing, delay);
+        !*closing && !self.failure.is_set()
+    }
+
     fn reclaim(&self) {
         let started = Instant::now();
         let mut is_ballast_done = self.allocate_ballast(Duration::ZERO);
-        let mut closing = self.closing.lock();
-        while !*closing {
-            self.close.wait_for(&mut closing, self.config.log_reclaim_interval);
-            if *closing || self.failure.is_set() {
-                return;
+        while self.sleep(self.config.log_reclaim_interval) {
+            if let Err(error) = self.log_engine.reclaim(self.measure_free_bytes().unwrap_or(u64::MAX)) {
+                self.failure.record("reclaim log files", error);
+            } else if let Err(error) = self.shrink_if_tight() {
+                self.failure.record("shrink its files", error);
             }
-            parking_lot::MutexGuard::unlocked(&mut closing, || {
-                if let Err(error) = self.log_engine.reclaim(self.measure_free_bytes().unwrap_or(u64::MAX)) {
-                    self.failure.record("reclaim log files", error);
-                } else if let Err(error) = self.shrink_if_tight() {
-                    self.failure.record("shrink its files", error);
+            is_ballast_done = is_ballast_done || self.allocate_ballast(started.elapsed());
+        }
+    }
+
+    fn maintain(&self) {
+        let mut delay = Duration::ZERO;
+        while self.sleep(delay) {
+            let begin = Instant::now();
+            delay = match self.state_engine.maintain(self.room().has(0)) {
+                Ok(true) => (begin.elapsed() * MAINTENANCE_DELAY_FACTOR).min(MAINTENANCE_INTERVAL),
+                Ok(false) => MAINTENANCE_INTERVAL,
+                Err(error) => {
+                    return drop(self.failure.record("maintain the state in the background", error));
                 }
-                is_ballast_done = is_ballast_done || self.allocate_ballast(started.elapsed());
-            });
+            };
         }
     }
 }

@@ -128,7 +128,7 @@ impl Backups {
             let point = job.open().await?;
             let config = banyan_storage::Config { overlay_bytes_max: 32 << 20, ..Default::default() };
             let scratch = Scratch(Store::open(&self.node.scratch, config).map_err(failed)?, &self);
-            scratch.0.enable_compression();
+            banyan_storage::internal::enable_compact_records(&scratch.0).map_err(failed)?;
             match job.rebuild(&scratch.0, &point).await {
                 Ok(earlier) => job.copy(&earlier, &point, actor).await,
                 // The check also reports the times that a damaged archive can still restore.

@@ -166,6 +166,9 @@ section! {
 section! {
     /// Data on disk.
     Storage = banyan_storage::Config {
+        /// Memory budget of the node in bytes. The defaults of its caches and buffers follow it, and are given for 1 GiB.
+        /// 0: the limit of the cgroup, or else 1 GiB. Default 0.
+        memory_bytes: u64,
         /// Time that applied changes stay in memory before they are written. Default 1,000.
         write_behind_ms: u64 write_behind,
         /// Maximum bytes of applied changes in memory. Default 128 MiB.

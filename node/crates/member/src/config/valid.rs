@@ -1,6 +1,6 @@
 //! Validation of node settings.
 
-use super::{Config, ConfigError, Raft, Request, SectionKey, Storage, Subtree, Tls, setting_error};
+use super::{Config, ConfigError, Raft, Request, SectionKey, Storage, Subtree, Tls, memory, setting_error};
 use crate::{backup, delivery, directory, handover, request, security, subtree};
 use banyan_model::{Timestamp, uri::is_http_origin};
 use banyan_net::tls::{ClientFiles, KeyFiles};
@@ -25,6 +25,7 @@ pub struct ValidConfig {
     pub directory: directory::Config,
     pub raft: banyan_raft::Config,
     pub storage: banyan_storage::Config,
+    pub memory_bytes: u64,
     pub subtree: subtree::Config,
     pub subtree_bytes_max: Option<u64>,
     pub request: request::Config,
@@ -74,7 +75,13 @@ impl Config {
         directory.validate()?;
         let raft = self.raft.over(banyan_raft::Config::default());
         raft.validate().map_err(|error| section_error("raft", Raft::KEYS, error.setting, &error.reason))?;
-        let storage = self.storage.over(banyan_storage::Config::default());
+        let memory_bytes =
+            self.storage.memory_bytes.filter(|bytes| *bytes > 0).unwrap_or_else(memory::default_budget);
+        if memory_bytes < memory::BYTES_MIN {
+            let why = format!("must be 0 or at least {}, but is {memory_bytes}", memory::BYTES_MIN);
+            return Err(setting_error("storage.memory_bytes", &why));
+        }
+        let storage = self.storage.over(memory::storage_defaults(memory_bytes));
         storage
             .validate()
             .map_err(|error| section_error("storage", Storage::KEYS, error.setting, &error.reason))?;
@@ -108,6 +115,7 @@ impl Config {
             directory,
             raft,
             storage,
+            memory_bytes,
             subtree,
             subtree_bytes_max: self.policy.subtree_bytes_max.filter(|bytes| *bytes > 0),
             request,

@@ -19,6 +19,7 @@ use banyan_proto::{
 };
 use banyan_raft::{ChangeError, Group, GroupStatus};
 use banyan_storage::GroupId;
+use banyan_storage::internal as storage;
 use futures_util::{StreamExt, stream};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,9 +57,7 @@ impl Directory {
         loop {
             let view = views.borrow_and_update().clone();
             let used = view.as_ref().map_or(&[][..], |view| &view.state.features);
-            if LaterFeature::CompactStorage.is_in(used) {
-                self.inner.store.enable_compression();
-            }
+            self.enable_storage_forms(used).await?;
             // All shards of the cluster are scanned only when the metadata changes.
             let local: Vec<&Shard> = view.iter().flat_map(|view| view.placed_on(self.node())).collect();
             loop {
@@ -68,6 +67,19 @@ impl Directory {
                 }
             }
         }
+    }
+
+    /// Lets the store write the forms that the cluster's features allow.
+    pub(super) async fn enable_storage_forms(&self, used: &[v1::Feature]) -> Result<(), DirectoryError> {
+        let store = self.inner.store.clone();
+        if LaterFeature::CompactStorage.is_in(used) {
+            store.enable_compression();
+        }
+        if LaterFeature::CompactRecords.is_in(used) && !storage::state_status(&store).has_runs {
+            let enabling = tokio::task::spawn_blocking(move || storage::enable_compact_records(&store));
+            enabling.await.map_err(|_| DirectoryError::Stopped)??;
+        }
+        Ok(())
     }
 
     async fn reconcile_all(

@@ -17,10 +17,7 @@ use banyan_model::{
     path::Slot,
     placement::{NodeId, Shard, ShardId},
 };
-use banyan_proto::{
-    release::{Feature, LaterFeature},
-    v1,
-};
+use banyan_proto::{release::Feature, v1};
 use banyan_storage::Store;
 use bytes::Bytes;
 use std::{collections::BTreeMap, sync::Arc};
@@ -246,9 +243,7 @@ impl Directory {
         };
         let view = View::try_from(state)
             .map_err(|error| DirectoryError::Stored { what: "initial state", why: error.to_string() })?;
-        if LaterFeature::CompactStorage.is_in(&view.state.features) {
-            inner.store.enable_compression();
-        }
+        self.enable_storage_forms(&view.state.features).await?;
         let backup = point.snapshots();
         let own: BTreeMap<u64, &Shard> =
             view.placed_on(inner.node).map(|shard| (shard.id.0, shard)).collect();

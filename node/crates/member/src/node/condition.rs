@@ -54,6 +54,7 @@ pub(super) struct NodeMonitor {
     pub(super) certificates: Certificates,
     /// Maximum number of groups with per-group metrics.
     pub(super) metrics_groups_max: Option<usize>,
+    pub(super) memory_bytes: u64,
     pub(super) started: Instant,
 }
 

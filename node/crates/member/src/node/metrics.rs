@@ -7,7 +7,7 @@ use crate::{admin::Probe, clock, subtree::Backlog};
 use banyan_metrics::{Page, by};
 use banyan_model::placement::NodeId;
 use banyan_raft::GroupStatus;
-use banyan_storage::{DiskHealth, Histograms, Stats};
+use banyan_storage::{DiskHealth, Histograms, Stats, internal::state_status};
 use std::{collections::BTreeMap, fmt};
 
 /// A replica that lags by more entries needs attention. Matches the alert BanyanReplicaBehind.
@@ -167,6 +167,24 @@ impl NodeMonitor {
             "Time to write one batch of changes to the state.",
             state_write,
         )?;
+        page.counter("state_changes", "Keys written to or deleted from the state.", stats.state_changes)?;
+        let state = state_status(&self.store);
+        page.gauge(
+            "state_converted",
+            "1 if all stored records have their compact form.",
+            u64::from(state.is_converted),
+        )?;
+        page.gauge("memory_budget_bytes", "The memory budget, storage.memory_bytes.", self.memory_bytes)?;
+        let parts = [
+            ("actors", self.shards.actor_bytes() as u64),
+            ("log_cache", stats.log_cache_bytes),
+            ("log_queue", stats.log_queue_bytes),
+            ("overlay", stats.overlay_bytes),
+            ("page_table", state.page_table_bytes),
+            ("read_cache", self.shards.cache_budget().bytes() as u64),
+            ("state_cache", state.cache_bytes),
+        ];
+        page.gauges("memory_used_bytes", "Estimated memory in use, by part.", by("part", parts))?;
         page.gauge("overlay_bytes", "Bytes of applied changes in memory.", stats.overlay_bytes)?;
         page.counter("overlay_waits", "Commits that waited for state writes to disk.", stats.overlay_waits)?;
         page.gauge("state_disk_bytes", "Size of the state files in bytes.", stats.state_disk_bytes)?;

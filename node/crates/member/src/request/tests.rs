@@ -349,14 +349,30 @@ async fn an_idle_subtree_has_no_actor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_limits_its_number_of_actors() {
+async fn only_busy_subtrees_count_against_the_limit_on_actors() {
     let node = Node::leading(1, |shards, _| shards.subtrees_max = 2).await;
-    for name in ["a", "b"] {
-        let _ = hold(&node, &format!("/containers/{name}"));
+    for name in ["a", "b", "c", "d"] {
+        node.create_container(name).await;
     }
-    let refused = node.send(&create_container("c"), new_id(), DEADLINE_MS).await.unwrap();
+    let busy = ["c", "d"].map(|name| {
+        (
+            hold(&node, &format!("/containers/{name}")),
+            node.send(&create_instance(name, "x"), new_id(), DEADLINE_MS),
+        )
+    });
+    let refused = node.send(&create_instance("a", "x"), new_id(), DEADLINE_MS).await.unwrap();
     assert!(matches!(refused, What::Busy(_)), "{refused:?}");
     assert_eq!(node.shard_of("/containers/c").subtrees(), 2);
+    drop(busy);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subtrees_that_write_in_turn_need_few_actors() {
+    let node = Node::leading(1, |_, _| {}).await;
+    for number in 0..50 {
+        node.create_container(&format!("c{number}")).await;
+    }
+    assert!(node.shard_of("/containers/c").subtrees() < 10);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

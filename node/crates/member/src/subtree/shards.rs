@@ -10,7 +10,7 @@ use super::{
     requests::audit::Actors,
     requests::registry::SubtreeRegistry,
     state::{
-        read_cache::ReadCache,
+        cache_budget::CacheBudget,
         replica::ShardReplica,
         split_state,
         territory::{OwnedSlots, Territory},
@@ -68,6 +68,7 @@ struct Node {
     metrics: Arc<Metrics>,
     limits: Arc<StorageLimits>,
     limit_usage: Arc<LimitUsage>,
+    cache_budget: Arc<CacheBudget>,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
     /// Notified when a shard on this node has lost or gained slots.
     parted: Arc<watch::Sender<u64>>,
@@ -90,6 +91,7 @@ impl Shards {
                 metrics: Arc::default(),
                 limits: Arc::default(),
                 limit_usage: Arc::default(),
+                cache_budget: Arc::default(),
                 shards: RwLock::default(),
                 parted: Arc::default(),
                 supervisor: OnceCell::new(),
@@ -122,7 +124,7 @@ impl Shards {
         let supervisor = node.supervisor.get_or_try_init(start_supervisor).await?;
         let state = node.store.state(GroupId(shard.id.0));
         let signals = Arc::new(Signals::new(node.rights.clone()));
-        let read_cache = Arc::new(ReadCache::default());
+        let read_cache = node.cache_budget.new_cache();
         let territory = stored(shard, &state).map_err(|error| StartError::Territory(error.to_string()))?;
         let owned_slots = Arc::new(OwnedSlots::new(territory, node.parted.clone()));
         let replica = ShardReplica::new(
@@ -254,6 +256,16 @@ impl Shards {
     /// Returns the storage quota and the counters of rejections.
     pub(crate) fn storage_limits(&self) -> &StorageLimits {
         &self.node.limits
+    }
+
+    /// Returns the memory of the shards' read caches.
+    pub(crate) fn cache_budget(&self) -> &CacheBudget {
+        &self.node.cache_budget
+    }
+
+    /// Returns the estimated memory of the subtrees' actors.
+    pub(crate) fn actor_bytes(&self) -> usize {
+        self.all().iter().map(|shard| shard.inner.subtrees.bytes()).sum()
     }
 
     /// Returns the metrics of all shards together.

@@ -5,6 +5,7 @@ use super::{
     queues::signals::Signals,
     rights::RightsError,
     state::{
+        cache_budget::CacheBudget,
         read_cache::ReadCache,
         replica::ShardReplica,
         territory::{OwnedSlots, Territory},
@@ -34,7 +35,7 @@ pub struct SimulatedReplica {
 impl SimulatedReplica {
     /// Creates a replica over this state, as a node does.
     pub fn new(shard: Shard, scl: Arc<Scl>, state: GroupState) -> SimulatedReplica {
-        let read_cache = Arc::default();
+        let read_cache = Arc::new(CacheBudget::default()).new_cache();
         let signals = Arc::new(Signals::new(Arc::new(NoRights)));
         let stored = Territory::read(shard.id, &state.view()).expect("the state is readable");
         let territory = stored.unwrap_or_else(|| Territory::founded(&shard));

@@ -1,6 +1,7 @@
 //! The stored state of a shard: the state machine that applies the log, the records as the model reads them, and the slots
 //! that the shard owns.
 
+pub(super) mod cache_budget;
 mod clock;
 pub(super) mod merge_state;
 pub(super) mod read_cache;
@@ -11,6 +12,8 @@ pub(super) mod split_state;
 pub(super) mod territory;
 pub(super) mod view;
 
+mod charged_lru;
 mod deleted_trees;
 mod instance_cache;
+mod record_cache;
 mod subscription_lists;

@@ -10,9 +10,9 @@
 //!   [`remove_unfinished_snapshots`].
 //! - All readers wait while a batch is written, so each batch should contain the changes of one group only.
 //!
-//! Keys: `0 | key` holds a tag byte and the value in the form that the tag names. The chunks of a large value are under
-//! `1 | key | number (u32)`. Numbers are big-endian. A [`block`] of values is under `2 | key`, apart from the leaves that
-//! each new instance rewrites.
+//! Each key has a *head*: a tag byte, and the value in the form that the tag names. The head is under `0 | key`, or in a
+//! [`run`] of the lanes 4 and 5. The chunks of a large value are under `1 | key | number (u32)`. Numbers are big-endian. A
+//! [`block`] of values is under `2 | key`, apart from the leaves that each new instance rewrites.
 
 #[cfg(test)]
 mod batches;
@@ -20,13 +20,27 @@ mod block;
 mod columns;
 #[cfg(test)]
 mod compact_tests;
-mod deflate;
+mod conversion;
+mod cursor;
+pub(crate) mod deflate;
+mod dictionary;
+mod head;
+mod heads;
+mod lz;
+mod maintenance;
 #[cfg(test)]
 mod mounted;
 mod read;
+#[cfg(test)]
+mod restart_tests;
+mod run;
+#[cfg(test)]
+mod run_tests;
 mod segments;
 mod shrink;
 mod small_table;
+pub(crate) mod trimmed;
+mod varint;
 mod write;
 
 use std::collections::HashSet;
@@ -41,7 +55,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Change, EngineError, StateEngine, Visit, contain};
+use super::{Change, EngineError, StateEngine, StateStatus, Visit, contain};
+use maintenance::Maintenance;
 use read::Moves;
 use write::BatchBuilder;
 
@@ -53,6 +68,8 @@ const CHUNK: u8 = 1;
 const BLOCK: u8 = 2;
 /// The only key of its kind, which [`shrink`] writes and nothing reads.
 const PADDING: u8 = 3;
+const RECORDS_LANE: u8 = 4;
+const VALUES_LANE: u8 = 5;
 
 /// The value itself.
 const WHOLE: u8 = 0;
@@ -61,6 +78,11 @@ const CHUNKED: u8 = 1;
 /// Like the first two, for the compressed form of the value.
 const DEFLATED: u8 = 2;
 const CHUNKED_DEFLATED: u8 = 3;
+/// The [`trimmed`] form of the value.
+const TRIMMED: u8 = 4;
+
+/// An estimate of the memory in which sled tracks the location of one page.
+const PAGE_ENTRY_BYTES: u64 = 256;
 
 /// How long a dropped handle in this process may still hold sled's lock.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -73,7 +95,13 @@ pub(crate) struct SledState {
     has_chunks: AtomicBool,
     /// True once instances may be written in a form that earlier releases cannot read.
     is_compact: AtomicBool,
+    /// True once heads are written to runs, and once all that belong there have been moved.
+    has_runs: AtomicBool,
+    is_converted: AtomicBool,
+    /// Held while a batch is built and written, because it rewrites the runs and blocks that it has read.
+    writer: Mutex<()>,
     moves: Moves,
+    maintenance: Mutex<Maintenance>,
 }
 
 impl SledState {
@@ -94,14 +122,23 @@ impl SledState {
             File::open(folder)?.sync_all()?;
         }
         let has_chunks = db.range([CHUNK]..[CHUNK + 1]).next().transpose()?.is_some();
+        let has_runs = db.first_in(&[RECORDS_LANE], &[VALUES_LANE + 1])?.is_some();
         Ok(SledState {
+            maintenance: Mutex::new(Maintenance::new(&db)),
             db,
             blobs,
             blobs_synced: Mutex::default(),
             has_chunks: AtomicBool::new(has_chunks),
-            is_compact: AtomicBool::new(false),
+            is_compact: AtomicBool::new(has_runs),
+            has_runs: AtomicBool::new(has_runs),
+            is_converted: AtomicBool::new(false),
+            writer: Mutex::default(),
             moves: Moves::default(),
         })
+    }
+
+    fn apply(&self, batch: sled::Batch) -> Result<(), EngineError> {
+        self.moves.during(|| contain(|| Ok(self.db.apply_batch(batch)?)))
     }
 
     fn sync_blobs(&self) -> Result<(), EngineError> {
@@ -193,13 +230,32 @@ impl StateEngine for SledState {
     }
 
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError> {
-        let BatchBuilder { batch, moves_rows, .. } = contain(|| BatchBuilder::new(self, changes))?;
-        let apply = || contain(|| Ok(self.db.apply_batch(batch)?));
-        if moves_rows { self.moves.during(apply) } else { apply() }
+        let _writer = self.writer.lock();
+        self.apply(contain(|| BatchBuilder::build(self, changes))?)
     }
 
     fn enable_compression(&self) {
         self.is_compact.store(true, Ordering::Release);
+    }
+
+    fn enable_runs(&self) {
+        let _writer = self.writer.lock();
+        self.enable_compression();
+        self.has_runs.store(true, Ordering::Release);
+    }
+
+    fn maintain(&self, has_space: bool) -> Result<bool, EngineError> {
+        contain(|| self.maintenance.lock().step(self, has_space))
+    }
+
+    fn status(&self) -> StateStatus {
+        let pages = &self.db.context.pagecache;
+        StateStatus {
+            has_runs: self.has_runs.load(Ordering::Acquire),
+            is_converted: self.is_converted.load(Ordering::Acquire),
+            cache_bytes: pages.cached_bytes(),
+            page_table_bytes: pages.page_count() * PAGE_ENTRY_BYTES,
+        }
     }
 
     fn sync(&self) -> Result<(), EngineError> {

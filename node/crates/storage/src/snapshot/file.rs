@@ -10,6 +10,9 @@
 //! ```
 //!
 //! Numbers are big-endian. Later changes of a key replace earlier ones. Nothing follows `last`.
+//!
+//! Version 2 needs the feature `compact-records`. A change of kind 3 is a put of a [trimmed] record. The changes of a block
+//! are preceded by the byte 1 if they are [compressed](deflate), and else by 0. Length and checksum cover the stored bytes.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -18,11 +21,14 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, Bytes};
 
 use crate::SnapshotError;
+use crate::engine::{deflate, trimmed};
 
 const MAGIC: &[u8; 8] = b"BANYANsn";
-const VERSION: u32 = 1;
+const PLAIN_VERSION: u32 = 1;
+const VERSION: u32 = 2;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
+const PUT_TRIMMED: u8 = 3;
 
 /// Size at which a block is written.
 const BLOCK_BYTES: usize = 256 << 10;
@@ -38,27 +44,32 @@ pub(super) struct Record {
 pub(super) struct SnapshotFileWriter {
     path: PathBuf,
     out: BufWriter<File>,
+    is_compact: bool,
     block: Vec<u8>,
     pub(super) records: u64,
     pub(super) bytes: u64,
 }
 
 impl SnapshotFileWriter {
-    pub(super) fn create(path: &Path) -> Result<SnapshotFileWriter, SnapshotError> {
+    pub(super) fn create(path: &Path, is_compact: bool) -> Result<SnapshotFileWriter, SnapshotError> {
         let file = File::create(path).map_err(|source| failed("create", path, source))?;
         let mut writer = SnapshotFileWriter {
             path: path.to_owned(),
             out: BufWriter::with_capacity(64 << 10, file),
+            is_compact,
             block: Vec::with_capacity(BLOCK_BYTES + (16 << 10)),
             records: 0,
             bytes: 0,
         };
-        writer.raw(&[MAGIC.as_slice(), &VERSION.to_be_bytes()].concat())?;
+        let version = if is_compact { VERSION } else { PLAIN_VERSION };
+        writer.raw(&[MAGIC.as_slice(), &version.to_be_bytes()].concat())?;
         Ok(writer)
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), SnapshotError> {
-        self.block.push(PUT);
+        let trimmed = self.is_compact.then(|| trimmed::trim(key, value, Vec::new())).flatten();
+        let value = trimmed.as_deref().unwrap_or(value);
+        self.block.push(if trimmed.is_some() { PUT_TRIMMED } else { PUT });
         self.block.extend_from_slice(&length(key).to_be_bytes());
         self.block.extend_from_slice(&length(value).to_be_bytes());
         self.block.extend_from_slice(key);
@@ -98,9 +109,14 @@ impl SnapshotFileWriter {
             return Ok(());
         }
         let mut block = std::mem::take(&mut self.block);
-        self.raw(&length(&block).to_be_bytes())?;
-        self.raw(&crc32fast::hash(&block).to_be_bytes())?;
-        self.raw(&block)?;
+        let compact = self.is_compact.then(|| {
+            let compressed = deflate::compress(&block);
+            [&[u8::from(compressed.is_some())], compressed.as_deref().unwrap_or(&block)].concat()
+        });
+        let stored = compact.as_ref().unwrap_or(&block);
+        self.raw(&length(stored).to_be_bytes())?;
+        self.raw(&crc32fast::hash(stored).to_be_bytes())?;
+        self.raw(stored)?;
         block.clear();
         self.block = block;
         Ok(())
@@ -120,6 +136,7 @@ fn length(bytes: &[u8]) -> u32 {
 pub(super) struct Reader {
     path: PathBuf,
     input: BufReader<File>,
+    is_compact: bool,
     records: u64,
 }
 
@@ -127,12 +144,13 @@ impl Reader {
     pub(super) fn open(path: &Path) -> Result<Reader, SnapshotError> {
         let file = File::open(path).map_err(|source| failed("open", path, source))?;
         let input = BufReader::with_capacity(64 << 10, file);
-        let mut reader = Reader { path: path.to_owned(), input, records: 0 };
+        let mut reader = Reader { path: path.to_owned(), input, is_compact: false, records: 0 };
         if reader.take::<8>()? != *MAGIC {
             return Err(reader.malformed("wrong magic number"));
         }
         let version = u32::from_be_bytes(reader.take()?);
-        if version != VERSION {
+        reader.is_compact = version == VERSION;
+        if !reader.is_compact && version != PLAIN_VERSION {
             return Err(reader.malformed(&format!(
                 "version {version} is from a newer release; this release supports up to version {VERSION}"
             )));
@@ -164,6 +182,9 @@ impl Reader {
             return Err(self.malformed("block checksum mismatch"));
         }
         let mut block = Bytes::from(block);
+        if self.is_compact && block.get_u8() != 0 {
+            block = deflate::decompress(&block).map_err(|error| self.malformed(&error.to_string()))?.into();
+        }
         let mut records = Vec::new();
         while !block.is_empty() {
             let record =
@@ -196,7 +217,7 @@ fn parse(block: &mut Bytes) -> Option<Record> {
     let kind = block.try_get_u8().ok()?;
     let key_length = block.try_get_u32().ok()? as usize;
     let value_length = match kind {
-        PUT => Some(block.try_get_u32().ok()? as usize),
+        PUT | PUT_TRIMMED => Some(block.try_get_u32().ok()? as usize),
         DELETE => None,
         _ => return None,
     };
@@ -204,7 +225,11 @@ fn parse(block: &mut Bytes) -> Option<Record> {
         return None;
     }
     let key = block.split_to(key_length);
-    Some(Record { key, value: value_length.map(|length| block.split_to(length)) })
+    let mut value = value_length.map(|length| block.split_to(length));
+    if kind == PUT_TRIMMED {
+        value = Some(trimmed::expand(&key, &value?)?.into());
+    }
+    Some(Record { key, value })
 }
 
 pub(super) fn failed(action: &'static str, path: &Path, source: io::Error) -> SnapshotError {
@@ -225,7 +250,7 @@ mod tests {
     fn a_file_is_written_and_read_as_the_first_release_wrote_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("golden.snapshot");
-        let mut writer = SnapshotFileWriter::create(&path).unwrap();
+        let mut writer = SnapshotFileWriter::create(&path, false).unwrap();
         writer.put(b"k", b"value").unwrap();
         writer.delete(b"gone").unwrap();
         writer.finish().unwrap();
@@ -240,13 +265,34 @@ mod tests {
     }
 
     #[test]
+    fn a_compact_file_has_the_same_changes_in_fewer_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("snapshot");
+        let [(plain_bytes, plain), (compact_bytes, compact)] = [false, true].map(|is_compact| {
+            let mut writer = SnapshotFileWriter::create(&path, is_compact).unwrap();
+            writer.delete(b"too short to compress").unwrap();
+            writer.end_block().unwrap();
+            for number in 0..20_000_u64 {
+                let key = [b"\x01slotslotic\0\x01", &number.to_be_bytes()[..]].concat();
+                writer.put(&key, format!("\x1a\x15\x0a\x13ci-{number:016x}").as_bytes()).unwrap();
+            }
+            let (_, bytes) = writer.finish().unwrap();
+            let mut reader = Reader::open(&path).unwrap();
+            let records = std::iter::from_fn(|| reader.block().unwrap()).flatten();
+            (bytes, records.map(|record| (record.key, record.value)).collect::<Vec<_>>())
+        });
+        assert!(plain.len() == 20_001 && plain == compact);
+        assert!(compact_bytes * 10 < plain_bytes, "{compact_bytes} of {plain_bytes}");
+    }
+
+    #[test]
     fn a_file_from_a_newer_release_is_distinguished_from_a_corrupt_one() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("newer.snapshot");
         std::fs::write(&path, [MAGIC.as_slice(), &(VERSION + 1).to_be_bytes()].concat()).unwrap();
         let refused = Reader::open(&path).err().unwrap().to_string();
         assert!(
-            refused.ends_with("version 2 is from a newer release; this release supports up to version 1"),
+            refused.ends_with("version 3 is from a newer release; this release supports up to version 2"),
             "{refused}"
         );
     }

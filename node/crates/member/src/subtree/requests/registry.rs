@@ -1,4 +1,7 @@
-//! The subtrees of one shard that are in use: activated by their first request, removed when idle.
+//! The subtrees of one shard that are in use, with their actors.
+//!
+//! An actor has no state apart from its mailbox. So a subtree takes over the actor of the one that has been idle the
+//! longest, and the number of actors follows the requests in flight instead of the number of devices.
 //!
 //! Messages are sent while the registry is locked. A removed actor therefore receives no more messages, and the mailbox
 //! of a subtree without a permit is empty.
@@ -10,10 +13,10 @@ use super::{
 use crate::subtree::{Config, ShardError, handle::Inner};
 use banyan_client::{AdmissionLimiter, Capacity, OVERLOADED_RETRY_AFTER};
 use banyan_model::{SubtreeRoot, path::Slot};
+use lru::LruCache;
 use parking_lot::Mutex;
 use ractor::{ActorCell, ActorId, ActorRef, ActorRuntime, MessagingErr};
 use std::{
-    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -21,8 +24,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Idle time after which actors are evicted when a shard has reached its actor limit.
-const EVICTION_IDLE_TIME: Duration = Duration::from_secs(1);
+/// Number of actors up to which each subtree keeps its own.
+const KEPT_ACTORS: usize = 4;
+/// Number of busy subtrees after which the search for an idle one ends, unless the shard has reached its limit.
+const CANDIDATES_MAX: usize = 4;
+/// An estimate of the memory of an actor with its task and channels.
+const ACTOR_BYTES: usize = 6 << 10;
 
 pub(crate) struct SubtreeRegistry {
     state: Mutex<State>,
@@ -33,13 +40,10 @@ pub(crate) struct SubtreeRegistry {
     writes_us: AtomicU64,
 }
 
-#[derive(Default)]
 struct State {
     /// The shard's actor, while this replica is the leader.
     supervisor: Option<ActorCell>,
-    subtrees: HashMap<SubtreeRoot, Subtree>,
-    /// When idle actors were last evicted because of the actor limit.
-    crowded: Option<Instant>,
+    subtrees: LruCache<SubtreeRoot, Subtree>,
 }
 
 struct Subtree {
@@ -52,7 +56,7 @@ impl SubtreeRegistry {
         let capacity =
             Capacity { places_each: config.requests_max, ..Capacity::places(config.shard_requests_max) };
         SubtreeRegistry {
-            state: Mutex::default(),
+            state: Mutex::new(State { supervisor: None, subtrees: LruCache::unbounded() }),
             limiter: AdmissionLimiter::new(capacity),
             writes: AtomicU64::new(0),
             writes_us: AtomicU64::new(0),
@@ -68,7 +72,7 @@ impl SubtreeRegistry {
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.supervisor = None;
-        for (_, subtree) in state.subtrees.drain() {
+        while let Some((_, subtree)) = state.subtrees.pop_lru() {
             subtree.actor.stop(None);
         }
     }
@@ -172,9 +176,12 @@ impl SubtreeRegistry {
     }
 
     /// Returns the number of subtrees with an actor.
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.state.lock().subtrees.len()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.len() * ACTOR_BYTES
     }
 
     #[cfg(test)]
@@ -193,10 +200,9 @@ impl State {
         limiter: &AdmissionLimiter<Slot>,
         root: &SubtreeRoot,
     ) -> Result<&mut Subtree, ShardError> {
-        if !self.subtrees.contains_key(root) {
-            self.make_room(shard, limiter)?;
-            let subtree = Subtree { actor: self.start(shard)?, used: Instant::now() };
-            self.subtrees.insert(root.clone(), subtree);
+        if !self.subtrees.contains(root) {
+            let subtree = Subtree { actor: self.free_actor(shard, limiter)?, used: Instant::now() };
+            self.subtrees.put(root.clone(), subtree);
         }
         self.subtrees.get_mut(root).ok_or(ShardError::Defect)
     }
@@ -223,29 +229,42 @@ impl State {
         }
     }
 
-    /// Evicts idle actors if the limit is reached, because even requests to nonexistent names create actors.
-    fn make_room(&mut self, shard: &Inner, limiter: &AdmissionLimiter<Slot>) -> Result<(), ShardError> {
-        if self.subtrees.len() < shard.config.subtrees_max {
-            return Ok(());
+    /// Takes the actor of an idle subtree, or starts one.
+    fn free_actor(
+        &mut self,
+        shard: &Arc<Inner>,
+        limiter: &AdmissionLimiter<Slot>,
+    ) -> Result<ActorRef<Message>, ShardError> {
+        let count = self.subtrees.len();
+        let is_full = count >= shard.config.subtrees_max;
+        if !is_full && count < KEPT_ACTORS {
+            return self.start(shard);
         }
-        if self.crowded.is_none_or(|last| last.elapsed() >= EVICTION_IDLE_TIME / 10) {
-            self.crowded = Some(Instant::now());
-            self.forget_unused(limiter, EVICTION_IDLE_TIME);
+        for _ in 0..if is_full { count } else { CANDIDATES_MAX } {
+            let Some((root, subtree)) = self.subtrees.pop_lru() else { break };
+            if limiter.is_empty_of(&root.slot()) {
+                return Ok(subtree.actor);
+            }
+            self.subtrees.put(root, subtree);
         }
-        if self.subtrees.len() < shard.config.subtrees_max {
-            return Ok(());
+        if is_full {
+            shard.metrics.refused.subtrees.inc();
+            return Err(ShardError::busy("too many subtrees in use"));
         }
-        shard.metrics.refused.subtrees.inc();
-        Err(ShardError::busy("too many subtrees in use"))
+        self.start(shard)
     }
 
+    /// Stops the actors of subtrees that have been idle for a time. Actors that change hands are never idle for long, so those
+    /// of a past burst stop too.
     fn forget_unused(&mut self, limiter: &AdmissionLimiter<Slot>, since: Duration) {
-        self.subtrees.retain(|root, subtree| {
-            let keep = !limiter.is_empty_of(&root.slot()) || subtree.used.elapsed() < since;
-            if !keep {
+        for _ in 0..self.subtrees.len() {
+            let Some((root, subtree)) = self.subtrees.pop_lru() else { break };
+            let is_spare = self.subtrees.len() >= KEPT_ACTORS || subtree.used.elapsed() >= since;
+            if is_spare && limiter.is_empty_of(&root.slot()) {
                 subtree.actor.stop(None);
+            } else {
+                self.subtrees.put(root, subtree);
             }
-            keep
-        });
+        }
     }
 }

@@ -7,11 +7,10 @@
 //! The cache always matches the state. A batch invalidates the instances that it changes before its commit, and reads add
 //! nothing from then until after the commit.
 
-use super::read_cache::RECORD_BYTES_MAX;
+use super::{cache_budget::CacheBudget, charged_lru::ChargedLru, read_cache::RECORD_BYTES_MAX};
 use bytes::Bytes;
-use lru::LruCache;
 use parking_lot::Mutex;
-use std::mem;
+use std::sync::Arc;
 
 /// Number of instances that the first scan reads. Later scans read up to `MOST`.
 const FIRST: usize = 2;
@@ -19,22 +18,14 @@ const MOST: usize = 16;
 /// Maximum total size of the cached instances. Above it, the least recently used ones are evicted.
 const BYTES_MAX: usize = 512 << 10;
 
-#[derive(Default)]
 pub(crate) struct InstanceCache {
     cache: Mutex<Cache>,
 }
 
 struct Cache {
-    by_key: LruCache<Vec<u8>, Entry>,
-    bytes: usize,
+    by_key: ChargedLru<Entry>,
     /// True from the first invalidation of a batch until the batch is visible.
     is_changing: bool,
-}
-
-impl Default for Cache {
-    fn default() -> Cache {
-        Cache { by_key: LruCache::unbounded(), bytes: 0, is_changing: false }
-    }
 }
 
 struct Entry {
@@ -58,6 +49,10 @@ pub(crate) enum Lookup {
 }
 
 impl InstanceCache {
+    pub(super) fn new(budget: &Arc<CacheBudget>) -> InstanceCache {
+        InstanceCache { cache: Mutex::new(Cache { by_key: ChargedLru::new(budget), is_changing: false }) }
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Lookup {
         self.cache.lock().by_key.get(key).map_or(Lookup::Unread(FIRST), |entry| entry.lookup.clone())
     }
@@ -92,7 +87,7 @@ impl InstanceCache {
     pub(crate) fn learn_response(&self, key: &[u8], response: &Bytes) {
         let mut cache = self.cache.lock();
         if !cache.is_changing && response.len() <= RECORD_BYTES_MAX {
-            let lookup = cache.take(key).map_or(Lookup::Unread(FIRST), |entry| entry.lookup);
+            let lookup = cache.by_key.take(key).map_or(Lookup::Unread(FIRST), |entry| entry.lookup);
             cache.put(key.to_vec(), Entry { lookup, response: Some(response.clone()) });
         }
     }
@@ -101,7 +96,7 @@ impl InstanceCache {
     pub(crate) fn forget(&self, key: &[u8]) {
         let mut cache = self.cache.lock();
         cache.is_changing = true;
-        cache.take(key);
+        cache.by_key.take(key);
     }
 
     /// Lets reads add instances again, because the changes are visible.
@@ -109,31 +104,22 @@ impl InstanceCache {
         self.cache.lock().is_changing = false;
     }
 
-    pub(crate) fn clear(&self) {
-        mem::take(&mut *self.cache.lock());
+    pub(super) fn bytes(&self) -> usize {
+        self.cache.lock().by_key.bytes()
+    }
+
+    pub(super) fn shrink_to(&self, bytes_max: usize) {
+        self.cache.lock().by_key.shrink_to(bytes_max);
     }
 }
 
 impl Cache {
     fn put(&mut self, key: Vec<u8>, entry: Entry) {
-        self.take(&key);
-        self.bytes += size(&key, &entry);
-        self.by_key.put(key, entry);
-        while self.bytes > BYTES_MAX
-            && let Some((key, evicted)) = self.by_key.pop_lru()
-        {
-            self.bytes -= size(&key, &evicted);
-        }
+        let instance = if let Lookup::Instance(bytes) = &entry.lookup { bytes.len() } else { 0 };
+        let bytes = instance + entry.response.as_ref().map_or(0, Bytes::len);
+        self.by_key.put(key, entry, bytes);
+        self.by_key.shrink_to(BYTES_MAX);
     }
-
-    fn take(&mut self, key: &[u8]) -> Option<Entry> {
-        self.by_key.pop(key).inspect(|entry| self.bytes -= size(key, entry))
-    }
-}
-
-fn size(key: &[u8], entry: &Entry) -> usize {
-    let instance = if let Lookup::Instance(bytes) = &entry.lookup { bytes.len() } else { 0 };
-    key.len() + instance + entry.response.as_ref().map_or(0, Bytes::len)
 }
 
 /// Returns the key of the next instance in the container.
@@ -157,7 +143,7 @@ mod tests {
 
     #[test]
     fn the_read_ahead_grows_while_all_instances_are_used() {
-        let oldest = InstanceCache::default();
+        let oldest = InstanceCache::new(&Arc::default());
         let mut next = 0;
         let mut searches = Vec::new();
         for number in 0..40 {
@@ -172,24 +158,22 @@ mod tests {
         }
         assert_eq!(searches, [2, 4, 8, 16, 16]);
         assert_eq!(oldest.get(&key(next)), Lookup::Unread(MOST));
-        assert_eq!(
-            oldest.cache.lock().by_key.len(),
-            7,
-            "instances 40 to 45, and the position of the next scan"
-        );
+        (40..=next).for_each(|number| oldest.forget(&key(number)));
+        assert_eq!(oldest.bytes(), 0, "only instances 40 to 45, and the position of the next scan, remained");
     }
 
     #[test]
     fn the_cache_size_is_bounded() {
-        let oldest = InstanceCache::default();
+        let oldest = InstanceCache::new(&Arc::default());
         oldest.keep(instances(0, 2, RECORD_BYTES_MAX + 1), 2);
         assert_eq!(oldest.get(&key(0)), Lookup::Unread(FIRST), "too large");
         for number in 0..100 {
             oldest.keep(instances(10 * number, 2, RECORD_BYTES_MAX), 2);
-            let kept = oldest.cache.lock();
-            assert!(kept.bytes <= BYTES_MAX);
-            assert_eq!(kept.bytes, kept.by_key.iter().map(|(key, found)| size(key, found)).sum::<usize>());
-            assert!(kept.by_key.contains(&key(10 * number.saturating_sub(5))), "recent instances stay");
+            assert!(oldest.bytes() <= BYTES_MAX);
+            assert!(
+                matches!(oldest.get(&key(10 * number.saturating_sub(5))), Lookup::Instance(_)),
+                "recent instances stay"
+            );
         }
     }
 }

@@ -10,7 +10,8 @@
 //! request merely costs a second proposal, which `apply` deduplicates.
 
 use super::{
-    deleted_trees::MarkerFilter, instance_cache::InstanceCache, subscription_lists::SubscriptionLists,
+    cache_budget::CacheBudget, deleted_trees::MarkerFilter, instance_cache::InstanceCache,
+    record_cache::RecordCache, subscription_lists::SubscriptionLists,
 };
 use banyan_model::record::Record;
 use lru::LruCache;
@@ -18,12 +19,9 @@ use parking_lot::Mutex;
 use std::{
     collections::{HashMap, HashSet},
     mem,
-    num::NonZeroUsize,
     sync::Arc,
 };
 
-/// Maximum number of records. A full cache evicts the least recently used one.
-const RECORDS_MAX: NonZeroUsize = NonZeroUsize::new(8_192).unwrap();
 /// Maximum size of a cached record; larger ones are read each time.
 pub(crate) const RECORD_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of sessions, and of replies in all of them.
@@ -34,8 +32,8 @@ const REPLIES_MAX: usize = 262_144;
 #[derive(Default)]
 pub(crate) struct ChangedData {
     /// Physical keys of records, and their new values: `Some(None)` for a deletion, `None` for a record that is too
-    /// large to cache.
-    pub(crate) records: Vec<(Vec<u8>, CachedRecord)>,
+    /// large to cache. The number is the stored size.
+    pub(crate) records: Vec<(Vec<u8>, CachedRecord, usize)>,
     /// Session, sequence, and whether the reply exists afterwards.
     pub(crate) replies: Vec<(u64, u64, bool)>,
 }
@@ -43,8 +41,8 @@ pub(crate) struct ChangedData {
 /// A record or its absence; `None` if it must be read from the state.
 type CachedRecord = Option<Option<Arc<Record>>>;
 
-#[derive(Default)]
 pub(crate) struct ReadCache {
+    pub(super) budget: Arc<CacheBudget>,
     state: Mutex<State>,
     pub(crate) instances: InstanceCache,
     pub(super) subscriptions: SubscriptionLists,
@@ -53,9 +51,9 @@ pub(crate) struct ReadCache {
 
 struct State {
     /// Records by physical key.
-    records: LruCache<Vec<u8>, Option<Arc<Record>>>,
+    records: RecordCache,
     /// Keys that are being changed, and their new values.
-    shut: HashMap<Vec<u8>, CachedRecord>,
+    shut: HashMap<Vec<u8>, (CachedRecord, usize)>,
     /// For sessions whose replies have been read: all sequences with a reply.
     replies: LruCache<u64, HashSet<u64>>,
     replies_count: usize,
@@ -63,16 +61,43 @@ struct State {
 }
 
 impl ReadCache {
+    /// Only [`CacheBudget::new_cache`] creates a cache that stays within the budget.
+    pub(super) fn new(budget: &Arc<CacheBudget>) -> ReadCache {
+        ReadCache {
+            budget: Arc::clone(budget),
+            state: Mutex::new(State::new(budget)),
+            instances: InstanceCache::new(budget),
+            subscriptions: SubscriptionLists::new(budget),
+            deletions: MarkerFilter::default(),
+        }
+    }
+
+    /// Evicts some bytes from the largest part. Returns false if the cache is within its share instead.
+    pub(super) fn evict(&self, share: usize, bytes: usize) -> bool {
+        let records = self.state.lock().records.bytes();
+        let instances = self.instances.bytes();
+        let subscriptions = self.subscriptions.bytes();
+        let excess = (records + instances + subscriptions).saturating_sub(share).min(bytes);
+        if records >= instances.max(subscriptions) {
+            self.state.lock().records.shrink_to(records.saturating_sub(excess));
+        } else if instances >= subscriptions {
+            self.instances.shrink_to(instances.saturating_sub(excess));
+        } else {
+            self.subscriptions.shrink_to(subscriptions.saturating_sub(excess));
+        }
+        excess > 0
+    }
+
     /// Returns the record for a key: `Some(None)` if it does not exist, `None` on a cache miss.
     pub(crate) fn get(&self, key: &[u8]) -> CachedRecord {
         self.state.lock().records.get(key).cloned()
     }
 
     /// Caches a record, or its absence, that a live view has read.
-    pub(crate) fn learn(&self, key: Vec<u8>, record: Option<Arc<Record>>) {
+    pub(crate) fn learn(&self, key: Vec<u8>, record: Option<Arc<Record>>, stored_bytes: usize) {
         let mut state = self.state.lock();
         if !state.shut.contains_key(&key) {
-            state.records.put(key, record);
+            state.records.put(key, record, stored_bytes);
         }
     }
 
@@ -94,10 +119,10 @@ impl ReadCache {
     /// Excludes data that is about to change.
     pub(crate) fn shut(&self, touched: ChangedData) {
         let mut state = self.state.lock();
-        for (key, record) in touched.records {
+        for (key, record, stored_bytes) in touched.records {
             // Cache the new value only if the old one was cached; otherwise it may never be read.
-            let is_wanted = matches!(state.records.pop(&key), Some(Some(_)));
-            state.shut.insert(key, record.filter(|_| is_wanted));
+            let is_wanted = matches!(state.records.take(&key), Some(Some(_)));
+            state.shut.insert(key, (record.filter(|_| is_wanted), stored_bytes));
         }
         state.changing.extend(touched.replies);
     }
@@ -107,9 +132,9 @@ impl ReadCache {
         self.instances.open();
         self.deletions.open();
         let mut state = self.state.lock();
-        for (key, record) in mem::take(&mut state.shut) {
+        for (key, (record, stored_bytes)) in mem::take(&mut state.shut) {
             if let Some(record) = record {
-                state.records.put(key, record);
+                state.records.put(key, record, stored_bytes);
             }
         }
         let State { replies, replies_count, changing, .. } = &mut *state;
@@ -126,26 +151,25 @@ impl ReadCache {
 
     /// Clears the cache, because the whole state was replaced.
     pub(crate) fn clear(&self) {
-        *self.state.lock() = State::default();
-        self.instances.clear();
+        *self.state.lock() = State::new(&self.budget);
+        self.instances.shrink_to(0);
+        self.instances.open();
         self.deletions.clear();
-        self.subscriptions.clear();
+        self.subscriptions.shrink_to(0);
     }
 }
 
-impl Default for State {
-    fn default() -> State {
+impl State {
+    fn new(budget: &Arc<CacheBudget>) -> State {
         State {
-            records: LruCache::sparse(RECORDS_MAX),
+            records: RecordCache::new(budget),
             shut: HashMap::new(),
             replies: LruCache::unbounded(),
             replies_count: 0,
             changing: Vec::new(),
         }
     }
-}
 
-impl State {
     /// Evicts the least recently used sessions until the limits are met. The last session stays, because it would
     /// otherwise be reread for each request.
     fn evict_replies(&mut self) {
@@ -176,13 +200,14 @@ mod tests {
             (Some(None), Some(pointer(2)), None),
             (None, Some(pointer(2)), None),
         ] {
-            let read_cache = ReadCache::default();
+            let read_cache = ReadCache::new(&Arc::default());
             if let Some(before) = before {
-                read_cache.learn(key.clone(), before);
+                read_cache.learn(key.clone(), before, 0);
             }
-            read_cache.shut(ChangedData { records: vec![(key.clone(), written)], ..ChangedData::default() });
+            read_cache
+                .shut(ChangedData { records: vec![(key.clone(), written, 0)], ..ChangedData::default() });
             assert!(read_cache.get(&key).is_none());
-            read_cache.learn(key.clone(), pointer(1));
+            read_cache.learn(key.clone(), pointer(1), 0);
             assert!(read_cache.get(&key).is_none(), "a view from before the commit must not bring it back");
             read_cache.open();
             assert_eq!(read_cache.get(&key), after);
@@ -191,12 +216,13 @@ mod tests {
 
     #[test]
     fn a_full_cache_evicts_only_the_least_recently_used_entries() {
-        let read_cache = ReadCache::default();
+        let read_cache = ReadCache::new(&Arc::default());
         let key = |number: usize| number.to_be_bytes().to_vec();
-        for number in 0..=RECORDS_MAX.get() {
-            read_cache.learn(key(number), None);
+        for number in 0..10 {
+            read_cache.learn(key(number), None, 0);
             read_cache.get(&key(0));
         }
+        assert!(read_cache.evict(0, 1));
         assert_eq!([0, 1, 2].map(|number| read_cache.get(&key(number)).is_some()), [true, false, true]);
         for session in 0..=SESSIONS_MAX as u64 {
             read_cache.learn_replies(session, HashSet::from([1]));
@@ -206,7 +232,7 @@ mod tests {
 
     #[test]
     fn batches_update_the_replies_of_cached_sessions_only() {
-        let read_cache = ReadCache::default();
+        let read_cache = ReadCache::new(&Arc::default());
         assert_eq!(read_cache.is_unanswered(7, 1), None);
         read_cache.learn_replies(7, HashSet::from([1, 2]));
         read_cache.shut(ChangedData {

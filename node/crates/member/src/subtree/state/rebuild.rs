@@ -1,6 +1,7 @@
 //! A shard's state while it is rebuilt from a backup, outside any Raft group.
 
 use super::{
+    cache_budget::CacheBudget,
     clock::Clock,
     read_cache::ReadCache,
     replica::{ShardEntry, ShardReplica},
@@ -40,7 +41,7 @@ impl RebuiltShard {
             scl,
             state: store.state(GroupId(shard.id.0)),
             owned_slots: Arc::new(OwnedSlots::new(Territory::founded(shard), Arc::default())),
-            read_cache: Arc::default(),
+            read_cache: Arc::new(CacheBudget::default()).new_cache(),
             signals: Arc::new(Signals::new(rights)),
         }
     }

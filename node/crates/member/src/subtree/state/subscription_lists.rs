@@ -2,11 +2,10 @@
 //!
 //! Only writes use this cache, and a batch invalidates the lists that it changes, so the cache always matches the state.
 
-use lru::LruCache;
+use super::{cache_budget::CacheBudget, charged_lru::ChargedLru};
 use parking_lot::Mutex;
-use std::{num::NonZeroUsize, sync::Arc};
+use std::sync::Arc;
 
-const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).unwrap();
 /// Maximum length of a cached list. With more subscriptions, the scan is a small part of the work.
 pub(super) const KEYS_MAX: usize = 8;
 
@@ -14,28 +13,36 @@ pub(super) const KEYS_MAX: usize = 8;
 pub(super) type KeyList = Option<Arc<[Vec<u8>]>>;
 
 /// The lists by the common prefix of their keys.
-pub(super) struct SubscriptionLists(Mutex<LruCache<Vec<u8>, KeyList>>);
+pub(super) struct SubscriptionLists(Mutex<ChargedLru<KeyList>>);
 
 impl SubscriptionLists {
+    pub(super) fn new(budget: &Arc<CacheBudget>) -> SubscriptionLists {
+        SubscriptionLists(Mutex::new(ChargedLru::new(budget)))
+    }
+
     pub(super) fn get_or_read<E>(
         &self,
         prefix: &[u8],
         read: impl FnOnce() -> Result<KeyList, E>,
     ) -> Result<KeyList, E> {
-        self.0.lock().try_get_or_insert_ref(prefix, read).cloned()
+        if let Some(keys) = self.0.lock().get(prefix) {
+            return Ok(keys.clone());
+        }
+        let keys = read()?;
+        let bytes = keys.as_deref().unwrap_or_default().iter().map(|key| size_of_val(key) + key.len()).sum();
+        self.0.lock().put(prefix.to_vec(), keys.clone(), bytes);
+        Ok(keys)
     }
 
     pub(super) fn forget(&self, prefix: &[u8]) {
-        self.0.lock().pop(prefix);
+        self.0.lock().take(prefix);
     }
 
-    pub(super) fn clear(&self) {
-        self.0.lock().clear();
+    pub(super) fn bytes(&self) -> usize {
+        self.0.lock().bytes()
     }
-}
 
-impl Default for SubscriptionLists {
-    fn default() -> SubscriptionLists {
-        SubscriptionLists(Mutex::new(LruCache::sparse(LISTS_MAX)))
+    pub(super) fn shrink_to(&self, bytes_max: usize) {
+        self.0.lock().shrink_to(bytes_max);
     }
 }

@@ -165,6 +165,7 @@ impl<'a> View<'a> {
         owned_slots: &OwnedSlots,
         read_cache: &'a ReadCache,
     ) -> View<'a> {
+        read_cache.budget.enforce();
         // No entry is applied while the view exists, so the territory that is read next is never older than the state.
         let base = state.view();
         View { base, shard, territory: owned_slots.now(), read_cache, shows_deleted: Cell::new(false) }
@@ -329,13 +330,14 @@ impl<'a> View<'a> {
             return Ok(record.map(|record| Record::clone(&record)));
         }
         let bytes = self.base.get(key)?;
-        let is_small = bytes.as_ref().is_none_or(|bytes| bytes.len() <= read_cache::RECORD_BYTES_MAX);
+        let size = bytes.as_ref().map_or(0, Bytes::len);
+        let is_small = size <= read_cache::RECORD_BYTES_MAX;
         let record = match bytes.map(convert::record_from_bytes).transpose() {
             Ok(record) => record,
             Err(why) => return Err(ViewError::Unreadable { key: key.to_vec(), why }),
         };
         if is_hot && is_small {
-            self.read_cache.learn(key.to_vec(), record.clone().map(Arc::new));
+            self.read_cache.learn(key.to_vec(), record.clone().map(Arc::new), size);
         }
         Ok(record)
     }
@@ -559,8 +561,9 @@ impl<'a> StagedView<'a> {
                 self.below.read_cache.subscriptions.forget(prefix);
             }
             if key::is_node(model_bytes(&key)) {
-                let is_small = bytes.as_ref().is_none_or(|bytes| bytes.len() <= read_cache::RECORD_BYTES_MAX);
-                self.touched.records.push((key.clone(), is_small.then_some(record)));
+                let size = bytes.as_ref().map_or(0, Bytes::len);
+                let is_small = size <= read_cache::RECORD_BYTES_MAX;
+                self.touched.records.push((key.clone(), is_small.then_some(record), size));
             }
             if let Some((copy_key, bytes)) = self.below.territory.also(&key, bytes.as_ref()) {
                 match bytes {

@@ -3,13 +3,14 @@
 //! The key of an instance ends with its sequence number. A block covers an aligned range of those numbers and has the key
 //! of the first one, so the block of any key is known without a search.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::{EngineError, columns, deflate};
+use super::{EngineError, columns, deflate, head};
 
 /// Number of sequence numbers in a block. It divides 256, so the keys of a block differ only in their last byte.
 const ROWS: u8 = 64;
@@ -20,12 +21,42 @@ const BYTES_MAX: usize = 6 << 10;
 /// Size of an entry without its value.
 const HEADER_BYTES: usize = 5;
 
-/// The values of a block, by the last byte of their keys.
+/// Starts a block whose rows are heads instead of values. No block has this width.
+const HAS_HEADS: [u8; 2] = [0xff; 2];
+
+/// The values or heads of a block, by the last byte of their keys.
 pub(super) type Rows = BTreeMap<u8, Bytes>;
 
 thread_local! {
     /// The block that was unpacked last. Readers often fetch its instances one by one.
     static RECENT: RefCell<Option<(Vec<u8>, Rc<Rows>)>> = const { RefCell::new(None) };
+}
+
+/// An unpacked block.
+pub(super) struct Block {
+    pub(super) rows: Rc<Rows>,
+    has_heads: bool,
+}
+
+impl Block {
+    /// Packs heads. Unless `has_heads`, they must be whole, and release 0.4.0 can read the result.
+    pub(super) fn encode(mut heads: Rows, has_heads: bool) -> Option<Vec<u8>> {
+        if has_heads {
+            return Some([&HAS_HEADS[..], &pack(&heads)?].concat());
+        }
+        heads.values_mut().for_each(|head| *head = head.slice(1..));
+        pack(&heads)
+    }
+
+    pub(super) fn decode(stored: &[u8]) -> Result<Block, EngineError> {
+        let heads = stored.strip_prefix(&HAS_HEADS);
+        Ok(Block { rows: unpack(heads.unwrap_or(stored))?, has_heads: heads.is_some() })
+    }
+
+    /// Returns the value that one of the `rows` stands for.
+    pub(super) fn value<'a>(&self, key: &[u8], row: &'a [u8]) -> Result<Cow<'a, [u8]>, EngineError> {
+        if self.has_heads { head::value(key, row) } else { Ok(row.into()) }
+    }
 }
 
 /// Returns the start of `bytes` if that is the key of an instance: `1 | slot (8 bytes) | 'i' | path | 1 | sequence (8 bytes)`.

@@ -20,11 +20,11 @@ fn value(sequence: u64, lines: usize) -> Bytes {
         .into()
 }
 
-fn open(dir: &Path) -> SledState {
+pub(super) fn open(dir: &Path) -> SledState {
     SledState::open(dir, &crate::Config::default()).expect("the state opens")
 }
 
-fn write(state: &SledState, changes: &BTreeMap<Vec<u8>, Option<Bytes>>) {
+pub(super) fn write(state: &SledState, changes: &BTreeMap<Vec<u8>, Option<Bytes>>) {
     let mut changes = changes.iter().map(|(key, value)| Change { key, value: value.as_ref(), new: false });
     state.write(&mut changes).expect("the write succeeds");
 }
@@ -43,7 +43,7 @@ fn tags(state: &SledState) -> Vec<u8> {
     tags.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-fn scan(
+pub(super) fn scan(
     state: &SledState,
     from: &[u8],
     to: &[u8],

@@ -46,7 +46,7 @@ fn as_small_table(tiles: &[u8], original_bytes: usize) -> Option<Vec<u8>> {
 }
 
 /// Returns the compressed form, unless it would save less than a quarter.
-pub(super) fn compress(value: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn compress(value: &[u8]) -> Option<Vec<u8>> {
     if value.len() > 4 * SAMPLE_BYTES {
         compress(&value[value.len() / 2..][..SAMPLE_BYTES])?;
     }
@@ -65,7 +65,7 @@ fn deflate(value: &[u8], flags: u32, original_bytes: usize) -> Option<Vec<u8>> {
     matches!(status, Ok(Status::StreamEnd)).then_some(compressed)
 }
 
-pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, EngineError> {
+pub(crate) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, EngineError> {
     let (length, stream) = compressed.split_first_chunk().ok_or("a compressed value has no length")?;
     let header = u32::from_be_bytes(*length);
     let length = usize::try_from(header & !(HAS_TILES | IS_SMALL_TABLE))?;

@@ -1,31 +1,41 @@
 //! Reads values in all their stored forms.
 //!
-//! Packing and unpacking move rows that no overlay hides from a reader. A reader therefore checks that no such batch was
+//! A batch can move rows that no overlay hides from a reader, between runs and blocks. A reader therefore checks that none was
 //! written while it fetched a row, and otherwise fetches the row again. It never makes the writer wait.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::block::{self, Rows};
+use super::block::{self, Block};
+use super::cursor::{self, Entry};
 use super::{
-    BLOCK, CHUNKED, CHUNKED_DEFLATED, DEFLATED, EngineError, SledState, Visit, WHOLE, block_key, chunk_count,
-    chunk_key, deflate, head_key,
+    CHUNKED, CHUNKED_DEFLATED, DEFLATED, EngineError, SledState, Visit, block_key, chunk_count, chunk_key,
+    deflate, head,
 };
 
 /// Number of attempts to read the chunks of a value that is being replaced concurrently.
 const READ_ATTEMPTS: u32 = 8;
 
-/// Counts the batches that move rows.
-#[derive(Default)]
+/// Counts the batches.
 pub(super) struct Moves {
-    /// Odd while such a batch is being written.
+    /// Odd while a batch is being written.
     version: AtomicU64,
     writing: Mutex<()>,
+}
+
+impl Default for Moves {
+    /// The versions of two states in one process never coincide, so a version also identifies its state.
+    fn default() -> Moves {
+        static FIRST_VERSION: AtomicU64 = AtomicU64::new(0);
+        Moves {
+            version: FIRST_VERSION.fetch_add(1 << 44, Ordering::Relaxed).into(),
+            writing: Mutex::default(),
+        }
+    }
 }
 
 impl Moves {
@@ -38,7 +48,7 @@ impl Moves {
     }
 
     /// Returns the version once no batch is being written.
-    fn settled(&self) -> u64 {
+    pub(super) fn settled(&self) -> u64 {
         let version = self.version.load(Ordering::SeqCst);
         if version.is_multiple_of(2) {
             return version;
@@ -54,23 +64,25 @@ impl Moves {
 
 impl SledState {
     pub(super) fn read(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let is_instance = block::instance_key(key).is_some();
         loop {
-            let version = is_instance.then(|| self.moves.settled());
-            let rows = match self.db.get(head_key(key))? {
-                Some(head) => return self.value(key, &head).map(Some),
-                None => block::key_of(key).map(|block| self.block(&block)).transpose()?.flatten(),
-            };
-            if version.is_none_or(|version| self.moves.is_at(version)) {
-                // The value is copied, so that a cache does not keep the whole block in memory.
-                return Ok(rows.and_then(|rows| Some(Bytes::copy_from_slice(rows.get(key.last()?)?))));
+            let version = self.moves.settled();
+            if let Some(head) = self.head(key)? {
+                return self.value(key, head.bytes()).map(Some);
+            }
+            if let Some(block) = block::key_of(key).map(|block| self.block(&block)).transpose()?.flatten()
+                && let Some(row) = key.last().and_then(|last| block.rows.get(last))
+            {
+                return Ok(Some(block.value(key, row)?.into_owned().into()));
+            }
+            if self.moves.is_at(version) {
+                return Ok(None);
             }
         }
     }
 
-    /// Returns the rows of a block, if it is packed.
-    pub(super) fn block(&self, key: &[u8]) -> Result<Option<Rc<Rows>>, EngineError> {
-        self.db.get(block_key(key))?.map(|packed| block::unpack(&packed)).transpose()
+    /// Returns a block, if it is packed.
+    pub(super) fn block(&self, key: &[u8]) -> Result<Option<Block>, EngineError> {
+        self.db.get(block_key(key))?.map(|stored| Block::decode(&stored)).transpose()
     }
 
     pub(super) fn read_range(
@@ -101,53 +113,40 @@ impl SledState {
         visit: Visit<'_>,
     ) -> Result<ControlFlow<(), Option<Vec<u8>>>, EngineError> {
         let version = self.moves.settled();
-        let step =
-            |range: &mut sled::Iter| if reverse { range.next_back() } else { range.next() }.transpose();
-        let mut heads = self.db.range(head_key(from)..head_key(to));
-        let mut blocks = block::may_have_instances(from, to).then(|| {
+        let mut cursors = self.heads(from, to, reverse);
+        if block::may_have_instances(from, to) {
             let first = block::instance_key(from).and_then(block::key_of);
-            self.db.range(block_key(first.as_deref().unwrap_or(from))..block_key(to))
-        });
-        let mut next_head = step(&mut heads)?;
-        let mut next_block = blocks.as_mut().map(step).transpose()?.flatten();
-        let mut done: Option<sled::IVec> = None;
+            let blocks = self.db.range(block_key(first.as_deref().unwrap_or(from))..block_key(to));
+            cursors.push(cursor::rows(blocks, reverse, Entry::Block));
+        }
+        let mut entries = cursor::merge(cursors, reverse);
+        let mut done: Option<Entry> = None;
         loop {
+            let next = entries.next().transpose()?;
             if !self.moves.is_at(version) {
-                let end = |key: sled::IVec| {
-                    if key[0] == BLOCK && !reverse { block::last_key(&key[1..]) } else { key[1..].to_vec() }
-                };
-                return Ok(ControlFlow::Continue(done.map(end)));
+                return Ok(ControlFlow::Continue(done.map(|entry| match entry {
+                    Entry::Block(..) if !reverse => block::last_key(entry.key()),
+                    _ => entry.key().to_vec(),
+                })));
             }
-            let is_block = next_block.as_ref().is_some_and(|(block, _)| {
-                next_head.as_ref().is_none_or(|(head, _)| (block[1..] < head[1..]) != reverse)
-            });
-            let next = if is_block { next_block.take() } else { next_head.take() };
-            let Some((stored_key, stored)) = next else {
-                return Ok(ControlFlow::Break(()));
-            };
-            let key = &stored_key[1..];
-            let flow = match stored.split_first() {
-                _ if is_block => visit_block(key, &*block::unpack(&stored)?, from..to, reverse, visit),
-                Some((&WHOLE, value)) => visit(key, value),
-                _ => {
-                    self.scanned(key, &stored)?.map_or(ControlFlow::Continue(()), |value| visit(key, &value))
-                }
+            let Some(entry) = next else { return Ok(ControlFlow::Break(())) };
+            let key = entry.key();
+            let stored = entry.bytes();
+            let flow = match entry {
+                Entry::Block(..) => visit_block(key, &Block::decode(stored)?, from..to, reverse, visit)?,
+                _ if head::has_value(stored) => visit(key, &head::value(key, stored)?),
+                _ => self.scanned(key, stored)?.map_or(ControlFlow::Continue(()), |value| visit(key, &value)),
             };
             if flow.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
-            match &mut blocks {
-                Some(blocks) if is_block => next_block = step(blocks)?,
-                _ => next_head = step(&mut heads)?,
-            }
-            done = Some(stored_key);
+            done = Some(entry);
         }
     }
 
-    /// Returns the value that the record under `0 | key` represents.
+    /// Returns the value that a head stands for.
     fn value(&self, key: &[u8], head: &[u8]) -> Result<Bytes, EngineError> {
         match head.split_first() {
-            Some((&WHOLE, value)) => Ok(Bytes::copy_from_slice(value)),
             Some((&DEFLATED, compressed)) => Ok(deflate::decompress(compressed)?.into()),
             Some((&tag @ (CHUNKED | CHUNKED_DEFLATED), count)) => {
                 let mut value = Vec::new();
@@ -157,7 +156,7 @@ impl SledState {
                 }
                 Ok(if tag == CHUNKED { value } else { deflate::decompress(&value)? }.into())
             }
-            _ => Err("a value has an unknown tag byte".into()),
+            _ => Ok(head::value(key, head)?.into_owned().into()),
         }
     }
 
@@ -176,19 +175,19 @@ impl SledState {
 }
 
 fn visit_block(
-    block: &[u8],
-    rows: &Rows,
+    first_key: &[u8],
+    block: &Block,
     range: std::ops::Range<&[u8]>,
     reverse: bool,
     visit: Visit<'_>,
-) -> ControlFlow<()> {
-    let mut key = block.to_vec();
-    let mut rows = rows.iter();
-    while let Some((row, value)) = if reverse { rows.next_back() } else { rows.next() } {
-        key[block.len() - 1] = *row;
-        if range.contains(&key.as_slice()) {
-            visit(&key, value)?;
+) -> Result<ControlFlow<()>, EngineError> {
+    let mut key = first_key.to_vec();
+    let mut rows = block.rows.iter();
+    while let Some((last, row)) = if reverse { rows.next_back() } else { rows.next() } {
+        key[first_key.len() - 1] = *last;
+        if range.contains(&key.as_slice()) && visit(&key, &block.value(&key, row)?).is_break() {
+            return Ok(ControlFlow::Break(()));
         }
     }
-    ControlFlow::Continue(())
+    Ok(ControlFlow::Continue(()))
 }

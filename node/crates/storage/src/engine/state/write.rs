@@ -5,10 +5,11 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::block::{self, Rows};
+use super::block::{self, Block, Rows};
+use super::heads::HeadChanges;
 use super::{
-    CHUNK_BYTES, CHUNKED, CHUNKED_DEFLATED, Change, DEFLATED, EngineError, SledState, WHOLE, block_key,
-    chunk_count, chunk_key, deflate, head_key,
+    CHUNK_BYTES, CHUNKED, CHUNKED_DEFLATED, Change, DEFLATED, EngineError, SledState, block_key, chunk_count,
+    chunk_key, cursor, deflate, head,
 };
 
 /// Instances up to this size are packed, and larger ones are compressed separately.
@@ -19,9 +20,10 @@ const SAMPLE_ROWS: usize = 4;
 pub(super) struct BatchBuilder<'a> {
     state: &'a SledState,
     is_compact: bool,
-    pub(super) batch: sled::Batch,
-    /// True if the batch moves rows into or out of a block.
-    pub(super) moves_rows: bool,
+    has_runs: bool,
+    heads: HeadChanges,
+    /// The changes of chunks and blocks.
+    batch: sled::Batch,
 }
 
 #[derive(Default)]
@@ -32,13 +34,18 @@ struct BlockChanges<'a> {
 }
 
 impl<'a> BatchBuilder<'a> {
-    pub(super) fn new(
+    pub(super) fn build(
         state: &'a SledState,
         changes: &mut dyn Iterator<Item = Change<'_>>,
-    ) -> Result<BatchBuilder<'a>, EngineError> {
+    ) -> Result<sled::Batch, EngineError> {
         let is_compact = state.is_compact.load(Ordering::Acquire);
-        let mut builder =
-            BatchBuilder { state, is_compact, batch: sled::Batch::default(), moves_rows: false };
+        let mut builder = BatchBuilder {
+            state,
+            is_compact,
+            has_runs: state.has_runs.load(Ordering::Acquire),
+            heads: HeadChanges::new(),
+            batch: sled::Batch::default(),
+        };
         let mut blocks: BTreeMap<Vec<u8>, BlockChanges<'_>> = BTreeMap::new();
         for change in changes {
             let Some(key) = block::key_of(change.key) else {
@@ -57,19 +64,22 @@ impl<'a> BatchBuilder<'a> {
         for (key, changes) in blocks {
             builder.change_block(&key, &changes)?;
         }
-        Ok(builder)
+        state.write_heads(&builder.heads, &mut builder.batch)?;
+        Ok(builder.batch)
     }
 
     /// A block is either packed or has separate rows. A change unpacks it, because evictions would otherwise compress it
     /// again for each instance.
     fn change_block(&mut self, key: &[u8], block: &BlockChanges<'_>) -> Result<(), EngineError> {
-        if let Some(rows) = self.state.block(key)? {
+        if !self.has_separate_row(key, &block.changes)?
+            && let Some(packed) = self.state.block(key)?
+        {
             if !block.changes.is_empty() {
-                self.moves_rows = true;
                 self.batch.remove(block_key(key));
-                for (row, value) in rows.iter() {
-                    self.batch
-                        .insert(head_key(&block::row_key(key, *row)), [&[WHOLE], value.as_ref()].concat());
+                for (last, row) in packed.rows.iter() {
+                    let key = block::row_key(key, *last);
+                    let head = self.head(&key, &packed.value(&key, row)?);
+                    self.heads.insert(key, Some(head));
                 }
             }
         } else if block.is_complete && self.pack(key, &block.changes)? {
@@ -78,41 +88,54 @@ impl<'a> BatchBuilder<'a> {
         block.changes.iter().try_for_each(|change| self.change(change, self.is_compact))
     }
 
+    /// Returns true if the row at or before the first change shows that a block is not packed. That row is in the leaf that
+    /// the change needs anyway.
+    fn has_separate_row(&self, key: &[u8], changes: &[Change<'_>]) -> Result<bool, EngineError> {
+        let Some(first) = changes.first() else { return Ok(false) };
+        let row = last_byte(first.key).saturating_sub(u8::from(first.value.is_some())).max(last_byte(key));
+        Ok(self.state.head(&block::row_key(key, row))?.is_some())
+    }
+
     /// Replaces the rows of a block, including the changes, with their packed form. Returns false if that does not pay.
     fn pack(&mut self, key: &[u8], changes: &[Change<'_>]) -> Result<bool, EngineError> {
-        let last_byte = |key: &[u8]| key[key.len() - 1];
-        let mut heads = self.state.db.range(head_key(key)..=head_key(&block::last_key(key)));
-        let first: Vec<_> = heads.by_ref().take(SAMPLE_ROWS).collect::<Result<_, _>>()?;
-        let values = first.iter().filter_map(|(_, head)| head.get(1..));
-        let values = values.chain(changes.iter().filter_map(|change| Some(change.value?.as_ref())));
-        let sample: Vec<&[u8]> = values.take(SAMPLE_ROWS).collect();
-        if sample.iter().any(|value| value.len() > SMALL_BYTES_MAX) || !block::may_fit(&sample) {
+        let end = [block::last_key(key).as_slice(), &[0]].concat();
+        let mut entries = cursor::merge(self.state.heads(key, &end, false), false);
+        let first: Vec<_> = entries.by_ref().take(SAMPLE_ROWS).collect::<Result<_, _>>()?;
+        let added = || changes.iter().filter_map(|change| Some((change.key, change.value?)));
+        if added().any(|(_, value)| value.len() > SMALL_BYTES_MAX) {
+            return Ok(false);
+        }
+        let more: Vec<_> =
+            added().take(SAMPLE_ROWS - first.len()).map(|(key, value)| self.head(key, value)).collect();
+        let sample: Vec<_> =
+            first.iter().map(cursor::Entry::bytes).chain(more.iter().map(Vec::as_slice)).collect();
+        let is_small = |head: &[u8]| head::has_value(head) && head.len() <= 1 + SMALL_BYTES_MAX;
+        if !sample.iter().copied().all(is_small) || !block::may_fit(&sample) {
             return Ok(false);
         }
         let mut rows = Rows::new();
-        let mut stored = Vec::new();
-        for row in first.into_iter().map(Ok).chain(heads) {
-            let (row_key, head) = row?;
-            match head.split_first() {
-                Some((&WHOLE, value)) if row_key.len() == 1 + key.len() => {
-                    rows.insert(last_byte(&row_key), Bytes::copy_from_slice(value))
-                }
-                _ => return Ok(false),
-            };
-            stored.push(row_key);
+        for entry in first.into_iter().map(Ok).chain(entries) {
+            let entry = entry?;
+            if entry.key().len() != key.len() || !is_small(entry.bytes()) {
+                return Ok(false);
+            }
+            rows.insert(last_byte(entry.key()), Bytes::copy_from_slice(entry.bytes()));
         }
+        let stored: Vec<u8> = rows.keys().copied().collect();
         for Change { key, value, .. } in changes {
             match value {
-                Some(value) => rows.insert(last_byte(key), (*value).clone()),
+                Some(value) => rows.insert(last_byte(key), self.head(key, value).into()),
                 None => rows.remove(&last_byte(key)),
             };
         }
-        let is_small = rows.values().all(|value| value.len() <= SMALL_BYTES_MAX);
-        let Some(packed) = is_small.then(|| block::pack(&rows)).flatten() else { return Ok(false) };
-        stored.into_iter().for_each(|row_key| self.batch.remove(row_key));
+        let Some(packed) = Block::encode(rows, self.has_runs) else { return Ok(false) };
+        self.heads.extend(stored.into_iter().map(|last| (block::row_key(key, last), None)));
         self.batch.insert(block_key(key), packed);
-        self.moves_rows = true;
         Ok(true)
+    }
+
+    fn head(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
+        if self.has_runs { head::shortest(key, value) } else { head::whole(value) }
     }
 
     fn change(
@@ -123,33 +146,34 @@ impl<'a> BatchBuilder<'a> {
         if !new && self.state.has_chunks.load(Ordering::Acquire) {
             self.remove_chunks(key)?;
         }
-        let Some(value) = value else {
-            self.batch.remove(head_key(key));
-            return Ok(());
-        };
-        let compressed =
-            (may_compress && value.len() > SMALL_BYTES_MAX).then(|| deflate::compress_value(value)).flatten();
-        let (value, whole, chunked) = match &compressed {
-            Some(compressed) => (compressed.as_slice(), DEFLATED, CHUNKED_DEFLATED),
-            None => (value.as_ref(), WHOLE, CHUNKED),
-        };
-        if value.len() <= CHUNK_BYTES {
-            self.batch.insert(head_key(key), [&[whole], value].concat());
-            return Ok(());
-        }
-        self.state.has_chunks.store(true, Ordering::Release);
-        let mut count = 0_u32;
-        for chunk in value.chunks(CHUNK_BYTES) {
-            self.batch.insert(chunk_key(key, count), chunk);
-            count += 1;
-        }
-        self.batch.insert(head_key(key), [&[chunked], count.to_be_bytes().as_slice()].concat());
+        let head = value.map(|value| {
+            let compressed =
+                (may_compress && value.len() > SMALL_BYTES_MAX).then(|| deflate::compress_value(value));
+            match compressed.flatten() {
+                Some(bytes) if bytes.len() <= CHUNK_BYTES => [&[DEFLATED], bytes.as_slice()].concat(),
+                Some(bytes) => self.add_chunks(key, CHUNKED_DEFLATED, &bytes),
+                None if value.len() <= CHUNK_BYTES => self.head(key, value),
+                None => self.add_chunks(key, CHUNKED, value),
+            }
+        });
+        self.heads.insert(key.to_vec(), head);
         Ok(())
     }
 
+    /// Returns the head that refers to the chunks.
+    fn add_chunks(&mut self, key: &[u8], tag: u8, bytes: &[u8]) -> Vec<u8> {
+        self.state.has_chunks.store(true, Ordering::Release);
+        let mut count = 0_u32;
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            self.batch.insert(chunk_key(key, count), chunk);
+            count += 1;
+        }
+        [&[tag], count.to_be_bytes().as_slice()].concat()
+    }
+
     fn remove_chunks(&mut self, key: &[u8]) -> Result<(), EngineError> {
-        if let Some((&(CHUNKED | CHUNKED_DEFLATED), count)) =
-            self.state.db.get(head_key(key))?.as_deref().and_then(<[u8]>::split_first)
+        if let Some(head) = self.state.head(key)?
+            && let Some((&(CHUNKED | CHUNKED_DEFLATED), count)) = head.bytes().split_first()
         {
             for number in 0..chunk_count(count)? {
                 self.batch.remove(chunk_key(key, number));
@@ -157,4 +181,8 @@ impl<'a> BatchBuilder<'a> {
         }
         Ok(())
     }
+}
+
+fn last_byte(key: &[u8]) -> u8 {
+    key[key.len() - 1]
 }

@@ -38,7 +38,7 @@ fn a_scan_merges_staged_and_stored_records() {
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
-    let read_cache = ReadCache::default();
+    let read_cache = ReadCache::new(&Arc::default());
     let mut batch = Batch::default();
     {
         let view = View::new(&state, SHARD, &owned_slots, &read_cache);
@@ -113,7 +113,7 @@ fn an_undecodable_record_is_an_error_not_an_absence() {
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
-    let read_cache = ReadCache::default();
+    let read_cache = ReadCache::new(&Arc::default());
     let mut batch = Batch::default();
     batch.put(physical(SHARD, Space::Shard, &key(1).bytes), Bytes::from_static(&[0xff, 0xff]), true);
     state.commit(batch);
@@ -128,7 +128,7 @@ fn records_of_another_shard_appear_absent() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
-    let read_cache = ReadCache::default();
+    let read_cache = ReadCache::new(&Arc::default());
     let path = Path::parse("/applications/a").expect("a path");
     let key = Key::resource(&path);
     let slot = path.subtree().slot();
@@ -144,7 +144,7 @@ fn records_of_another_shard_appear_absent() {
     }
     state.commit(batch);
     let seen = |shard: &Shard| {
-        let read_cache = ReadCache::default();
+        let read_cache = ReadCache::new(&Arc::default());
         let owned_slots = owned_slots(shard);
         let view = View::new(&state, SHARD, &owned_slots, &read_cache);
         let range = Range { space: key.space, from: Vec::new(), to: vec![u8::MAX] };
@@ -168,7 +168,7 @@ fn the_cached_instances_match_the_state_after_any_change() {
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
-    let read_cache = ReadCache::default();
+    let read_cache = ReadCache::new(&Arc::default());
     let container = Path::parse("/applications/a/containers/c").expect("a path");
     let key = |number| Key::instance(&container, number);
     let mut random = StdRng::seed_from_u64(1);
@@ -240,7 +240,7 @@ fn the_cached_subscriptions_match_the_state_after_any_change() {
     let store = Store::open(dir.path(), banyan_storage::Config::default()).expect("a store");
     let state = store.state(GroupId(SHARD.0));
     let owned_slots = owned_slots(&whole());
-    let read_cache = ReadCache::default();
+    let read_cache = ReadCache::new(&Arc::default());
     let collection = Path::parse("/applications/a/subscriptions").expect("a path");
     let mut random = StdRng::seed_from_u64(1);
     let mut expected = BTreeMap::new();
