@@ -35,6 +35,7 @@ pub mod s3;
 pub mod small_disk;
 pub mod sse;
 pub mod subscriber;
+pub mod wide;
 pub mod year;
 
 pub use banyan_testkit::http;

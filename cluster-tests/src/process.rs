@@ -138,6 +138,25 @@ pub fn resident_bytes(pid: u32) -> std::io::Result<u64> {
         .ok_or_else(|| std::io::Error::other("unreadable /proc/<pid>/status"))
 }
 
+/// Returns the highest resident memory that a process has had.
+///
+/// # Errors
+/// The process has exited.
+pub fn peak_resident_bytes(pid: u32) -> std::io::Result<u64> {
+    Ok(statistic(pid, "status", "VmHWM")? << 10)
+}
+
+/// Returns a number from a process's file in `/proc`, such as `syscr` from `io`.
+///
+/// # Errors
+/// The process has exited.
+pub fn statistic(pid: u32, file: &str, name: &str) -> std::io::Result<u64> {
+    let number =
+        |line: &str| line.strip_prefix(name)?.strip_prefix(':')?.split_whitespace().next()?.parse().ok();
+    let found = std::fs::read_to_string(format!("/proc/{pid}/{file}"))?.lines().find_map(number);
+    found.ok_or_else(|| std::io::Error::other(format!("process {pid} reports no {name}")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -71,5 +71,6 @@ mod storage_faults;
 mod store_and_forward;
 mod traces;
 mod upgrade;
+mod wide;
 mod wrong_clock;
 mod year;

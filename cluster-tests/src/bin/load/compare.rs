@@ -18,6 +18,7 @@
 //! - `backup`: creates with and without log shipping, and restores of two sizes (`backup`);
 //! - `mqtt`: CPU time and memory under MQTT loads, compared with Mosquitto and NATS (`mqtt`);
 //! - `time-series`: the CPU time and disk space for storing and summarizing readings, compared with InfluxDB (`time_series`);
+//! - `wide`: the cost of a write among many devices, compared with few, InfluxDB and another build (`wide`);
 //! - `fleet`: imports, logins, searches and blocks as the device registry grows (`fleet`);
 //! - `idle`: the cost of many idle shards (`idle`);
 //! - `overload`: ten times the load that the cluster can handle (`overload`);
@@ -36,13 +37,17 @@ mod builds;
 mod catch_up;
 mod flat;
 mod fleet;
+mod influxdb;
 mod mqtt;
 mod readings;
 mod slow_subscriber;
 mod time_series;
+mod wide;
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use clap::ValueEnum;
 
@@ -83,6 +88,8 @@ pub(crate) enum Table {
     Mqtt,
     /// CPU time and disk space for storing and summarizing readings, compared with InfluxDB 1; opt-in.
     TimeSeries,
+    /// Many devices that each write rarely, compared with few, with InfluxDB 1 and with `--baseline`; opt-in.
+    Wide,
     /// Imports, logins, searches and blocks with `--devices` devices in the registry; opt-in.
     Fleet,
     /// Legitimate clients while an edge is under attack; opt-in.
@@ -185,6 +192,8 @@ pub(crate) struct Options {
     json: Option<PathBuf>,
     #[command(flatten)]
     mqtt: Box<mqtt::MqttOptions>,
+    #[command(flatten)]
+    wide: Box<wide::WideOptions>,
 }
 
 impl Table {
@@ -265,6 +274,9 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     if options.wants(Table::TimeSeries) {
         time_series::run(&dir, options.meters, options.shards).await?;
     }
+    if options.wants(Table::Wide) {
+        Box::pin(wide::run(&options, &dir)).await.map_err(text)?;
+    }
     if options.wants(Table::Fleet) {
         fleet::run(&dir, &options.devices, options.shards).await?;
     }
@@ -312,7 +324,7 @@ pub(crate) async fn run(options: Options) -> Result<(), String> {
     }
     if let Some(file) = &options.json {
         let json = serde_json::to_string_pretty(&all).map_err(text)?;
-        std::fs::write(file, json).map_err(text)?;
+        fs::write(file, json).map_err(text)?;
     }
     Ok(())
 }
@@ -323,4 +335,13 @@ fn text(error: impl std::fmt::Display) -> String {
 
 fn all_of(cluster: &Cluster) -> ObservedProcesses {
     ObservedProcesses { pids: cluster.pids(), admins: cluster.node_admins() }
+}
+
+/// Returns the disk space of all files below a directory.
+fn allocated(path: &Path) -> io::Result<u64> {
+    if path.is_dir() {
+        fs::read_dir(path)?.map(|entry| allocated(&entry?.path())).sum()
+    } else {
+        Ok(512 * path.metadata()?.blocks())
+    }
 }

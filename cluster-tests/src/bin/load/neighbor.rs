@@ -149,8 +149,5 @@ fn p99_ms(times: &[Duration]) -> f64 {
 }
 
 fn peak_mib(service: &Service) -> Fallible<u64> {
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", service.pid().ok_or("a service is stopped")?))?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    Ok(kib.ok_or("a service has exited")?.trim().parse::<u64>()? >> 10)
+    Ok(cluster_tests::process::peak_resident_bytes(service.pid().ok_or("a service is stopped")?)? >> 20)
 }

@@ -1,27 +1,25 @@
 //! Starts Banyan and InfluxDB, and sends each the same writes and queries in its own syntax.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
 
 use banyan_model::Timestamp;
 use banyan_net::percent;
 use cluster_tests::binaries;
-use cluster_tests::cluster::{Cluster, Config, free_ports};
+use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
-use cluster_tests::process::{Process, cpu_time};
+use cluster_tests::process::cpu_time;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{START_MS, text};
+use crate::compare::{allocated, influxdb::InfluxDb};
 
 const CONNECTIONS: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(300);
-const START_ATTEMPTS: usize = 100;
 
 /// The values of one request, with their times in milliseconds.
 pub(super) struct Batch {
@@ -39,7 +37,7 @@ pub(super) enum Question {
 
 pub(super) enum Server {
     Banyan(Box<Cluster>),
-    InfluxDb { process: Process, address: String, data: PathBuf },
+    InfluxDb(InfluxDb),
 }
 
 impl Server {
@@ -50,30 +48,7 @@ impl Server {
     }
 
     pub(super) async fn influxdb(dir: &Path) -> Result<Server, String> {
-        let ports = free_ports(2);
-        // The cache is written to the compressed files after two idle seconds instead of ten minutes.
-        let settings = format!(
-            "reporting-enabled = false\nbind-address = '127.0.0.1:{}'\n[meta]\ndir = 'meta'\n[monitor]\nstore-enabled = false\n\
-             [data]\ndir = 'data'\nwal-dir = 'wal'\ncache-snapshot-write-cold-duration = '2s'\nquery-log-enabled = false\n\
-             [http]\nbind-address = '127.0.0.1:{}'\nlog-enabled = false\n",
-            ports[0], ports[1]
-        );
-        fs::create_dir_all(dir)
-            .and_then(|()| fs::write(dir.join("influxdb.conf"), settings))
-            .map_err(text)?;
-        let mut command = Command::new("influxd");
-        command.args(["-config", "influxdb.conf"]).current_dir(dir);
-        let process = Process::start("influxd", command, dir)
-            .map_err(|error| format!("influxd: {error}; apt-get install influxdb"))?;
-        let server =
-            Server::InfluxDb { process, address: format!("127.0.0.1:{}", ports[1]), data: dir.join("data") };
-        for _ in 0..START_ATTEMPTS {
-            if send(&mut server.client(), "POST", "/query?q=create+database+load", "").await.is_ok() {
-                return Ok(server);
-            }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        Err("influxd did not start".to_owned())
+        InfluxDb::start(dir).await.map(Server::InfluxDb)
     }
 
     pub(super) fn name(&self) -> &'static str {
@@ -83,7 +58,7 @@ impl Server {
     pub(super) fn pids(&self) -> Vec<u32> {
         match self {
             Server::Banyan(cluster) => cluster.pids(),
-            Server::InfluxDb { process, .. } => vec![process.id()],
+            Server::InfluxDb(InfluxDb { process, .. }) => vec![process.id()],
         }
     }
 
@@ -95,7 +70,7 @@ impl Server {
     pub(super) fn disk_bytes(&self) -> Result<u64, String> {
         match self {
             Server::Banyan(cluster) => allocated(&cluster.data(0).join("state")),
-            Server::InfluxDb { data, .. } => allocated(data),
+            Server::InfluxDb(InfluxDb { data, .. }) => allocated(data),
         }
         .map_err(text)
     }
@@ -124,7 +99,7 @@ impl Server {
                     format!("time,{name}\n{}", rows.concat()),
                 )
             }
-            Server::InfluxDb { .. } => {
+            Server::InfluxDb(_) => {
                 let lines: Vec<String> = values
                     .iter()
                     .map(|(time, value)| format!("{name},source={source} value={value} {time}\n"))
@@ -199,7 +174,7 @@ impl Server {
     fn client(&self) -> Device {
         match self {
             Server::Banyan(cluster) => cluster.device("/m2m"),
-            Server::InfluxDb { address, .. } => Device::new([address], ""),
+            Server::InfluxDb(InfluxDb { address, .. }) => Device::new([address], ""),
         }
         .with_timeout(TIMEOUT)
     }
@@ -213,14 +188,5 @@ async fn send(client: &mut Device, method: &str, path: &str, body: &str) -> Resu
         Ok(reply.text().to_owned())
     } else {
         Err(format!("{path}: {} {}", reply.status, reply.text()))
-    }
-}
-
-/// Returns the disk space of all files below a directory.
-fn allocated(path: &Path) -> io::Result<u64> {
-    if path.is_dir() {
-        fs::read_dir(path)?.map(|entry| allocated(&entry?.path())).sum()
-    } else {
-        Ok(512 * path.metadata()?.blocks())
     }
 }
