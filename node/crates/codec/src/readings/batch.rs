@@ -108,12 +108,11 @@ fn read_stored(
             reading.time = reading.time.max(span.first).min(span.last);
         }
     }
-    // The span of a message covers only a part of its readings if others were too far ahead when it reached the edge, a
-    // moment before `created`.
+    // The span of a message covers only a part of its readings if others were too far ahead when it reached the edge.
     if !builder.undated.is_empty() || builder.dated.iter().any(|reading| reading.time <= span.last) {
-        builder.undate_after(span.last.max(Timestamp(created.0.saturating_add(AHEAD_MAX / 2))));
+        builder.undate_after(span.last);
     }
-    if builder.contradicts_offsets(span, created) {
+    if builder.has_far_offsets() && builder.start_as_written(span.last) != Some(span.first) {
         builder.clear_far_offsets();
     }
     builder.readings(span.last)

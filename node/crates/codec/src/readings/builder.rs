@@ -28,6 +28,7 @@ pub struct Arrival {
 }
 
 /// Accumulates readings during parsing.
+#[derive(Clone)]
 pub(super) struct Builder {
     /// Readings with an absolute time.
     pub(super) dated: Vec<Reading>,
@@ -210,23 +211,24 @@ impl Builder {
         self.undated.extend(later.map(|reading| Reading { time: Timestamp(0), ..reading }));
     }
 
-    /// Gives the arrival time to the readings whose offset from it is too far ahead.
+    /// Returns true if a reading's offset from the arrival time is too far ahead.
+    pub(super) fn has_far_offsets(&self) -> bool {
+        !self.is_local && self.undated.iter().any(|reading| reading.time.0 > AHEAD_MAX)
+    }
+
+    /// Gives the arrival time to those readings.
     pub(super) fn clear_far_offsets(&mut self) {
-        for reading in self.undated.iter_mut().filter(|reading| !self.is_local && reading.time.0 > AHEAD_MAX)
-        {
+        for reading in self.undated.iter_mut().filter(|reading| reading.time.0 > AHEAD_MAX) {
             reading.time = Timestamp(0);
         }
     }
 
-    /// Returns true if a stored span cannot have been computed from the offsets as they are written.
-    pub(super) fn contradicts_offsets(&self, span: MeasuredSpan, created: Timestamp) -> bool {
+    /// Returns the start of a span that ends at `last`, if it is computed from the offsets as they are written.
+    pub(super) fn start_as_written(&self, last: Timestamp) -> Option<Timestamp> {
         let offsets = || self.undated.iter().map(|reading| reading.time.0);
-        offsets().min().zip(offsets().max()).is_some_and(|(oldest, newest)| {
-            let origin = span.last.0.saturating_sub(newest);
-            // Only a batch without absolute times can have another origin than its arrival.
-            origin.saturating_add(oldest) < span.first.0
-                || (!self.dated.is_empty() && origin < created.0.saturating_sub(AHEAD_MAX / 2))
-        })
+        let length = offsets().max()?.saturating_sub(offsets().min()?);
+        let oldest = Timestamp(last.0.saturating_sub(length));
+        self.dated.iter().map(|reading| reading.time).chain([oldest]).min()
     }
 
     /// Returns the span of a new batch, or `None` if every reading has the arrival time.

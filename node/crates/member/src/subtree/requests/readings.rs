@@ -152,7 +152,10 @@ fn forwarded_span(
     let matches_content = |span: &MeasuredSpan| {
         let readings = stored(media_type, bytes, at, Some(*span));
         let ends = readings.first().zip(readings.last());
-        ends.is_some_and(|(first, last)| (first.time, last.time) == (span.first, span.last))
+        // The span of an MQTT message can start one millisecond early.
+        ends.is_some_and(|(first, last)| {
+            last.time == span.last && matches!(first.time.0.checked_sub(span.first.0), Some(0 | 1))
+        })
     };
     let claimed = claimed.filter(|span| span.last.0 <= now.0.saturating_add(FORECAST_MAX_MS));
     claimed.filter(matches_content).or_else(|| {
