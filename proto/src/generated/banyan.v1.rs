@@ -9004,6 +9004,9 @@ pub struct TopicRead {
     /// If there are any, reads only these instances. `selectors` has one entry with the entity of each.
     #[prost(message, repeated, tag = "6")]
     pub instances: ::prost::alloc::vec::Vec<InstanceRef>,
+    /// The sender knows `TopicPage.undecided_slots`.
+    #[prost(bool, tag = "7")]
+    pub reports_undecided: bool,
 }
 /// Messages with the same order are in one page.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9012,6 +9015,10 @@ pub struct TopicPage {
     pub messages: ::prost::alloc::vec::Vec<TopicMessage>,
     #[prost(bool, tag = "2")]
     pub is_last: bool,
+    /// Slots whose messages must wait for an accessRight on another SCL. If there are any, this is the only page and has no
+    /// messages, and the edge reads the other slots separately.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub undecided_slots: ::prost::alloc::vec::Vec<u64>,
 }
 /// Generated client implementations.
 pub mod broker_client {

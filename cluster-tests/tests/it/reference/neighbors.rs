@@ -104,6 +104,63 @@ fn an_unreachable_access_right_affects_only_its_container() {
 
 #[test]
 #[ignore = "extended: gateways"]
+fn the_readers_of_a_public_container_miss_nothing_and_get_the_rest() {
+    beside(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &["c"]).await;
+        let bob = customer(&site, "bob", &[]).await;
+        let public = permission("public", &["READ", "CREATE"], &[]);
+        let public = [public.replace("<m2m:holderRefs></m2m:holderRefs>", "<m2m:all/>")];
+        let gateway = Remote::start(200, body::access_right(Some("a"), &public, &public)).await;
+        let right = gateway.uri("/gw/accessRights/a");
+        bob.post(&format!("{BOB}/containers"), body::container("c", Some(&right), None)).await.expect(201);
+        let password = std::fs::read_to_string(site.path("alice.password")).unwrap();
+        let connect = async || {
+            let persistent = connect_packet(&[4, 0xc0, 0, 0], &["alice", "alice", password.trim()]);
+            Connection::start(TcpStream::connect(mqtt_address(&site)).await.unwrap(), &persistent)
+                .await
+                .unwrap()
+        };
+        let next = async |mqtt: &mut Connection| {
+            let message = timeout(TIMEOUT, mqtt.receive()).await.unwrap().unwrap();
+            mqtt.acknowledge(&message).await.unwrap();
+            message.payload
+        };
+        let mut mqtt = connect().await;
+        mqtt.subscribe("$apps/+/c", QoS::AtLeastOnce).await.unwrap();
+        store(&site.administrator(), BOB, "c", "1").await;
+        assert_eq!(next(&mut mqtt).await, "1");
+
+        gateway.status.store(HANGING, Ordering::Relaxed);
+        eventually(TIMEOUT, async || {
+            let reply = alice.get("/m2m/readings").await;
+            assert!(reply.status != 200 || reply.text().contains("bob/c"), "the response is incomplete");
+            reply.text().contains("unreachable=skip").then_some(()).ok_or(format!("{reply:?}"))
+        })
+        .await;
+        for (waiting, delivered) in [("2", "20"), ("3", "30")] {
+            store(&site.administrator(), BOB, "c", waiting).await;
+            store(&alice, ALICE, "c", delivered).await;
+            assert_eq!(next(&mut mqtt).await, delivered);
+        }
+        let rest = alice.get("/m2m/readings?unreachable=skip").await.expect(200);
+        assert!(rest.text().contains("alice/c") && !rest.text().contains("bob"), "{rest:?}");
+        alice.get("/m2m/readings?until=2020-01-01T00:00:00Z").await.expect(200);
+
+        drop(mqtt);
+        store(&alice, ALICE, "c", "40").await;
+        let mut mqtt = connect().await;
+        // QoS 1 allows duplicates after a reconnection.
+        while next(&mut mqtt).await != "40" {}
+        gateway.status.store(200, Ordering::Relaxed);
+        for value in ["2", "3"] {
+            assert_eq!(next(&mut mqtt).await, value);
+        }
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
 fn the_readers_of_an_unreachable_access_right_are_known_after_a_restart_of_all_nodes() {
     beside(LIMIT, || async {
         let mut site = start().await;

@@ -49,6 +49,9 @@ pub struct Get {
     /// Combine the aggregates of all containers: sum, mean, min or max
     #[arg(long, value_name = "FUNCTION", requires = "every", conflicts_with = "newest")]
     combine: Option<String>,
+    /// Leave out containers whose accessRight is on an SCL that does not respond
+    #[arg(long)]
+    skip_unreachable: bool,
     #[command(flatten)]
     pub(crate) options: Options,
 }
@@ -93,6 +96,7 @@ impl Get {
             ("columns", self.columns.clone()),
             ("zone", self.zone.clone()),
             ("combine", self.combine.clone()),
+            ("unreachable", (self.skip_unreachable && !is_single).then(|| "skip".to_owned())),
         ];
         let names = self.name.iter().map(|name| ("name", Some(name.clone())));
         let search_strings = self.search_string.iter().map(|text| ("searchString", Some(text.clone())));

@@ -31,6 +31,8 @@ mod guard;
 mod gzip;
 mod hold;
 mod intake;
+#[doc(hidden)]
+pub mod internal;
 mod misdirected;
 mod names;
 mod outgoing;

@@ -10,8 +10,8 @@ use banyan_model::{Path, Refusal, Timestamp, internal::Reason, query::fleet, rea
 use std::ops::Range;
 
 /// The parameters that a query of one container does not have.
-const OWN_NAMES: [&str; 6] =
-    ["container", "searchString", "combine", "within", "arrivedSince", "arrivedUntil"];
+const OWN_NAMES: [&str; 7] =
+    ["container", "searchString", "combine", "within", "unreachable", "arrivedSince", "arrivedUntil"];
 /// The parameters of a live stream, apart from `name`.
 const LIVE_NAMES: [&str; 4] = ["container", "searchString", "arrivedSince", "zone"];
 /// How far the clock of the edge that gave a client its position may be ahead, in milliseconds.
@@ -34,6 +34,12 @@ pub struct FleetSelection {
     pub readings: Selection,
     /// The rows of the response.
     pub rows: RowSelection,
+    skips_unreachable: bool,
+}
+
+/// Returns true if the client accepts a result without the containers whose accessRights are unreachable.
+pub fn skips_unreachable(selection: &FleetSelection) -> bool {
+    selection.skips_unreachable
 }
 
 /// The rows that a client requests.
@@ -76,6 +82,7 @@ struct OwnParameters {
     arrived_since: Option<Timestamp>,
     arrived_until: Option<Timestamp>,
     every_ms: Option<u64>,
+    skips_unreachable: bool,
 }
 
 /// Returns true if a RETRIEVE is a query that a container's ordinary readings cannot serve.
@@ -118,8 +125,8 @@ impl FleetSelection {
             names: readings.names,
             ..Selection::default()
         };
-        let selection =
-            FleetSelection { pattern: own.pattern, search_strings: own.search_strings, readings, rows };
+        let OwnParameters { pattern, search_strings, skips_unreachable, .. } = own;
+        let selection = FleetSelection { pattern, search_strings, readings, rows, skips_unreachable };
         Ok((selection, format.filter(|_| !is_prometheus)))
     }
 
@@ -153,7 +160,13 @@ impl FleetSelection {
             return Err(refuse("arrivedSince", &format!("must not be after the current time, {now}")));
         }
         let readings = Selection { names, ..Selection::default() };
-        Ok(FleetSelection { pattern, search_strings, readings, rows: RowSelection::Live(since) })
+        Ok(FleetSelection {
+            pattern,
+            search_strings,
+            readings,
+            rows: RowSelection::Live(since),
+            skips_unreachable: false,
+        })
     }
 
     pub(crate) fn layout(&self) -> FleetLayout {
@@ -201,6 +214,8 @@ impl OwnParameters {
                 }
                 "arrivedSince" => once(&mut own.arrived_since, &name, time_in(&name, &value, now, zone)?)?,
                 "arrivedUntil" => once(&mut own.arrived_until, &name, time_in(&name, &value, now, zone)?)?,
+                "unreachable" if value == "skip" => own.skips_unreachable = true,
+                "unreachable" => return Err(invalid(&name, "value", &value, "skip")),
                 "every" => own.every_ms = millis(),
                 _ => {}
             }

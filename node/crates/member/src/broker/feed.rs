@@ -214,11 +214,12 @@ impl Feed {
                 _ => {
                     let now = Instant::now();
                     let deadline = if now < self.rights_paused_until { now } else { now + RIGHTS_TIMEOUT };
-                    let is_allowed = shard.may_receive(&route.entity, &container, route.kind, deadline).await;
+                    let is_allowed =
+                        shard.try_receive_permission(&route.entity, &container, route.kind, deadline).await;
                     if matches!(is_allowed, Err(ShardError::Busy { .. })) && deadline > now {
                         self.rights_paused_until = now + RIGHTS_PAUSE;
                     }
-                    is_allowed.ok()
+                    is_allowed.ok().flatten()
                 }
             };
             last = Some(((&route.entity, route.kind), is_allowed));

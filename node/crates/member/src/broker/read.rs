@@ -10,12 +10,14 @@ use banyan_model::{Entity, placement::ShardId};
 use banyan_proto::v1;
 use futures_util::{Stream, stream};
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     time::{Duration, Instant},
 };
 
 /// Timeout for an accessRight from another shard.
 const RIGHTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of undecided slots after which a search ends.
+const UNDECIDED_MAX: usize = 256;
 
 /// A search in progress.
 pub(super) struct Reader {
@@ -25,6 +27,8 @@ pub(super) struct Reader {
     entities: Vec<Entity>,
     /// `None` until the containers have been found.
     merge: Option<Merge>,
+    /// As in [`v1::TopicRead`].
+    reports_undecided: bool,
 }
 
 impl Broker {
@@ -43,8 +47,10 @@ impl Broker {
         let permit = self.router.take_watch(&entity)?;
         let mut instances = std::mem::take(&mut read.instances).into_iter().enumerate();
         let is_search = instances.len() == 0;
-        let reader =
-            Reader::new(shard, Slots::from(read.slots), read.selectors, read.until, read.is_retained);
+        let reader = Reader {
+            reports_undecided: read.reports_undecided,
+            ..Reader::new(shard, Slots::from(read.slots), read.selectors, read.until, read.is_retained)
+        };
         let next = instances.next();
         Ok(stream::try_unfold(Some((reader, instances, next, permit)), move |state| async move {
             let Some((mut reader, mut instances, current, permit)) = state else { return Ok(None) };
@@ -52,7 +58,7 @@ impl Broker {
             let page = match current {
                 Some((index, instance)) if !is_search => {
                     let messages = reader.instance(index, instance).await?.into_iter().collect();
-                    v1::TopicPage { messages, is_last: next.is_none() }
+                    v1::TopicPage { messages, is_last: next.is_none(), ..Default::default() }
                 }
                 _ => reader.page().await?,
             };
@@ -73,7 +79,7 @@ impl Reader {
         let split = |one: v1::TopicSelector| ((one.pattern, one.after.as_ref().into()), Entity(one.entity));
         let (patterns, entities) = selectors.into_iter().map(split).unzip();
         let query = Query { slots, patterns, until, is_retained, ahead_until: None };
-        Reader { shard, query, entities, merge: None }
+        Reader { shard, query, entities, merge: None, reports_undecided: false }
     }
 
     /// Returns the next messages that the entities may read.
@@ -82,7 +88,12 @@ impl Reader {
             Some(merge) => merge,
             None => {
                 self.query.ahead_until = self.shard.orders_ahead_until()?;
-                self.find_containers().await?
+                let (sources, undecided) = self.find_containers().await?;
+                if !undecided.is_empty() {
+                    let undecided_slots = undecided.into_iter().collect();
+                    return Ok(v1::TopicPage { undecided_slots, is_last: true, messages: Vec::new() });
+                }
+                Merge::new(sources)
             }
         };
         let mut permissions = HashMap::new();
@@ -91,36 +102,46 @@ impl Reader {
         for (source, message) in self.shard.next_page(&mut merge, &self.query)? {
             let is_allowed = match permissions.get(&source.container) {
                 Some(is_allowed) => *is_allowed,
-                None => self.may_receive(&source).await?,
+                None => self.permission(&source).await?.ok_or_else(ShardError::undecided)?,
             };
             permissions.insert(source.container, is_allowed);
             messages.extend(is_allowed.then_some(message));
         }
         let is_last = merge.is_done();
         self.merge = Some(merge);
-        Ok(v1::TopicPage { messages, is_last })
+        Ok(v1::TopicPage { messages, is_last, ..Default::default() })
     }
 
-    async fn find_containers(&self) -> Result<Merge, ShardError> {
+    /// Returns the containers that the entities may read, and the slots of those whose messages must wait.
+    async fn find_containers(&self) -> Result<(Vec<Source>, BTreeSet<u64>), ShardError> {
         let mut walk = Walk::new(&self.query);
         let mut sources = Vec::new();
+        let mut undecided = BTreeSet::new();
         loop {
             for source in self.shard.walk(&mut walk, &self.query)? {
-                if self.may_receive(&source).await? {
-                    sources.push(source);
+                let slot = source.container.slot().0;
+                if undecided.contains(&slot) {
+                    continue;
+                }
+                match self.permission(&source).await? {
+                    Some(is_allowed) => sources.extend(is_allowed.then_some(source)),
+                    None if self.reports_undecided => undecided.extend([slot]),
+                    None => return Err(ShardError::undecided()),
                 }
             }
-            if walk.is_done() {
-                return Ok(Merge::new(sources));
+            if walk.is_done() || undecided.len() >= UNDECIDED_MAX {
+                return Ok((sources, undecided));
             }
             tokio::task::yield_now().await;
         }
     }
 
-    async fn may_receive(&self, source: &Source) -> Result<bool, ShardError> {
+    async fn permission(&self, source: &Source) -> Result<Option<bool>, ShardError> {
         let deadline = Instant::now() + RIGHTS_TIMEOUT;
         let filter = TopicFilter::of(&self.query.patterns[source.pattern].0);
-        self.shard.may_receive(&self.entities[source.pattern], &source.container, filter, deadline).await
+        self.shard
+            .try_receive_permission(&self.entities[source.pattern], &source.container, filter, deadline)
+            .await
     }
 
     /// Returns one message, if it still exists and the entity with this index may read it.

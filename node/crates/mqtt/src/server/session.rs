@@ -8,6 +8,7 @@
 
 mod api;
 mod backlog;
+mod deferred;
 mod deliver;
 mod finish;
 mod output_memory;

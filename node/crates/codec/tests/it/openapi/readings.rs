@@ -49,7 +49,7 @@ const DELETE_PARAMETERS: [(&str, &str, &str); 4] = [
 ];
 
 /// The parameters that select among many containers. A container accepts them too.
-const FLEET_PARAMETERS: [(&str, &str, &str); 6] = [
+const FLEET_PARAMETERS: [(&str, &str, &str); 7] = [
     ("container", "string", "Selects containers with a pattern such as +/energy."),
     (
         "searchString",
@@ -61,6 +61,11 @@ const FLEET_PARAMETERS: [(&str, &str, &str); 6] = [
         "within",
         "string",
         "With newest, the time before a container's newest reading in which its names are searched. The default is 1w.",
+    ),
+    (
+        "unreachable",
+        "string",
+        "With skip, leaves out containers whose accessRight is on an SCL that does not respond.",
     ),
     ("arrivedSince", "string", "Returns readings that arrived at or after this time."),
     (

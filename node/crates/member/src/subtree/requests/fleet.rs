@@ -169,8 +169,8 @@ impl PageReader<'_> {
         match self.shard.instances_permission(&self.entity, container, self.deadline).await? {
             ScanPermission::Granted => {}
             ScanPermission::Denied => return Ok(Default::default()),
-            ScanPermission::Undecided { before } => {
-                return Ok((self.omission(container, sequence, before)?, None));
+            ScanPermission::Undecided { is_known_reader } => {
+                return Ok((self.omission(container, sequence, is_known_reader)?, None));
             }
         }
         self.read(|view| {
@@ -190,18 +190,22 @@ impl PageReader<'_> {
         &self,
         container: &Path,
         sequence: u64,
-        before: Option<Grantee>,
+        is_known_reader: bool,
     ) -> Result<v1::FleetContainer, ShardError> {
         let is_named = self.query.roots.contains(&container.into())
             || self.query.pattern == Some(query::fleet::label(self.shard.scl(), container));
-        // Only the export feed has a row for missing data. A grant to everybody must not fail everybody's queries.
-        if is_named || self.query.arrived.is_none() && before == Some(Grantee::Requester) {
+        let has_selected_instances = |view: &View<'_>| {
+            let found = self.measured(&Tree::new(view, self.shard.scl()), container)?;
+            Ok(found.page.is_some_and(|page| !page.instances.is_empty()))
+        };
+        // Only the export feed has a row for missing data.
+        if is_named || is_known_reader && self.query.arrived.is_none() && self.read(has_selected_instances)? {
             if !self.query.reports_undecided {
-                return Err(ShardError::busy("cannot fetch an accessRight from another SCL"));
+                return Err(ShardError::undecided());
             }
             return Ok(v1::FleetContainer { is_undecided: true, ..Default::default() });
         }
-        let Some(window) = self.query.arrived.filter(|_| before.is_some()) else {
+        let Some(window) = self.query.arrived.filter(|_| is_known_reader) else {
             return Ok(Default::default());
         };
         let period = Timestamp(window.since_ms)..Timestamp(window.until_ms);
@@ -232,8 +236,8 @@ impl PageReader<'_> {
         };
         Ok(match self.shard.scan_permission(path, check, self.deadline).await? {
             // A tombstone only reports missing data, which a former reader must learn of.
-            ScanPermission::Granted | ScanPermission::Undecided { before: Some(_) } => Some(tombstone),
-            ScanPermission::Denied | ScanPermission::Undecided { before: None } => None,
+            ScanPermission::Granted | ScanPermission::Undecided { is_known_reader: true } => Some(tombstone),
+            ScanPermission::Denied | ScanPermission::Undecided { is_known_reader: false } => None,
         })
     }
 

@@ -35,9 +35,9 @@ pub(crate) enum Grantee {
 pub(crate) enum ScanPermission {
     Granted,
     Denied,
-    /// Another SCL does not respond. `before` is set if its last response allowed the requester to read.
+    /// Another SCL does not respond. Its last response allowed a known reader to read.
     Undecided {
-        before: Option<Grantee>,
+        is_known_reader: bool,
     },
 }
 
@@ -53,6 +53,13 @@ pub(super) enum CheckStep {
 pub(super) enum FailingScl {
     Skip,
     Retry,
+}
+
+impl ShardError {
+    /// The error for a caller that cannot handle [`ScanPermission::Undecided`].
+    pub(crate) fn undecided() -> ShardError {
+        ShardError::busy("cannot fetch an accessRight from another SCL")
+    }
 }
 
 impl ShardHandle {
@@ -90,7 +97,7 @@ impl ShardHandle {
         match self.scan_permission(container, check, deadline).await? {
             // Without stored copies, any client may be a reader.
             ScanPermission::Undecided { .. } if !self.group().uses_later(LaterFeature::SubscriberAccess) => {
-                Err(ShardError::busy("cannot fetch an accessRight from another SCL"))
+                Err(ShardError::undecided())
             }
             permission => Ok(permission),
         }
@@ -109,7 +116,7 @@ impl ShardHandle {
         let mut is_undecided = false;
         let mut uses_memory = false;
         let slots = Slots::only(container.slot());
-        let before = loop {
+        let is_known_reader = loop {
             let mut remote = RemoteResources::new();
             let step = check(&leases, &mut remote)?;
             if !is_undecided && !remote.is_empty() {
@@ -120,14 +127,15 @@ impl ShardHandle {
                 CheckStep::Denied { unreachable: None } if !is_undecided => {
                     return Ok(ScanPermission::Denied);
                 }
-                // The SCL may have returned, and a known reader has something to lose.
+                // The SCL may have returned, and a known reader has something to lose. A grant to everybody must not
+                // make everybody wait for that.
                 CheckStep::Granted(Grantee::Requester) if failing == FailingScl::Skip => {
                     failing = FailingScl::Retry;
                     is_undecided = false;
                     leases.clear();
                     continue;
                 }
-                CheckStep::Granted(grantee) => break Some(grantee),
+                CheckStep::Granted(_) => break true,
                 // This node may have fetched a newer version for another container.
                 CheckStep::Denied { unreachable: None } if !uses_memory => {
                     uses_memory = true;
@@ -135,7 +143,7 @@ impl ShardHandle {
                     leases.clear();
                     continue;
                 }
-                CheckStep::Denied { unreachable: None } => break None,
+                CheckStep::Denied { unreachable: None } => break false,
                 CheckStep::Denied { unreachable: Some(uri) } => {
                     is_undecided = true;
                     let copy = if uses_memory {
@@ -155,7 +163,7 @@ impl ShardHandle {
             leases.push((source, lease));
         };
         self.inner.remote_rights.undecided().inc();
-        Ok(ScanPermission::Undecided { before })
+        Ok(ScanPermission::Undecided { is_known_reader })
     }
 
     /// Like [`ShardHandle::fetch`], but every failure of another SCL results in an unsure lease.

@@ -3,7 +3,7 @@
 //! They need no confirmed leadership, so they do not wake a sleeping shard: a subscriber reads only up to an order that the
 //! shard has reached, and gets everything later from its feed.
 
-use super::scan_permission::{Grantee, ScanPermission};
+use super::scan_permission::ScanPermission;
 use crate::subtree::{
     ShardError, ShardHandle,
     state::view::{View, ViewError},
@@ -80,8 +80,26 @@ impl ShardHandle {
         self.inner.signals.feeds().order()
     }
 
-    /// Returns true if an entity may read the instances of a container. While that cannot be decided, a subscriber that
-    /// names the container or is a known reader gets an error, so that its messages wait. All others skip the container.
+    /// Returns true if an entity may read the instances of a container. While that cannot be decided, the result is `None`
+    /// for a subscriber that names the container or is a known reader, so that its messages wait.
+    pub(crate) async fn try_receive_permission(
+        &self,
+        entity: &Entity,
+        container: &Path,
+        filter: TopicFilter,
+        deadline: Instant,
+    ) -> Result<Option<bool>, ShardError> {
+        Ok(match self.instances_permission(entity, container, deadline).await? {
+            ScanPermission::Undecided { is_known_reader }
+                if is_known_reader || filter == TopicFilter::Literal =>
+            {
+                None
+            }
+            permission => Some(permission == ScanPermission::Granted),
+        })
+    }
+
+    /// Like [`ShardHandle::try_receive_permission`], but messages that must wait result in an error.
     pub(crate) async fn may_receive(
         &self,
         entity: &Entity,
@@ -89,14 +107,8 @@ impl ShardHandle {
         filter: TopicFilter,
         deadline: Instant,
     ) -> Result<bool, ShardError> {
-        match self.instances_permission(entity, container, deadline).await? {
-            ScanPermission::Undecided { before }
-                if filter == TopicFilter::Literal || before == Some(Grantee::Requester) =>
-            {
-                Err(ShardError::busy("cannot fetch an accessRight from another SCL"))
-            }
-            permission => Ok(permission == ScanPermission::Granted),
-        }
+        let is_allowed = self.try_receive_permission(entity, container, filter, deadline).await?;
+        is_allowed.ok_or_else(ShardError::undecided)
     }
 
     /// Continues a search for containers.

@@ -66,7 +66,8 @@ impl Reader {
 }
 
 impl Session {
-    pub(super) fn start_backlog(&mut self, backlog: Backlog) {
+    /// Returns the read for a backlog, and the subscriptions that it covers.
+    pub(super) fn read_of(&self, backlog: &Backlog) -> (v1::TopicRead, Arc<[Arc<ActiveSubscription>]>) {
         let subscriptions: Arc<[_]> = match &backlog.kind {
             BacklogKind::Missed => {
                 self.subscriptions.all().filter(|one| one.filter.share().is_none()).cloned().collect()
@@ -75,7 +76,12 @@ impl Session {
             BacklogKind::Retained(subscription) => [Arc::clone(subscription)].into(),
         };
         let is_retained = matches!(backlog.kind, BacklogKind::Retained(_));
-        let mut read = v1::TopicRead { until: backlog.until, is_retained, ..v1::TopicRead::default() };
+        let mut read = v1::TopicRead {
+            until: backlog.until,
+            is_retained,
+            reports_undecided: true,
+            ..v1::TopicRead::default()
+        };
         let is_offline = matches!(backlog.kind, BacklogKind::Offline(_));
         for subscription in
             subscriptions.iter().filter(|one| !is_offline || one.options.qos > QoS::AtMostOnce)
@@ -87,6 +93,14 @@ impl Session {
             read.selectors
                 .extend(selectors.map(|one| v1::TopicSelector { after: Some((&after).into()), ..one }));
         }
+        (read, subscriptions)
+    }
+
+    pub(super) fn start_backlog(&mut self, backlog: Backlog) {
+        if self.outgoing.deferred.overlaps(backlog.slots) {
+            return self.defer(&backlog);
+        }
+        let (read, subscriptions) = self.read_of(&backlog);
         if !read.selectors.is_empty() {
             let source =
                 Source::Opening(reads::open(Arc::clone(&self.feed.feeds), backlog.slots, read).boxed());
@@ -115,6 +129,14 @@ impl Session {
         match &mut reader.source {
             Source::Opening(opening) => {
                 let OpenRead { slots, first, pages } = ready!(opening.poll_unpin(context));
+                if !first.undecided_slots.is_empty() {
+                    let backlog = reader.backlog.clone();
+                    let undecided = first.undecided_slots.into_iter().map(Slot);
+                    self.outgoing.deferred.add_slots(undecided.filter(|slot| slots.contains(*slot)));
+                    self.outgoing.reader = None;
+                    self.defer(&backlog);
+                    return Poll::Ready(());
+                }
                 if slots.last < reader.backlog.slots.last {
                     // The shard was split.
                     let rest = Slots { first: Slot(slots.last.0 + 1), ..reader.backlog.slots };

@@ -6,13 +6,14 @@
 use super::{
     Session,
     backlog::Reader,
+    deferred::Deferred,
     output_memory::OutputMemory,
     window::{Ack, InFlight, Window},
 };
 use crate::{
     protocol::{self, QoS},
     server::{
-        inbox::Item,
+        inbox::{Backlog, BacklogKind, Item},
         message::{ActiveSubscription, Delivery, Message},
         reads, system,
     },
@@ -48,6 +49,7 @@ pub(super) struct Outgoing {
     /// Reads the messages that were in flight on the previous connection.
     resending: Option<BoxFuture<'static, Resent>>,
     pub(super) reader: Option<Box<Reader>>,
+    pub(super) deferred: Deferred,
     pub(super) memory: OutputMemory,
     /// The order and the sequence number of the last acknowledged message of containers without exact orders.
     pub(super) seen: HashMap<String, (u64, u64)>,
@@ -70,6 +72,7 @@ impl Outgoing {
             releases: VecDeque::new(),
             resending: None,
             reader: None,
+            deferred: Deferred::default(),
             memory: OutputMemory::Unused,
             seen: HashMap::new(),
         }
@@ -116,6 +119,7 @@ impl Session {
             self.send_system_values(&subscriptions, false);
         }
         has_progressed |= self.send_unsent();
+        self.check_deferred(context);
         while self.link.wire.has_room()
             && self.outgoing.unsent_bytes < UNSENT_BYTES_MAX
             && !self.outgoing.memory.is_wanted()
@@ -128,8 +132,26 @@ impl Session {
                 if is_full || self.read_backlog(context).is_pending() {
                     break;
                 }
+            } else if self.outgoing.deferred.is_full() {
+                break;
             } else {
-                match self.feed.inbox.pop(|delivery| !is_full || delivery.qos == QoS::AtMostOnce) {
+                let deferred = &self.outgoing.deferred;
+                let is_deferred = |one: &Delivery| {
+                    !deferred.is_empty()
+                        && one.shared.is_none()
+                        && deferred.overlaps(Slots::only(one.message.slot()))
+                };
+                match self.feed.inbox.pop(|one| !is_full || one.qos == QoS::AtMostOnce || is_deferred(one)) {
+                    Some(Item::Delivery(delivery)) if is_deferred(&delivery) => {
+                        let (slots, until) =
+                            (Slots::only(delivery.message.slot()), delivery.message.instance.order);
+                        self.defer(&Backlog {
+                            slots,
+                            after: until.saturating_sub(1),
+                            until,
+                            kind: BacklogKind::Missed,
+                        });
+                    }
                     Some(Item::Delivery(delivery)) => self.start_delivery(delivery),
                     Some(Item::Backlog(backlog)) => self.start_backlog(backlog),
                     None => break,

@@ -229,6 +229,7 @@ impl Session {
         if let Some(reader) = &self.outgoing.reader {
             backlogs.insert(0, reader.backlog.clone());
         }
+        backlogs.extend(self.outgoing.deferred.backlogs().cloned());
         let mut retained = Vec::new();
         let mut retained_bytes = 0;
         for Backlog { slots, after, until, kind } in backlogs {

@@ -48,6 +48,7 @@ pub(super) struct Pages {
     fetched: VecDeque<v1::FleetContainer>,
     /// The size of the last page, in bytes.
     pub(super) page_bytes: usize,
+    skips_unreachable: bool,
 }
 
 impl Pages {
@@ -97,6 +98,7 @@ impl Pages {
             next: Some(v1::FleetPlace::default()),
             fetched: VecDeque::new(),
             page_bytes: 0,
+            skips_unreachable: banyan_http::internal::skips_unreachable(selection),
         }
     }
 
@@ -106,13 +108,14 @@ impl Pages {
             && let Some(query) = self.next.take().and_then(|from| self.query_at(from))
         {
             let deadline = Instant::now() + self.requester.timeout;
-            let page =
+            let mut page =
                 self.requester.client.fleet_page(query, deadline).await.map_err(|error| failure(&error))?;
+            page.containers.retain(|container| !(container.is_undecided && self.skips_unreachable));
             if let Some(container) = page.containers.iter().find(|container| container.is_undecided) {
                 let path = container.path.clone().map(Path::from).unwrap_or_default();
                 let info = format!(
                     "the permissions for {} are at an SCL that does not respond, so the result would be incomplete; \
-                     retry later, or select other containers",
+                     retry later, or leave such containers out with unreachable=skip (banyan get --skip-unreachable)",
                     self.requester.scl.address(&path)
                 );
                 return Err(Refusal::new(StatusCode::ServiceUnavailable, info).into());
