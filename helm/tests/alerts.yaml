@@ -248,6 +248,10 @@ BanyanCredentialExpires:
   after: 2m
   bad: {'banyan_credentials_expiring{kind="token"}': 0 1x5}
   good: {'banyan_credentials_expiring{kind="token"}': 0x6}
+BanyanMemoryBudgetSmall:
+  after: 1m
+  bad: {'banyan_memory_used_bytes{part="page_table"}': 6e8x9, banyan_memory_budget_bytes: 1e9x9}
+  good: {'banyan_memory_used_bytes{part="page_table"}': 4e8x9, banyan_memory_budget_bytes: 1e9x9}
 BanyanRestarts:
   after: 50m
   # Out of memory every seven minutes.

@@ -1,6 +1,7 @@
 //! Counts the allocations of one create in a whole cluster: an edge, three nodes, and the messages between them.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use cluster_tests::cluster::free_ports;
 use cluster_tests::device::Device;
 use cluster_tests::http;
 use cluster_tests::onem2m::Application;
+use cluster_tests::wide::{Fleet, Protocol};
 use futures_util::future::LocalBoxFuture;
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
@@ -26,6 +28,7 @@ const FOLLOWERS_APPLY_WITHIN: Duration = Duration::from_millis(100);
 /// 5% above the measured count, because a busy machine batches fewer messages and entries together.
 const CREATE_MAX: u64 = 430;
 const ONEM2M_CREATE_MAX: u64 = 490;
+const COLD_CREATE_MAX: u64 = 635;
 
 #[derive(Parser)]
 struct Program {
@@ -92,6 +95,28 @@ impl Cluster {
     }
 }
 
+/// Returns the allocations for the value of a device whose records have left the read cache.
+fn cold_allocations(cluster: &mut Cluster, edge: &str) -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let fleet = Fleet { devices: 4 * COUNT, address: edge.to_owned(), protocol: Protocol::Http };
+    cluster.allocations(move || {
+        client(&fleet.address, async |_| {
+            fleet.register(None).await.expect("the meters register");
+            fleet.report(0..1).await.expect("the meters report");
+        });
+    });
+    let instance = body::content_instance(None, &"x".repeat(256));
+    let address = edge.to_owned();
+    cluster.allocations_of_one(edge, async move |device, _| {
+        let meter = format!("/m2m/applications/m{}", NEXT.fetch_add(1, Ordering::Relaxed));
+        if device.from() != "/m2m" {
+            *device = Device::new([&address], "/m2m");
+        }
+        let path = format!("{meter}/containers/values/contentInstances");
+        assert_eq!(create(device, &path, &instance).await.expect("a response"), 201);
+    })
+}
+
 async fn create(device: &mut Device, path: &str, xml: &str) -> Result<u16, http::Error> {
     device.create(path, xml).await.map(|reply| reply.status)
 }
@@ -133,7 +158,9 @@ fn a_create_in_a_cluster_allocates_no_more_than_before() {
     let by_onem2m = cluster.allocations_of_one(&edge, async move |_, application| {
         application.create("cse-in/a/c", 4, &instance).await.expect("a response").expect(2001);
     });
-    println!("cluster: {each} allocations, {by_onem2m} by oneM2M");
+    let cold = cold_allocations(&mut cluster, &edge);
+    println!("cluster: {each} allocations, {by_onem2m} by oneM2M, {cold} without caches");
+    assert!(cold <= COLD_CREATE_MAX, "{cold} allocations without caches, the limit is {COLD_CREATE_MAX}");
     assert!(each <= CREATE_MAX, "{each} allocations, the limit is {CREATE_MAX}");
     assert!(
         by_onem2m <= ONEM2M_CREATE_MAX,

@@ -344,6 +344,12 @@ groups:
         annotations:
           summary: "{{ $value }} credentials of the kind {{ $labels.kind }} expire within a week. Their clients will then be rejected."
           runbook: docs/runbooks.md#banyancredentialexpires
+      - alert: BanyanMemoryBudgetSmall
+        expr: banyan_memory_used_bytes{part="page_table"} / ignoring (part) banyan_memory_budget_bytes > 0.5
+        labels: {severity: warning}
+        annotations:
+          summary: The index of a node's stored data takes {{ $value | humanizePercentage }} of its memory budget.
+          runbook: docs/runbooks.md#banyanmemorybudgetsmall
       - alert: BanyanRestarts
         # An upgrade, a rollback and a drain in a row start each node three times. A crash loop starts it far more often.
         expr: changes(banyan_process_start_time_seconds[1h]) > 5

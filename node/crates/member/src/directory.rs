@@ -21,6 +21,7 @@ mod founding;
 mod history;
 mod leave;
 mod map;
+mod measured_size;
 mod merge;
 mod meta_group;
 mod placer;

@@ -16,3 +16,8 @@ pub mod deletion {
 }
 pub use crate::apply::unused::{ContainerUse, REMOVABLE, remove_if_unused, retention_end};
 pub use crate::query::{label_pattern::matches_label, nested::nested_containers};
+
+/// Returns the key of a container's index of names.
+pub fn name_index_key(container: &crate::Path) -> crate::key::Key {
+    crate::key::Key::name_index(container)
+}

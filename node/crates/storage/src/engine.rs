@@ -14,7 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 
 pub(crate) use log::RaftLog;
-pub(crate) use state::{SledState, deflate, trimmed};
+pub(crate) use state::{SledState, block, deflate, trimmed};
 
 use crate::GroupId;
 
@@ -60,6 +60,7 @@ pub(crate) trait LogEngine: Send + Sync + 'static {
 }
 
 /// One change of the state.
+#[derive(Clone, Copy)]
 pub(crate) struct Change<'a> {
     pub(crate) key: &'a [u8],
     /// `None` deletes the key.
@@ -88,6 +89,14 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError>;
     /// Writes everything or nothing; only durable after `sync`.
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError>;
+    /// Like `scan` in ascending order, but may visit a packed block instead of its rows.
+    fn scan_packed(&self, from: &[u8], to: &[u8], visit: VisitStored<'_>) -> Result<(), EngineError> {
+        self.scan(from, to, false, &mut |key, value| visit(key, Stored::Value(value)))
+    }
+    /// Writes blocks of `scan_packed`, none of whose rows may exist.
+    fn write_packed(&self, blocks: &[(Bytes, Bytes)]) -> Result<(), EngineError> {
+        block::write_rows(self, blocks)
+    }
     /// Allows further writes to compress instances. Reading them never depends on this.
     fn enable_compression(&self) {}
     /// Allows the forms of the feature `compact-records`, for new and existing records.
@@ -112,6 +121,15 @@ pub(crate) trait StateEngine: Send + Sync + 'static {
 }
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
+pub(crate) type VisitStored<'a> = &'a mut dyn FnMut(&[u8], Stored<&[u8]>) -> ControlFlow<()>;
+
+/// What is stored under a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Stored<B> {
+    Value(B),
+    /// A packed [`block`] that starts at the key.
+    Block(B),
+}
 
 /// Returns the error kind if an engine failed because of the operating system, not because of the directory's contents.
 pub(crate) fn denied(error: &(dyn Error + 'static)) -> Option<ErrorKind> {

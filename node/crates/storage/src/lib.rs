@@ -56,6 +56,6 @@ mod tests;
 pub mod internal {
     pub use crate::engine::StateStatus;
     pub use crate::space::{DiskGauge, DiskLevel};
-    pub use crate::state::mark_background;
+    pub use crate::state::{committed_bytes, mark_background};
     pub use crate::store::{disk_gauge, enable_compact_records, state_status};
 }

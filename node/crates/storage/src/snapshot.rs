@@ -6,6 +6,7 @@
 
 mod file;
 mod marker;
+mod step;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
@@ -17,16 +18,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
-use crate::engine::{Change, EngineError, StateEngine};
+use crate::engine::{Change, EngineError, StateEngine, Stored, block};
 use crate::state::{Capture, Overlay};
 use crate::store::StoreContext;
 use crate::{DiskReserve, Fatal, GroupState, KeyRange, ReadView, SnapshotError};
-use file::{Reader, SnapshotFileWriter, failed};
+use file::{Reader, Record, SnapshotFileWriter, failed};
 use marker::{Marker, file_path};
+use step::{STEP_KEYS, Step};
 
-/// Limits for reading in one view, so that commits do not wait long.
-const STEP_BYTES: usize = 256 << 10;
-const STEP_KEYS: usize = 512;
 /// Rounds of copying changed keys again; after them the remaining keys are copied in one view, however many there are.
 const CATCH_UP_ROUNDS: u32 = 16;
 /// Number of attempts when writes are faster than the copy.
@@ -44,7 +43,8 @@ pub struct Export {
 /// The size of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExportSize {
-    /// Number of changes in the file; a key that changed during the copy occurs more than once.
+    /// Number of changes in the file; a key that changed during the copy occurs more than once, and a packed
+    /// block counts as one.
     pub records: u64,
     /// Size of the file.
     pub bytes: u64,
@@ -92,9 +92,6 @@ impl Export {
     }
 }
 
-/// A key and its value.
-type Row = (Vec<u8>, Vec<u8>);
-
 /// One attempt to copy the ranges.
 struct Copy<'a> {
     state: &'a GroupState,
@@ -108,12 +105,10 @@ impl<'a> Copy<'a> {
     /// Copies everything and returns the view that corresponds to the copy; `None` if writes were faster.
     fn make(&mut self, out: &mut SnapshotFileWriter) -> Result<Option<ReadView<'a>>, SnapshotError> {
         for (number, (from, to)) in self.capture.ranges().iter().enumerate() {
-            let mut next = from.clone();
-            loop {
-                let (rows, ended) = self.step(number, &next, to)?;
-                for (key, value) in &rows {
-                    out.put(key, value)?;
-                }
+            let mut next = Some(from.clone());
+            while let Some(from) = next {
+                let step = self.step(number, (&from, to), out.is_compact)?;
+                step.records.iter().try_for_each(|record| out.add(record))?;
                 if self.capture.overrun() {
                     return Ok(None);
                 }
@@ -124,39 +119,19 @@ impl<'a> Copy<'a> {
                     return Err(out.full());
                 }
                 self.throttle.wait(out.bytes);
-                match rows.into_iter().next_back() {
-                    Some((mut last, _)) if !ended => {
-                        last.push(0);
-                        next = last;
-                    }
-                    _ => break,
-                }
+                next = step.next_key();
             }
         }
         self.catch_up(out)
     }
 
-    /// Reads the next rows of a range, and returns true with the last ones. Later changes of these rows are recorded.
-    fn step(&self, number: usize, from: &[u8], to: &[u8]) -> Result<(Vec<Row>, bool), Fatal> {
-        let mut rows = Vec::new();
-        let mut bytes = 0;
-        let mut ended = true;
-        let view = self.state.view();
-        view.scan(from, to, false, &mut |key, value| {
-            if bytes >= STEP_BYTES || rows.len() >= STEP_KEYS {
-                ended = false;
-                return ControlFlow::Break(());
-            }
-            bytes += key.len() + value.len();
-            rows.push((key.to_vec(), value.to_vec()));
-            ControlFlow::Continue(())
-        })?;
-        let position = match rows.last() {
-            Some((last, _)) if !ended => (number, last.clone()),
-            _ => (number + 1, Vec::new()),
-        };
-        self.capture.advance(position);
-        Ok((rows, ended))
+    /// Reads the next records of a range. Later changes of their keys are recorded.
+    fn step(&self, number: usize, range: (&[u8], &[u8]), keeps_blocks: bool) -> Result<Step, Fatal> {
+        let (shared, view) = (self.state.shared(), self.state.view());
+        let step = Step::read(&view, &*shared.state_engine, range, keeps_blocks);
+        let step = step.map_err(|error| shared.failure.record("read the state", error))?;
+        self.capture.advance(step.last.clone().map_or((number + 1, Vec::new()), |last| (number, last)));
+        Ok(step)
     }
 
     fn catch_up(&mut self, out: &mut SnapshotFileWriter) -> Result<Option<ReadView<'a>>, SnapshotError> {
@@ -325,7 +300,10 @@ fn check(file: &Path, ranges: &[KeyRange]) -> Result<(), SnapshotError> {
     while let Some(block) = reader.block()? {
         let inside =
             |key: &[u8]| ranges.iter().any(|(from, to)| from.as_slice() <= key && key < to.as_slice());
-        if block.iter().any(|record| !inside(&record.key)) {
+        let fits = |Record { key, value }: &Record| {
+            inside(key) && (!matches!(value, Some(Stored::Block(_))) || inside(&block::last_key(key)))
+        };
+        if !block.iter().all(fits) {
             return Err(reader.malformed("it contains keys outside the expected ranges"));
         }
     }
@@ -351,8 +329,19 @@ fn install(engine: &dyn StateEngine, file: &Path, ranges: &[KeyRange]) -> Result
     }
     while let Some(block) = reader.block()? {
         // A later change of a key in the same block replaces the earlier one.
-        let changes: HashMap<Bytes, Option<Bytes>> =
-            block.into_iter().map(|record| (record.key, record.value)).collect();
+        let mut changes = HashMap::new();
+        let mut packed = Vec::new();
+        for Record { key, value } in block {
+            match value {
+                Some(Stored::Block(bytes)) => packed.push((key, bytes)),
+                Some(Stored::Value(bytes)) => changes.extend([(key, Some(bytes))]),
+                None => changes.extend([(key, None)]),
+            }
+        }
+        // Packed instances precede all changes of their keys.
+        if !packed.is_empty() {
+            engine.write_packed(&packed)?;
+        }
         let mut changes =
             changes.iter().map(|(key, value)| Change { key, value: value.as_ref(), new: false });
         engine.write(&mut changes)?;

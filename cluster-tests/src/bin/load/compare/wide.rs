@@ -118,6 +118,7 @@ async fn measure(server: &mut Server, fleet: &Fleet, options: &WideOptions) -> F
         .into_iter()
         .try_fold(0, |peak, pid| peak_resident_bytes(pid).map(|own| own.max(peak)))?;
     figures.push(("peak memory of a node, MiB", peak as f64 / MIB));
+    figures.extend(server.page_table_bytes().await?.map(|bytes| ("table of pages, MiB", bytes / MIB)));
     if let Some(pid) = server.kill_and_restart().await {
         figures.push(("MiB read until a killed node is ready", statistic(pid, "io", "rchar")? as f64 / MIB));
     }
@@ -133,6 +134,8 @@ async fn totals(server: &Server) -> Fallible<Figures> {
         |name| server.node_pids().into_iter().map(|pid| statistic(pid, "io", name)).sum::<Result<u64, _>>();
     let mut totals = vec![
         ("CPU per write, us", cpu(server)?.as_secs_f64() * 1e6),
+        // The client always does the same, so this shows whether the machine has changed its speed between two rows.
+        ("CPU of the client per write, us", cpu_time(std::process::id())?.as_secs_f64() * 1e6),
         ("read calls per write", io("syscr")? as f64),
         ("bytes written per write", io("write_bytes")? as f64),
     ];

@@ -15,14 +15,18 @@
 //! has had a leader; a replica that received a snapshot instead of copying does not vote in the new shard's first
 //! election.
 
-use super::{Directory, DirectoryError, KEYS_GROUP, Placement, Shards, View, merge::is_merging};
+use super::{
+    Directory, DirectoryError, KEYS_GROUP, Placement, Shards, View,
+    measured_size::{MeasuredSize, ShardProgress},
+    merge::is_merging,
+};
 use banyan_model::{
     path::Slot,
     placement::{NodeId, PlannedSplit, Shard, ShardId, SplitHistory, SplitProgress, SplitStep},
 };
 use banyan_proto::{release::Feature, v1};
 use banyan_raft::{Group, GroupStatus};
-use banyan_storage::GroupId;
+use banyan_storage::{GroupId, internal::committed_bytes};
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -45,8 +49,7 @@ const BEHIND_MAX: u64 = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CAMPAIGN: Duration = Duration::from_millis(100);
 const CAMPAIGNS: u32 = 20;
-/// Age at which a shard's size is measured again, followed by the interval between checks of that age.
-const MEASURED_EVERY: Duration = Duration::from_secs(600);
+/// Interval between checks for outdated sizes.
 const MEASURE_PERIOD: Duration = Duration::from_secs(60);
 
 /// A shard leader's data on split candidates, which it reports to the metadata leader.
@@ -54,7 +57,7 @@ const MEASURE_PERIOD: Duration = Duration::from_secs(60);
 pub(super) struct SplitCandidates {
     /// Splits whose data is copied, with the completion time and whether the replicas have caught up.
     ready: BTreeMap<ShardId, (v1::PlannedSplit, Instant, bool)>,
-    sizes: BTreeMap<ShardId, (v1::Halves, Instant)>,
+    sizes: BTreeMap<ShardId, MeasuredSize>,
     writes: BTreeMap<ShardId, v1::Halves>,
 }
 
@@ -323,7 +326,7 @@ impl Directory {
 
     /// Returns the size in bytes of a shard that this node leads, as last measured.
     pub fn size(&self, shard: u64) -> Option<u64> {
-        self.inner.splits.lock().sizes.get(&ShardId(shard)).map(|(size, _)| size.amount)
+        self.inner.splits.lock().sizes.get(&ShardId(shard)).map(|measured| measured.size.amount)
     }
 
     /// Returns the report on a shard that this node leads, for the metadata leader.
@@ -334,7 +337,7 @@ impl Directory {
         };
         Report {
             ready: splits.ready.get(&ShardId(shard)).filter(is_due).map(|(split, ..)| *split),
-            size: splits.sizes.get(&ShardId(shard)).map(|(size, _)| *size),
+            size: splits.sizes.get(&ShardId(shard)).map(|measured| measured.size),
             writes: splits.writes.get(&ShardId(shard)).copied(),
         }
     }
@@ -357,15 +360,21 @@ impl Directory {
             }
             let view = views.borrow().clone();
             for shard in view.iter().flat_map(|view| &view.map.shards.shards) {
-                let is_new = |(_, at): &(_, Instant)| at.elapsed() < MEASURED_EVERY;
-                if self.led(shard.id.0).is_none()
-                    || self.inner.splits.lock().sizes.get(&shard.id).is_some_and(is_new)
-                {
+                if self.led(shard.id.0).is_none() {
+                    continue;
+                }
+                let progress = ShardProgress {
+                    at: Instant::now(),
+                    slots: (shard.first, shard.last),
+                    committed_bytes: committed_bytes(&self.inner.store.state(GroupId(shard.id.0))),
+                };
+                let is_current = |measured: &MeasuredSize| !measured.is_outdated(progress, bytes_max);
+                if self.inner.splits.lock().sizes.get(&shard.id).is_some_and(is_current) {
                     continue;
                 }
                 match shards.measure(shard.id).await {
                     Ok(size) => {
-                        self.inner.splits.lock().sizes.insert(shard.id, (size, Instant::now()));
+                        self.inner.splits.lock().sizes.insert(shard.id, MeasuredSize { size, progress });
                     }
                     Err(error) => {
                         tracing::debug!(

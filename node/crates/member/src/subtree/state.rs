@@ -14,6 +14,9 @@ pub(super) mod view;
 
 mod charged_lru;
 mod deleted_trees;
+#[cfg(test)]
+mod form_tests;
 mod instance_cache;
 mod record_cache;
+mod reply_cache;
 mod subscription_lists;

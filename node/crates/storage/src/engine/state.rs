@@ -16,7 +16,7 @@
 
 #[cfg(test)]
 mod batches;
-mod block;
+pub(crate) mod block;
 mod columns;
 #[cfg(test)]
 mod compact_tests;
@@ -55,9 +55,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Change, EngineError, StateEngine, StateStatus, Visit, contain};
+use super::{Change, EngineError, StateEngine, StateStatus, Stored, Visit, VisitStored, contain};
 use maintenance::Maintenance;
-use read::Moves;
+use read::{Moves, ScanMode};
 use write::BatchBuilder;
 
 /// 17 chunks with their keys are well below the 128 KiB at which sled stores a leaf as a blob.
@@ -70,6 +70,8 @@ const BLOCK: u8 = 2;
 const PADDING: u8 = 3;
 const RECORDS_LANE: u8 = 4;
 const VALUES_LANE: u8 = 5;
+/// The only key of its kind, which exists once the [`conversion`] is complete.
+const CONVERTED: u8 = 6;
 
 /// The value itself.
 const WHOLE: u8 = 0;
@@ -122,7 +124,8 @@ impl SledState {
             File::open(folder)?.sync_all()?;
         }
         let has_chunks = db.range([CHUNK]..[CHUNK + 1]).next().transpose()?.is_some();
-        let has_runs = db.first_in(&[RECORDS_LANE], &[VALUES_LANE + 1])?.is_some();
+        let is_converted = db.contains_key([CONVERTED])?;
+        let has_runs = is_converted || db.first_in(&[RECORDS_LANE], &[VALUES_LANE + 1], true)?.is_some();
         Ok(SledState {
             maintenance: Mutex::new(Maintenance::new(&db)),
             db,
@@ -131,7 +134,7 @@ impl SledState {
             has_chunks: AtomicBool::new(has_chunks),
             is_compact: AtomicBool::new(has_runs),
             has_runs: AtomicBool::new(has_runs),
-            is_converted: AtomicBool::new(false),
+            is_converted: AtomicBool::new(is_converted),
             writer: Mutex::default(),
             moves: Moves::default(),
         })
@@ -226,7 +229,26 @@ impl StateEngine for SledState {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, visit: Visit<'_>) -> Result<(), EngineError> {
-        contain(|| self.read_range(from, to, reverse, visit))
+        let mode = if reverse { ScanMode::Reverse } else { ScanMode::Forward };
+        contain(|| {
+            self.read_range(from, to, mode, &mut |key, (Stored::Value(value) | Stored::Block(value))| {
+                visit(key, value)
+            })
+        })
+    }
+
+    fn scan_packed(&self, from: &[u8], to: &[u8], visit: VisitStored<'_>) -> Result<(), EngineError> {
+        contain(|| self.read_range(from, to, ScanMode::Packed, visit))
+    }
+
+    fn write_packed(&self, blocks: &[(Bytes, Bytes)]) -> Result<(), EngineError> {
+        if !self.has_runs.load(Ordering::Acquire) {
+            return block::write_rows(self, blocks);
+        }
+        let mut batch = sled::Batch::default();
+        blocks.iter().for_each(|(key, packed)| batch.insert(block_key(key), &packed[..]));
+        let _writer = self.writer.lock();
+        self.apply(batch)
     }
 
     fn write(&self, changes: &mut dyn Iterator<Item = Change<'_>>) -> Result<(), EngineError> {

@@ -31,6 +31,8 @@ const BATCH_BYTES: usize = 16 << 20;
 /// expected.
 const LINGER: Duration = Duration::from_millis(3);
 const LINGER_ABOVE: usize = 2;
+/// How long contention still counts. On a busy machine, single samples often miss it.
+const CONTENTION_LASTS: Duration = Duration::from_secs(1);
 
 /// The writer's `evictable` list may have one element per this many bytes of cache. The limit is needed because
 /// elements stay in the list when their entries leave the cache through a purge or truncation.
@@ -248,10 +250,15 @@ pub(crate) fn run(
     let mut writer = LogWriter::new(cache_bytes_max);
     let mut cores = CoreGauge::new();
     let mut gather = Duration::ZERO;
+    let mut contended_until = Instant::now();
     while let Some(ops) = queue.take(gather) {
         let is_contended = cores.are_short();
         queue.contention.set(is_contended);
-        gather = if is_contended && ops.len() > LINGER_ABOVE { LINGER } else { Duration::ZERO };
+        let now = Instant::now();
+        if is_contended {
+            contended_until = now + CONTENTION_LASTS;
+        }
+        gather = if now < contended_until && ops.len() > LINGER_ABOVE { LINGER } else { Duration::ZERO };
         writer.round(queue, engine, progress, ops);
         written();
     }

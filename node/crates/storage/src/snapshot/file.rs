@@ -11,8 +11,9 @@
 //!
 //! Numbers are big-endian. Later changes of a key replace earlier ones. Nothing follows `last`.
 //!
-//! Version 2 needs the feature `compact-records`. A change of kind 3 is a put of a [trimmed] record. The changes of a block
-//! are preceded by the byte 1 if they are [compressed](deflate), and else by 0. Length and checksum cover the stored bytes.
+//! Version 2 needs the feature `compact-records`. A change of kind 3 is a put of a [trimmed] record, and one of kind 4 a put of
+//! [packed instances](block), none of which occurs earlier in the file. The changes of a block are preceded by the byte 1 if
+//! they are [compressed](deflate), and else by 0. Length and checksum cover the stored bytes.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -21,7 +22,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, Bytes};
 
 use crate::SnapshotError;
-use crate::engine::{deflate, trimmed};
+use crate::engine::{Stored, block, deflate, trimmed};
 
 const MAGIC: &[u8; 8] = b"BANYANsn";
 const PLAIN_VERSION: u32 = 1;
@@ -29,6 +30,7 @@ const VERSION: u32 = 2;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const PUT_TRIMMED: u8 = 3;
+const PUT_PACKED: u8 = 4;
 
 /// Size at which a block is written.
 const BLOCK_BYTES: usize = 256 << 10;
@@ -38,13 +40,13 @@ const BLOCK_BYTES_MAX: usize = 256 << 20;
 /// One change in a snapshot.
 pub(super) struct Record {
     pub(super) key: Bytes,
-    pub(super) value: Option<Bytes>,
+    pub(super) value: Option<Stored<Bytes>>,
 }
 
 pub(super) struct SnapshotFileWriter {
     path: PathBuf,
     out: BufWriter<File>,
-    is_compact: bool,
+    pub(super) is_compact: bool,
     block: Vec<u8>,
     pub(super) records: u64,
     pub(super) bytes: u64,
@@ -68,8 +70,23 @@ impl SnapshotFileWriter {
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), SnapshotError> {
         let trimmed = self.is_compact.then(|| trimmed::trim(key, value, Vec::new())).flatten();
-        let value = trimmed.as_deref().unwrap_or(value);
-        self.block.push(if trimmed.is_some() { PUT_TRIMMED } else { PUT });
+        self.put_as(
+            if trimmed.is_some() { PUT_TRIMMED } else { PUT },
+            key,
+            trimmed.as_deref().unwrap_or(value),
+        )
+    }
+
+    pub(super) fn add(&mut self, Record { key, value }: &Record) -> Result<(), SnapshotError> {
+        match value {
+            Some(Stored::Value(value)) => self.put(key, value),
+            Some(Stored::Block(packed)) => self.put_as(PUT_PACKED, key, packed),
+            None => self.delete(key),
+        }
+    }
+
+    fn put_as(&mut self, kind: u8, key: &[u8], value: &[u8]) -> Result<(), SnapshotError> {
+        self.block.push(kind);
         self.block.extend_from_slice(&length(key).to_be_bytes());
         self.block.extend_from_slice(&length(value).to_be_bytes());
         self.block.extend_from_slice(key);
@@ -217,7 +234,7 @@ fn parse(block: &mut Bytes) -> Option<Record> {
     let kind = block.try_get_u8().ok()?;
     let key_length = block.try_get_u32().ok()? as usize;
     let value_length = match kind {
-        PUT | PUT_TRIMMED => Some(block.try_get_u32().ok()? as usize),
+        PUT | PUT_TRIMMED | PUT_PACKED => Some(block.try_get_u32().ok()? as usize),
         DELETE => None,
         _ => return None,
     };
@@ -225,10 +242,12 @@ fn parse(block: &mut Bytes) -> Option<Record> {
         return None;
     }
     let key = block.split_to(key_length);
-    let mut value = value_length.map(|length| block.split_to(length));
-    if kind == PUT_TRIMMED {
-        value = Some(trimmed::expand(&key, &value?)?.into());
-    }
+    let value = match value_length.map(|length| block.split_to(length)) {
+        Some(bytes) if kind == PUT_TRIMMED => Some(Stored::Value(trimmed::expand(&key, &bytes)?.into())),
+        Some(_) if kind == PUT_PACKED && block::key_of(&key)? != key => return None,
+        Some(bytes) if kind == PUT_PACKED => Some(Stored::Block(bytes)),
+        bytes => bytes.map(Stored::Value),
+    };
     Some(Record { key, value })
 }
 
@@ -259,8 +278,8 @@ mod tests {
         let mut reader = Reader::open(&path).unwrap();
         let block = reader.block().unwrap().unwrap();
         let changes: Vec<_> =
-            block.iter().map(|record| (record.key.as_ref(), record.value.as_deref())).collect();
-        assert_eq!(changes, [(&b"k"[..], Some(&b"value"[..])), (b"gone", None)]);
+            block.iter().map(|record| (record.key.as_ref(), record.value.clone())).collect();
+        assert_eq!(changes, [(&b"k"[..], Some(Stored::Value("value".into()))), (b"gone", None)]);
         assert!(reader.block().unwrap().is_none());
     }
 

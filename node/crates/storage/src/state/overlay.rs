@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -26,6 +27,8 @@ pub(crate) struct Overlay {
     /// not wait for a whole import.
     import_gate: RwLock<()>,
     generations: RwLock<Generations>,
+    /// See [`super::committed_bytes`].
+    pub(super) committed_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -120,7 +123,12 @@ impl Changes {
 
 impl Overlay {
     pub(crate) fn new(group: GroupId) -> Overlay {
-        Overlay { group, import_gate: RwLock::default(), generations: RwLock::default() }
+        Overlay {
+            group,
+            import_gate: RwLock::default(),
+            generations: RwLock::default(),
+            committed_bytes: 0.into(),
+        }
     }
 
     pub(crate) fn group(&self) -> GroupId {
@@ -134,6 +142,8 @@ impl Overlay {
         for capture in &generations.captures {
             batch.changes.iter().for_each(|change| capture.note(&change.key));
         }
+        let sizes = batch.changes.iter().map(|one| one.key.len() + one.value.as_ref().map_or(0, Bytes::len));
+        self.committed_bytes.fetch_add(sizes.sum::<usize>() as u64, Ordering::Relaxed);
         for next in batch.changes {
             generations.active.apply(next, &mut change);
         }

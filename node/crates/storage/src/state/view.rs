@@ -47,6 +47,16 @@ impl<'a> ReadView<'a> {
         self.generations.get(key).is_some()
     }
 
+    /// Returns the changes in a range that the engine may not have yet, in order.
+    pub(crate) fn unwritten<'v>(
+        &'v self,
+        from: &'v [u8],
+        to: &'v [u8],
+    ) -> impl Iterator<Item = (&'v [u8], Option<&'v Bytes>)> {
+        let [newer, older] = self.generations.layers().map(|layer| rows(layer, from, to, false));
+        Merge { newer, older, reverse: false }.map(|(key, change)| (key, change.value.as_ref()))
+    }
+
     /// Visits the keys from `from` (inclusive) to `to` (exclusive) in order, or in reverse order with `reverse`, until
     /// `visit` breaks.
     ///

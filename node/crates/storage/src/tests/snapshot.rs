@@ -137,3 +137,49 @@ fn an_export_restarts_when_an_import_replaces_the_state() {
         assert!(contents(&state.view()).is_empty(), "nothing of the old state is in the copy");
     });
 }
+
+#[test]
+fn packed_instances_are_copied_as_they_are_and_their_changes_follow() {
+    const COUNT: u64 = 40_000;
+    let key =
+        |sequence: u64| [&[OURS, 0, 0, 0, 0, 0, 0, 0, 7][..], b"ia\0\x01", &sequence.to_be_bytes()].concat();
+    let dir = tempfile::tempdir().unwrap();
+    let open = |name: &str, is_compact: bool| {
+        let store = Store::open(&dir.path().join(name), crate::Config::default()).unwrap();
+        if is_compact {
+            crate::internal::enable_compact_records(&store).unwrap();
+        }
+        store
+    };
+    let source = open("source", true);
+    let state = source.state(GroupId(1));
+    let mut batch = Batch::default();
+    (0..COUNT).for_each(|sequence| batch.put(key(sequence), format!("value {sequence}").into(), true));
+    state.commit(batch);
+    state.make_durable().unwrap();
+    let change = |turn: u64| {
+        let mut batch = Batch::default();
+        batch.delete(key(turn * 7_919 % COUNT));
+        batch.put(key(turn * 6_007 % COUNT), "changed".into(), false);
+        batch.put(key(COUNT + turn), "new".into(), true);
+        state.commit(batch);
+    };
+    (0..10).for_each(change);
+
+    let file = dir.path().join("copy");
+    let (size, at_end) = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for turn in 10..40 {
+                std::thread::sleep(Duration::from_micros(200));
+                change(turn);
+            }
+        });
+        state.export(ranges()).write(&file, contents).unwrap()
+    });
+    assert!(size.records < COUNT / 5, "{size:?}");
+    for is_compact in [true, false] {
+        let target = open(&is_compact.to_string(), is_compact);
+        target.state(GroupId(1)).import(ranges(), &file).unwrap();
+        assert!(contents(&target.state(GroupId(1)).view()) == at_end);
+    }
+}

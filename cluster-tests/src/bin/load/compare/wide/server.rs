@@ -99,12 +99,21 @@ impl Server {
 
     /// Returns `None` if the server does not count them.
     pub(super) async fn changed_keys(&self) -> Fallible<Option<f64>> {
-        let metrics = match self {
-            Server::Open(cluster) => Metrics::read(&cluster.node_admins()[0]).await?,
-            Server::Secure(site) => site.nodes[0].metrics().await,
-            Server::InfluxDb(_) => return Ok(None),
-        };
-        Ok(metrics.sum("banyan_state_changes_total"))
+        Ok(self.metrics().await?.and_then(|metrics| metrics.sum("banyan_state_changes_total")))
+    }
+
+    /// Returns the only part of a node's memory that grows with its data, if the server reports it.
+    pub(super) async fn page_table_bytes(&self) -> Fallible<Option<f64>> {
+        let parts = self.metrics().await?.map(|metrics| metrics.by_label("banyan_memory_used_bytes", "part"));
+        Ok(parts.and_then(|parts| parts.get("page_table").copied()))
+    }
+
+    async fn metrics(&self) -> Fallible<Option<Metrics>> {
+        Ok(match self {
+            Server::Open(cluster) => Some(Metrics::read(&cluster.node_admins()[0]).await?),
+            Server::Secure(site) => Some(site.nodes[0].metrics().await),
+            Server::InfluxDb(_) => None,
+        })
     }
 
     /// Returns the new process of an open cluster's first node, once it is ready.

@@ -208,6 +208,9 @@ pub(super) fn decide(
             publish.creation = None;
             publish.is_will = false;
             reading_names::mark_message(shard, publish, at);
+            if view.has_missed_cache() {
+                reading_names::prefetch_index(view, &address::path(&publish.address))?;
+            }
         } else if let Some(Kind::Connect(connect)) = &mut operation.kind
             && must_wait(shard, view, connect, at)?
         {

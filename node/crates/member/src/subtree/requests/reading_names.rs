@@ -1,14 +1,24 @@
 //! Adds the names of new readings to their log entry, because `apply` never parses content (docs/decisions/0094).
 
 use super::readings::typed_content;
-use crate::subtree::{ShardError, ShardHandle, handle::Inner};
+use crate::subtree::{
+    ShardError, ShardHandle,
+    handle::Inner,
+    state::view::{View, ViewError},
+};
 use banyan_codec::readings::stored_names;
 use banyan_model::{
-    Command, Operation, Path, Timestamp, forwarded,
+    Command, Operation, Path, Timestamp, TreeView, forwarded,
+    internal::name_index_key,
     name_index::{self, NameSet, NameTimes},
     tree::Tree,
 };
 use banyan_proto::{release::LaterFeature, v1};
+
+/// Caches the index that `apply` will need. It is stored beside the container's record, which has just been read.
+pub(super) fn prefetch_index(view: &View<'_>, container: &Path) -> Result<(), ViewError> {
+    view.inspect(&name_index_key(container), |_| ())
+}
 
 /// Marks the instances that a command stores.
 pub(super) fn mark_instances(shard: &Inner, command: &mut Command) {

@@ -169,6 +169,11 @@ impl WriteJob {
         let decision = decision.and_then(|decision| {
             let operation =
                 if let Decision::Propose(command, _) = &decision { Some(&command.operation) } else { None };
+            if let Some(Operation::CreateInstance { container, .. }) =
+                operation.filter(|_| view.has_missed_cache())
+            {
+                reading_names::prefetch_index(&view, container)?;
+            }
             shard.limit_usage.sample_write(shard, &view, &subtree, operation).map(|()| decision)
         });
         // Release the view first, because a response callback or a proposal may run arbitrary code.

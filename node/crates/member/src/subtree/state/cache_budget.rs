@@ -83,13 +83,13 @@ mod tests {
         let caches = [(); 16].map(|()| budget.new_cache());
         caches[0].learn(b"small".to_vec(), None, 0);
         for cache in &caches[1..] {
-            for number in 0..400_u64 {
+            for number in 0..500_u64 {
                 cache.learn(number.to_be_bytes().to_vec(), None, 1_000);
                 cache.instances.learn(&number.to_be_bytes(), &[0; 1_000]);
                 budget.enforce();
             }
             assert!((LIMIT / 2..=LIMIT).contains(&budget.bytes()), "{}", budget.bytes());
-            assert!(cache.get(&399_u64.to_be_bytes()).is_some());
+            assert!(cache.get(&499_u64.to_be_bytes()).is_some());
         }
         assert!(caches[0].get(b"small").is_some());
         drop(caches);

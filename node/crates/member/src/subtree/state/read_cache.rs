@@ -11,10 +11,9 @@
 
 use super::{
     cache_budget::CacheBudget, deleted_trees::MarkerFilter, instance_cache::InstanceCache,
-    record_cache::RecordCache, subscription_lists::SubscriptionLists,
+    record_cache::RecordCache, reply_cache::ReplyCache, subscription_lists::SubscriptionLists,
 };
 use banyan_model::record::Record;
-use lru::LruCache;
 use parking_lot::Mutex;
 use std::{
     collections::{HashMap, HashSet},
@@ -24,9 +23,6 @@ use std::{
 
 /// Maximum size of a cached record; larger ones are read each time.
 pub(crate) const RECORD_BYTES_MAX: usize = 16 << 10;
-/// Maximum number of sessions, and of replies in all of them.
-const SESSIONS_MAX: usize = 1_024;
-const REPLIES_MAX: usize = 262_144;
 
 /// Changes that a batch makes to cached data.
 #[derive(Default)]
@@ -54,9 +50,7 @@ struct State {
     records: RecordCache,
     /// Keys that are being changed, and their new values.
     shut: HashMap<Vec<u8>, (CachedRecord, usize)>,
-    /// For sessions whose replies have been read: all sequences with a reply.
-    replies: LruCache<u64, HashSet<u64>>,
-    replies_count: usize,
+    replies: ReplyCache,
     changing: Vec<(u64, u64, bool)>,
 }
 
@@ -77,8 +71,11 @@ impl ReadCache {
         let records = self.state.lock().records.bytes();
         let instances = self.instances.bytes();
         let subscriptions = self.subscriptions.bytes();
-        let excess = (records + instances + subscriptions).saturating_sub(share).min(bytes);
-        if records >= instances.max(subscriptions) {
+        let replies = self.state.lock().replies.evictable_bytes();
+        let excess = (records + instances + subscriptions + replies).saturating_sub(share).min(bytes);
+        if excess > 0 && replies > records.max(instances).max(subscriptions) {
+            self.state.lock().replies.evict();
+        } else if records >= instances.max(subscriptions) {
             self.state.lock().records.shrink_to(records.saturating_sub(excess));
         } else if instances >= subscriptions {
             self.instances.shrink_to(instances.saturating_sub(excess));
@@ -103,17 +100,12 @@ impl ReadCache {
 
     /// Returns whether a session has no reply with this sequence; `None` if its replies have not been read yet.
     pub(crate) fn is_unanswered(&self, session: u64, sequence: u64) -> Option<bool> {
-        self.state.lock().replies.get(&session).map(|replies| !replies.contains(&sequence))
+        self.state.lock().replies.contains(session, sequence).map(|has_reply| !has_reply)
     }
 
     /// Caches all replies of a session that a live view has read.
     pub(crate) fn learn_replies(&self, session: u64, replies: HashSet<u64>) {
-        let mut state = self.state.lock();
-        state.replies_count += replies.len();
-        if let Some(before) = state.replies.put(session, replies) {
-            state.replies_count -= before.len();
-        }
-        state.evict_replies();
+        self.state.lock().replies.put(session, replies);
     }
 
     /// Excludes data that is about to change.
@@ -137,16 +129,8 @@ impl ReadCache {
                 state.records.put(key, record, stored_bytes);
             }
         }
-        let State { replies, replies_count, changing, .. } = &mut *state;
-        for (session, sequence, there) in changing.drain(..) {
-            let Some(sequences) = replies.peek_mut(&session) else { continue };
-            if there && sequences.insert(sequence) {
-                *replies_count += 1;
-            } else if !there && sequences.remove(&sequence) {
-                *replies_count -= 1;
-            }
-        }
-        state.evict_replies();
+        let State { replies, changing, .. } = &mut *state;
+        replies.change(changing.drain(..));
     }
 
     /// Clears the cache, because the whole state was replaced.
@@ -164,20 +148,8 @@ impl State {
         State {
             records: RecordCache::new(budget),
             shut: HashMap::new(),
-            replies: LruCache::unbounded(),
-            replies_count: 0,
+            replies: ReplyCache::new(budget),
             changing: Vec::new(),
-        }
-    }
-
-    /// Evicts the least recently used sessions until the limits are met. The last session stays, because it would
-    /// otherwise be reread for each request.
-    fn evict_replies(&mut self) {
-        while (self.replies.len() > SESSIONS_MAX
-            || (self.replies_count > REPLIES_MAX && self.replies.len() > 1))
-            && let Some((_, evicted)) = self.replies.pop_lru()
-        {
-            self.replies_count -= evicted.len();
         }
     }
 }
@@ -224,7 +196,7 @@ mod tests {
         }
         assert!(read_cache.evict(0, 1));
         assert_eq!([0, 1, 2].map(|number| read_cache.get(&key(number)).is_some()), [true, false, true]);
-        for session in 0..=SESSIONS_MAX as u64 {
+        for session in 0..=super::super::reply_cache::SESSIONS_MAX as u64 {
             read_cache.learn_replies(session, HashSet::from([1]));
         }
         assert_eq!([0, 1].map(|session| read_cache.is_unanswered(session, 1)), [None, Some(false)]);

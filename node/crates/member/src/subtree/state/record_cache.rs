@@ -9,7 +9,7 @@ use banyan_model::record::Record;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-const NEW_BYTES_MAX: usize = 128 << 10;
+const NEW_BYTES_MAX: usize = 64 << 10;
 /// Number of places for the hashes of earlier keys.
 const HISTORY_LENGTH: usize = 4_096;
 /// An estimate of a decoded record's allocations, as a multiple of its stored size.

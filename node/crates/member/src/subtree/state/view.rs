@@ -156,6 +156,7 @@ pub(crate) struct View<'a> {
     territory: Arc<Territory>,
     read_cache: &'a ReadCache,
     shows_deleted: Cell<bool>,
+    has_missed_cache: Cell<bool>,
 }
 
 impl<'a> View<'a> {
@@ -168,7 +169,19 @@ impl<'a> View<'a> {
         read_cache.budget.enforce();
         // No entry is applied while the view exists, so the territory that is read next is never older than the state.
         let base = state.view();
-        View { base, shard, territory: owned_slots.now(), read_cache, shows_deleted: Cell::new(false) }
+        View {
+            base,
+            shard,
+            territory: owned_slots.now(),
+            read_cache,
+            shows_deleted: Cell::new(false),
+            has_missed_cache: Cell::new(false),
+        }
+    }
+
+    /// Returns true if this view has added a record to the cache.
+    pub(crate) fn has_missed_cache(&self) -> bool {
+        self.has_missed_cache.get()
     }
 
     /// Sets whether this view, and a staged view on top of it, shows the deleted trees that are still stored.
@@ -337,6 +350,7 @@ impl<'a> View<'a> {
             Err(why) => return Err(ViewError::Unreadable { key: key.to_vec(), why }),
         };
         if is_hot && is_small {
+            self.has_missed_cache.set(true);
             self.read_cache.learn(key.to_vec(), record.clone().map(Arc::new), size);
         }
         Ok(record)

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::{EngineError, columns, deflate, head};
+use super::{Change, EngineError, StateEngine, columns, deflate, head};
 
 /// Number of sequence numbers in a block. It divides 256, so the keys of a block differ only in their last byte.
 const ROWS: u8 = 64;
@@ -59,6 +59,22 @@ impl Block {
     }
 }
 
+/// Writes the rows of packed blocks to an engine that may not store this form.
+pub(crate) fn write_rows(
+    engine: &(impl StateEngine + ?Sized),
+    blocks: &[(Bytes, Bytes)],
+) -> Result<(), EngineError> {
+    let mut rows = Vec::new();
+    for (first_key, packed) in blocks {
+        let block = Block::decode(packed)?;
+        for (last, row) in block.rows.iter() {
+            let key = row_key(first_key, *last);
+            rows.push((Bytes::from(block.value(&key, row)?.into_owned()), key));
+        }
+    }
+    engine.write(&mut rows.iter().map(|(value, key)| Change { key, value: Some(value), new: true }))
+}
+
 /// Returns the start of `bytes` if that is the key of an instance: `1 | slot (8 bytes) | 'i' | path | 1 | sequence (8 bytes)`.
 /// A path never contains the byte 1.
 pub(super) fn instance_key(bytes: &[u8]) -> Option<&[u8]> {
@@ -78,7 +94,7 @@ pub(super) fn may_have_instances(from: &[u8], to: &[u8]) -> bool {
 }
 
 /// Returns the key of the block that covers an instance's key.
-pub(super) fn key_of(key: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn key_of(key: &[u8]) -> Option<Vec<u8>> {
     let last = *instance_key(key).filter(|instance| instance.len() == key.len())?.last()?;
     Some(row_key(key, last - last % ROWS))
 }
@@ -95,7 +111,7 @@ pub(super) fn row_key(block: &[u8], row: u8) -> Vec<u8> {
 }
 
 /// Returns the highest key that a block covers.
-pub(super) fn last_key(block: &[u8]) -> Vec<u8> {
+pub(crate) fn last_key(block: &[u8]) -> Vec<u8> {
     row_key(block, block[block.len() - 1] | (ROWS - 1))
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::heads::HeadChanges;
 use super::run::Lane;
-use super::{EngineError, SledState, WHOLE, head, head_key};
+use super::{CONVERTED, EngineError, SledState, WHOLE, head, head_key};
 
 /// The size of a step, during whose batch all readers wait.
 const STEP_BYTES: usize = 128 << 10;
@@ -37,8 +37,11 @@ impl SledState {
                 changes.insert(key.to_vec(), Some(head));
             }
         }
-        if !changes.is_empty() {
+        if !changes.is_empty() || is_complete {
             let mut batch = sled::Batch::default();
+            if is_complete {
+                batch.insert(&[CONVERTED], &[]);
+            }
             self.write_heads(&changes, &mut batch)?;
             self.apply(batch)?;
             // An idle node has no round of the state writer that would do this.

@@ -93,7 +93,9 @@ impl SledState {
                 *known == version && (run.row(0).0..=run.bound()).contains(&key)
             };
             if !recent.as_ref().is_some_and(covers) {
-                let stored = self.db.first_in(&lane.key(key), &lane.last_key(key)).transpose();
+                // A leaf of values is usually changed soon after it is read.
+                let stored =
+                    self.db.first_in(&lane.key(key), &lane.last_key(key), lane == Lane::Values).transpose();
                 *recent = stored.map(cursor::decode_run).transpose()?.map(|run| (version, run));
             }
             Ok(recent.as_ref().map(|(_, run)| Rc::clone(run)))

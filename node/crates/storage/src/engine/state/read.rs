@@ -13,12 +13,20 @@ use parking_lot::Mutex;
 use super::block::{self, Block};
 use super::cursor::{self, Entry};
 use super::{
-    CHUNKED, CHUNKED_DEFLATED, DEFLATED, EngineError, SledState, Visit, block_key, chunk_count, chunk_key,
-    deflate, head,
+    CHUNKED, CHUNKED_DEFLATED, DEFLATED, EngineError, SledState, Stored, VisitStored, block_key, chunk_count,
+    chunk_key, deflate, head,
 };
 
 /// Number of attempts to read the chunks of a value that is being replaced concurrently.
 const READ_ATTEMPTS: u32 = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ScanMode {
+    Forward,
+    Reverse,
+    /// Forward, without unpacking the blocks that are wholly in the range. Only this mode visits a [`Stored::Block`].
+    Packed,
+}
 
 /// Counts the batches.
 pub(super) struct Moves {
@@ -89,15 +97,15 @@ impl SledState {
         &self,
         from: &[u8],
         to: &[u8],
-        reverse: bool,
-        visit: Visit<'_>,
+        mode: ScanMode,
+        visit: VisitStored<'_>,
     ) -> Result<(), EngineError> {
         let (mut from, mut to) = (Cow::Borrowed(from), Cow::Borrowed(to));
         while from < to {
-            match self.read_until_moved(&from, &to, reverse, visit)? {
+            match self.read_until_moved(&from, &to, mode, visit)? {
                 ControlFlow::Break(()) => break,
                 ControlFlow::Continue(None) => {}
-                ControlFlow::Continue(Some(done)) if reverse => to = done.into(),
+                ControlFlow::Continue(Some(done)) if mode == ScanMode::Reverse => to = done.into(),
                 ControlFlow::Continue(Some(done)) => from = [done.as_slice(), &[0]].concat().into(),
             }
         }
@@ -109,10 +117,11 @@ impl SledState {
         &self,
         from: &[u8],
         to: &[u8],
-        reverse: bool,
-        visit: Visit<'_>,
+        mode: ScanMode,
+        visit: VisitStored<'_>,
     ) -> Result<ControlFlow<(), Option<Vec<u8>>>, EngineError> {
         let version = self.moves.settled();
+        let reverse = mode == ScanMode::Reverse;
         let mut cursors = self.heads(from, to, reverse);
         if block::may_have_instances(from, to) {
             let first = block::instance_key(from).and_then(block::key_of);
@@ -133,9 +142,16 @@ impl SledState {
             let key = entry.key();
             let stored = entry.bytes();
             let flow = match entry {
+                Entry::Block(..)
+                    if mode == ScanMode::Packed && from <= key && *block::last_key(key) < *to =>
+                {
+                    visit(key, Stored::Block(stored))
+                }
                 Entry::Block(..) => visit_block(key, &Block::decode(stored)?, from..to, reverse, visit)?,
-                _ if head::has_value(stored) => visit(key, &head::value(key, stored)?),
-                _ => self.scanned(key, stored)?.map_or(ControlFlow::Continue(()), |value| visit(key, &value)),
+                _ if head::has_value(stored) => visit(key, Stored::Value(&head::value(key, stored)?)),
+                _ => self
+                    .scanned(key, stored)?
+                    .map_or(ControlFlow::Continue(()), |value| visit(key, Stored::Value(&value))),
             };
             if flow.is_break() {
                 return Ok(ControlFlow::Break(()));
@@ -179,13 +195,14 @@ fn visit_block(
     block: &Block,
     range: std::ops::Range<&[u8]>,
     reverse: bool,
-    visit: Visit<'_>,
+    visit: VisitStored<'_>,
 ) -> Result<ControlFlow<()>, EngineError> {
     let mut key = first_key.to_vec();
     let mut rows = block.rows.iter();
     while let Some((last, row)) = if reverse { rows.next_back() } else { rows.next() } {
         key[first_key.len() - 1] = *last;
-        if range.contains(&key.as_slice()) && visit(&key, &block.value(&key, row)?).is_break() {
+        if range.contains(&key.as_slice()) && visit(&key, Stored::Value(&block.value(&key, row)?)).is_break()
+        {
             return Ok(ControlFlow::Break(()));
         }
     }

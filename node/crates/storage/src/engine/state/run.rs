@@ -22,6 +22,10 @@ const VALUE_KINDS: [u8; 2] = *b"is";
 /// The size of a run's rows, relative to the limit on its compressed size. It bounds the cost of reading one row.
 const EXPANSION_MAX: usize = 6;
 
+pub(super) fn prefix(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(PREFIX_BYTES)]
+}
+
 /// A range of sled's keys. A new value rewrites one run of `Values`, so those runs are small and have their own leaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Lane {
@@ -55,7 +59,7 @@ impl Lane {
 
     /// Returns the key of the last run in the slot or shard of `key`.
     pub(super) fn last_key(self, key: &[u8]) -> Vec<u8> {
-        [&[self.first_byte()], &key[..key.len().min(PREFIX_BYTES)], &[LAST_BOUND]].concat()
+        [&[self.first_byte()], prefix(key), &[LAST_BOUND]].concat()
     }
 
     /// Returns the size at which a run is split, and the size of its parts.

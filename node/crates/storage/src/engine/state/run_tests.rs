@@ -136,10 +136,11 @@ fn old_and_new_forms_read_back_like_a_map_before_during_and_after_the_conversion
             state.sync().unwrap();
         }
         let state = open(dir.path());
+        assert!(state.status().is_converted);
         assert!(state.db.scan_prefix([HEAD]).all(|row| Lane::of(&row.unwrap().0[1..]).is_none()));
         assert!(state.db.scan_prefix([BLOCK]).any(|row| row.unwrap().1.starts_with(&[0xff; 2])));
         write(&state, &model.into_keys().map(|key| (key, None)).collect());
-        assert_eq!(state.db.iter().count(), 0);
+        assert_eq!(state.db.range(..[CONVERTED]).count(), 0);
     }
 }
 

@@ -9,7 +9,7 @@ use super::block::{self, Block, Rows};
 use super::heads::HeadChanges;
 use super::{
     CHUNK_BYTES, CHUNKED, CHUNKED_DEFLATED, Change, DEFLATED, EngineError, SledState, block_key, chunk_count,
-    chunk_key, cursor, deflate, head,
+    chunk_key, cursor, deflate, head, run,
 };
 
 /// Instances up to this size are packed, and larger ones are compressed separately.
@@ -46,13 +46,23 @@ impl<'a> BatchBuilder<'a> {
             heads: HeadChanges::new(),
             batch: sled::Batch::default(),
         };
+        let mut changes: Vec<_> = changes.collect();
+        changes.sort_by_key(|change| run::prefix(change.key));
+        for part in changes.chunk_by(|one, next| run::prefix(one.key) == run::prefix(next.key)) {
+            builder.add(part)?;
+        }
+        Ok(builder.batch)
+    }
+
+    /// Adds all changes of one slot or shard, whose runs are then read only once.
+    fn add(&mut self, changes: &[Change<'_>]) -> Result<(), EngineError> {
         let mut blocks: BTreeMap<Vec<u8>, BlockChanges<'_>> = BTreeMap::new();
-        for change in changes {
+        for &change in changes {
             let Some(key) = block::key_of(change.key) else {
-                builder.change(&change, false)?;
+                self.change(&change, false)?;
                 continue;
             };
-            if is_compact
+            if self.is_compact
                 && change.value.is_some()
                 && key == change.key
                 && let Some(previous) = block::key_before(&key)
@@ -62,10 +72,9 @@ impl<'a> BatchBuilder<'a> {
             blocks.entry(key).or_default().changes.push(change);
         }
         for (key, changes) in blocks {
-            builder.change_block(&key, &changes)?;
+            self.change_block(&key, &changes)?;
         }
-        state.write_heads(&builder.heads, &mut builder.batch)?;
-        Ok(builder.batch)
+        self.state.write_heads(&std::mem::take(&mut self.heads), &mut self.batch)
     }
 
     /// A block is either packed or has separate rows. A change unpacks it, because evictions would otherwise compress it
