@@ -192,9 +192,19 @@ impl Cluster {
                 None => {}
             }
         }
-        std::fs::write(self.folder.join(format!("group-{group}-of-node-{node}")), data)?;
-        let CopyStart { term, index, bytes, crc32, .. } = start;
-        Ok(Replica { group, node, last_applied: (term, index), bytes, checksum: crc32 })
+        let file = self.folder.join(format!("group-{group}-of-node-{node}"));
+        std::fs::write(&file, data)?;
+        let rows = banyan_storage::internal::snapshot_rows(&file).map_err(std::io::Error::other)?;
+        let mut checksum = crc32fast::Hasher::new();
+        std::hash::Hash::hash(&rows, &mut checksum);
+        let bytes = rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        Ok(Replica {
+            group,
+            node,
+            last_applied: (start.term, start.index),
+            bytes,
+            checksum: checksum.finalize(),
+        })
     }
 
     /// Waits until every replica of every shard sleeps.

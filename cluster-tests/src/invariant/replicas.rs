@@ -17,8 +17,7 @@ pub struct Replica {
     pub checksum: u32,
 }
 
-/// Returns true if the replicas can be compared. A copy that is made during a write contains the changed keys twice, so
-/// a difference counts only if each copy is unchanged since `previous`.
+/// Returns true if the replicas can be compared. A difference counts only if each copy is unchanged since `previous`.
 pub fn are_comparable(replicas: &[Replica], previous: &[Replica]) -> bool {
     are_at_rest(replicas) && (check(replicas).is_ok() || replicas == previous)
 }

@@ -8,7 +8,7 @@ mod file;
 mod marker;
 mod step;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -308,6 +308,28 @@ fn check(file: &Path, ranges: &[KeyRange]) -> Result<(), SnapshotError> {
         }
     }
     Ok(())
+}
+
+/// Reads all keys and values of a snapshot into memory. Equal states can have different files, so tests compare these.
+///
+/// # Errors
+/// [`SnapshotError`].
+pub fn snapshot_rows(file: &Path) -> Result<BTreeMap<Bytes, Bytes>, SnapshotError> {
+    let mut reader = Reader::open(file)?;
+    let mut rows = BTreeMap::new();
+    while let Some(records) = reader.block()? {
+        for Record { key, value } in records {
+            match value {
+                Some(Stored::Block(packed)) => {
+                    let unpacked = block::unpacked_rows(&key, &packed);
+                    rows.extend(unpacked.map_err(|error| reader.malformed(&error.to_string()))?);
+                }
+                Some(Stored::Value(value)) => rows.extend([(key, value)]),
+                None => drop(rows.remove(&key)),
+            }
+        }
+    }
+    Ok(rows)
 }
 
 /// Creates `copy` as a hard link to `file`, or as a copy if that fails, and syncs its contents.

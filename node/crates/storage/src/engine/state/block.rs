@@ -66,13 +66,20 @@ pub(crate) fn write_rows(
 ) -> Result<(), EngineError> {
     let mut rows = Vec::new();
     for (first_key, packed) in blocks {
-        let block = Block::decode(packed)?;
-        for (last, row) in block.rows.iter() {
-            let key = row_key(first_key, *last);
-            rows.push((Bytes::from(block.value(&key, row)?.into_owned()), key));
-        }
+        rows.extend(unpacked_rows(first_key, packed)?);
     }
-    engine.write(&mut rows.iter().map(|(value, key)| Change { key, value: Some(value), new: true }))
+    engine.write(&mut rows.iter().map(|(key, value)| Change { key, value: Some(value), new: true }))
+}
+
+/// Returns the keys and values of a packed block.
+pub(crate) fn unpacked_rows(first_key: &[u8], packed: &[u8]) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
+    let block = Block::decode(packed)?;
+    let unpack = |(last, row): (&u8, &Bytes)| {
+        let key = row_key(first_key, *last);
+        let value = block.value(&key, row)?.into_owned();
+        Ok((key.into(), value.into()))
+    };
+    block.rows.iter().map(unpack).collect()
 }
 
 /// Returns the start of `bytes` if that is the key of an instance: `1 | slot (8 bytes) | 'i' | path | 1 | sequence (8 bytes)`.
