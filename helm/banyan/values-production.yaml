@@ -2,6 +2,8 @@
 # cert-manager and the Prometheus operator. Add your own values for scl.hosts, for exposing the edges (edge.service, edge.ingress
 # or edge.httpRoute), and for backup.
 #
+# Five of these nodes hold 90 days of quarter-hour values from a million meters. For a year, see docs/capacity.md.
+#
 #   helm install banyan helm/banyan -f helm/banyan/values-production.yaml -f yours.yaml
 node:
   replicas: 5

@@ -59,7 +59,8 @@ fn a_campaign_stops_itself_when_too_many_devices_fail() {
                 assert_eq!(files.fetch_count("/firmware"), succeeded);
 
                 let began = Instant::now();
-                let progress = run(&mut operator, "bold", &url, "<c:stopAbove>20</c:stopAbove>").await;
+                // The failures among 50 concurrent devices can all be among the first results.
+                let progress = run(&mut operator, "bold", &url, "<c:stopAbove>60</c:stopAbove>").await;
                 eprintln!("{count} devices in {:?}", began.elapsed());
                 assert_eq!(element(&progress, "end"), Some("finished"), "{progress}");
                 let numbers = (number(&progress, "succeeded"), number(&progress, "failed"));
