@@ -153,6 +153,8 @@ class Scenario:
         with self.acme.killed(0):
             self.app.expect("5103", "retrieve", f"{REMOTE_DEVICE}/data")
             value = self.write(self.app, APP, "/id-mn")
+        # ACME accepts requests before it has loaded the definitions of attributes.
+        self.acme.wait_until(lambda: self.acme.log.read_text().count("CSE started") == 2)
         self.assert_arrived(self.device, REMOTE_APP, self.announced, "dev", value)
         self.values_flow_both_ways()
 

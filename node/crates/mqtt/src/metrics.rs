@@ -160,6 +160,7 @@ mod tests {
         }
         let list = refusals.list();
         assert_eq!(list.len(), REFUSALS_MAX);
-        assert!(list.iter().skip(1).all(|refusal| refusal.why.len() == TEXT_MAX));
+        // The first rejection can remain if the others have the same millisecond.
+        assert!(list.iter().all(|refusal| refusal.why.len() == TEXT_MAX || refusal.times == 3));
     }
 }
