@@ -2,7 +2,7 @@
 # cert-manager and the Prometheus operator. Add your own values for scl.hosts, for exposing the edges (edge.service, edge.ingress
 # or edge.httpRoute), and for backup.
 #
-# Five of these nodes hold 90 days of quarter-hour values from a million meters. For a year, see docs/capacity.md.
+# A year of quarter-hour values from a million meters needs 15 of these nodes, with 12Gi of memory (docs/capacity.md).
 #
 #   helm install banyan helm/banyan -f helm/banyan/values-production.yaml -f yours.yaml
 node:
