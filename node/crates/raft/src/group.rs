@@ -211,7 +211,8 @@ impl Group {
         self.inner.shared.has_commands.store(true, Ordering::Relaxed);
         self.inner.hibernation.used();
         #[cfg(debug_assertions)]
-        let command = banyan_proto::release::next::written(self.id().0, command, &self.features());
+        let command =
+            banyan_proto::release::next::written(self.id().0, command, &self.inner.shared.features.lock());
         self.submit(command.len(), Command::Given(command), response);
     }
 
