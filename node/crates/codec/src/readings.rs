@@ -9,7 +9,7 @@
 //! relative to a reference that is known only on arrival. The [`MeasuredSpan`](banyan_model::readings::MeasuredSpan)
 //! stored with the batch preserves that reference.
 
-mod batch;
+pub(crate) mod batch;
 mod builder;
 mod combine;
 mod decimal;
@@ -20,9 +20,9 @@ pub(crate) mod footprint;
 pub mod import;
 mod json;
 mod members;
-pub(crate) mod message;
 mod names;
 mod number;
+pub(crate) mod origin;
 mod place;
 mod query;
 mod reading;

@@ -21,3 +21,8 @@ pub use crate::query::{label_pattern::matches_label, nested::nested_containers};
 pub fn name_index_key(container: &crate::Path) -> crate::key::Key {
     crate::key::Key::name_index(container)
 }
+
+/// Marks a new instance so that it is stored with this readings type. Call it only if the log uses the feature `mqtt-broker`.
+pub fn mark_readings_type(instance: &mut crate::Representation, readings_type: String) {
+    crate::forwarded::mark_readings_type(instance, readings_type);
+}

@@ -3,6 +3,7 @@
 use super::{
     Reading,
     builder::{AHEAD_MAX, Arrival, Builder},
+    origin::{set_origin, split_origin},
     regular::Regular,
     shape::{self, Shape},
     sparkplug,
@@ -13,7 +14,7 @@ use banyan_model::{Refusal, Timestamp, readings::MeasuredSpan};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewBatch {
     /// Media type of the content: the declared type, or the detected type if the declared one is missing or
-    /// uninformative.
+    /// uninformative. If the span does not determine the times of all readings, a parameter with the arrival time follows.
     pub media_type: String,
     /// Number of readings. 0 for any other content.
     pub count: usize,
@@ -40,20 +41,41 @@ impl NewBatch {
         arrival: Arrival,
         ahead_ms: i64,
     ) -> Result<NewBatch, Refusal> {
-        let mut builder = Builder { ahead_ms, ..Builder::new(arrival.at, Some(arrival)) };
+        let builder = Builder { ahead_ms, ..Builder::new(arrival.at, Some(arrival)) };
+        NewBatch::read_into(builder, media_type, bytes, arrival)
+    }
+
+    fn read_into(
+        mut builder: Builder,
+        media_type: Option<&str>,
+        bytes: &[u8],
+        arrival: Arrival,
+    ) -> Result<NewBatch, Refusal> {
         if arrival.time.is_some_and(|time| builder.is_too_new(time)) {
             return Err(Refusal::attribute("time", builder.too_new()));
         }
-        let media_type = match shape::read(media_type, bytes, &mut builder) {
+        let mut media_type = match shape::read(media_type, bytes, &mut builder) {
             Ok(media_type) => media_type,
             Err(mut refusal) => {
                 crate::interface::shorten(&mut refusal.info);
                 return Err(refusal);
             }
         };
-        let count = builder.len();
-        Ok(NewBatch { media_type, count, span: builder.span(arrival)? })
+        let (span, origin) = builder.span(arrival)?;
+        set_origin(&mut media_type, origin);
+        Ok(NewBatch { media_type, count: builder.len(), span })
     }
+}
+
+/// Reads a published message, which is stored even if it comes from a wrong clock. A reading that is too far ahead gets the
+/// arrival time `at`.
+///
+/// # Errors
+/// The payload is not a valid batch for another reason.
+pub fn read_message(media_type: &str, payload: &[u8], at: Timestamp) -> Result<NewBatch, Refusal> {
+    let arrival = Arrival { at, time: None, zone: None };
+    let builder = Builder { accepts_future: true, ..Builder::new(at, Some(arrival)) };
+    NewBatch::read_into(builder, Some(media_type), payload, arrival)
 }
 
 /// Returns the readings in stored content, oldest first. `created` is the arrival time, which also applies to all
@@ -91,10 +113,11 @@ fn read_stored(
     created: Timestamp,
     span: Option<MeasuredSpan>,
 ) -> Vec<Reading> {
-    if let Some(span) = span
+    let origin = media_type.and_then(|media_type| split_origin(media_type).1);
+    if span.is_some()
+        && origin.is_none()
         && media_type.is_some_and(|declared| Shape::of(declared) == Shape::Csv)
         && let Some(table) = Regular::read(bytes)
-        && table.readings.last().is_none_or(|newest| newest.time <= span.last)
     {
         return table.readings;
     }
@@ -102,18 +125,14 @@ fn read_stored(
         return Vec::new();
     }
     let Some(span) = span else { return builder.readings_at(created) };
+    if let Some(origin) = origin {
+        builder.date_from(origin, span);
+    }
     // For a compressed payload, release 0.4.0 stored the span of the envelope.
     if media_type.is_some_and(sparkplug::is_media_type) {
         for reading in &mut builder.dated {
             reading.time = reading.time.max(span.first).min(span.last);
         }
-    }
-    // The span of a message covers only a part of its readings if others were too far ahead when it reached the edge.
-    if !builder.undated.is_empty() || builder.dated.iter().any(|reading| reading.time <= span.last) {
-        builder.undate_after(span.last);
-    }
-    if builder.has_far_offsets() && builder.start_as_written(span.last) != Some(span.first) {
-        builder.clear_far_offsets();
     }
     builder.readings(span.last)
 }

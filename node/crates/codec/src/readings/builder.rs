@@ -28,7 +28,6 @@ pub struct Arrival {
 }
 
 /// Accumulates readings during parsing.
-#[derive(Clone)]
 pub(super) struct Builder {
     /// Readings with an absolute time.
     pub(super) dated: Vec<Reading>,
@@ -64,6 +63,10 @@ impl From<Refusal> for StopReason {
 /// Describes how far ahead of the server clock a reading may be.
 pub(super) fn ahead_limit(ahead_ms: i64) -> String {
     if ahead_ms == AHEAD_MAX { "a day".to_owned() } else { format!("{} hours", ahead_ms / 3_600_000) }
+}
+
+fn span_of(times: impl Iterator<Item = Timestamp> + Clone) -> Option<MeasuredSpan> {
+    Some(MeasuredSpan { first: times.clone().min()?, last: times.max()? })
 }
 
 pub(super) const NO_ZONE: &str =
@@ -205,54 +208,60 @@ impl Builder {
         }
     }
 
-    /// Treats the readings after a time as if they had no timestamp.
-    pub(super) fn undate_after(&mut self, latest: Timestamp) {
-        let later = self.dated.extract_if(.., |reading| reading.time > latest);
-        self.undated.extend(later.map(|reading| Reading { time: Timestamp(0), ..reading }));
+    /// Returns the time of each reading if the undated ones count from `origin`.
+    fn times(&self, origin: Timestamp) -> impl Iterator<Item = Timestamp> + Clone {
+        let undated = self.undated.iter().map(move |reading| {
+            if self.is_local { origin } else { Timestamp(origin.0.saturating_add(reading.time.0)) }
+        });
+        self.dated.iter().map(|reading| reading.time).chain(undated)
     }
 
-    /// Returns true if a reading's offset from the arrival time is too far ahead.
-    pub(super) fn has_far_offsets(&self) -> bool {
-        !self.is_local && self.undated.iter().any(|reading| reading.time.0 > AHEAD_MAX)
+    /// Like [`Builder::times`], but a time after `latest` comes from a wrong clock and is replaced by `origin`.
+    fn plausible_times(
+        &self,
+        origin: Timestamp,
+        latest: Timestamp,
+    ) -> impl Iterator<Item = Timestamp> + Clone {
+        self.times(origin).map(move |time| if time > latest { origin } else { time })
     }
 
-    /// Gives the arrival time to those readings.
-    pub(super) fn clear_far_offsets(&mut self) {
-        for reading in self.undated.iter_mut().filter(|reading| reading.time.0 > AHEAD_MAX) {
-            reading.time = Timestamp(0);
+    /// Returns the span of a new batch, or `None` if every reading has the arrival time. Also returns the
+    /// [origin](super::origin) if the span does not determine it.
+    pub(super) fn span(
+        &self,
+        arrival: Arrival,
+    ) -> Result<(Option<MeasuredSpan>, Option<Timestamp>), Refusal> {
+        if arrival.time.is_some() && !self.dated.is_empty() && !self.undated.is_empty() {
+            return Err(Refusal::attribute(
+                "time",
+                "cannot be used when only some readings have their own time",
+            ));
         }
-    }
-
-    /// Returns the start of a span that ends at `last`, if it is computed from the offsets as they are written.
-    pub(super) fn start_as_written(&self, last: Timestamp) -> Option<Timestamp> {
-        let offsets = || self.undated.iter().map(|reading| reading.time.0);
-        let length = offsets().max()?.saturating_sub(offsets().min()?);
-        let oldest = Timestamp(last.0.saturating_sub(length));
-        self.dated.iter().map(|reading| reading.time).chain([oldest]).min()
-    }
-
-    /// Returns the span of a new batch, or `None` if every reading has the arrival time.
-    pub(super) fn span(self, arrival: Arrival) -> Result<Option<MeasuredSpan>, Refusal> {
-        let newest = |readings: &[Reading]| readings.iter().map(|reading| reading.time.0).max();
-        let is_relative = !self.is_local && self.undated.iter().any(|reading| reading.time.0 != 0);
-        let last = match (newest(&self.dated), newest(&self.undated)) {
-            (None, None) => return Ok(None),
-            (None, Some(_)) if arrival.time.is_none() && !is_relative => return Ok(None),
-            (Some(_), Some(_)) if arrival.time.is_some() => {
-                return Err(Refusal::attribute(
-                    "time",
-                    "cannot be used when only some readings have their own time",
-                ));
-            }
-            (Some(dated), None) => dated,
-            (None, Some(_)) if self.is_local => arrival.time.unwrap_or(arrival.at).0,
-            (None, Some(delay)) => arrival.time.unwrap_or(arrival.at).0 + delay,
-            // Measurement precedes arrival, so the undated readings are the newest. This lets `readings` recover their
-            // reference time from the span.
-            (Some(dated), Some(delay)) => dated.max(arrival.at.0 + delay),
+        let origin = arrival.time.unwrap_or(arrival.at);
+        let latest =
+            Timestamp(if self.accepts_future { origin.0.saturating_add(AHEAD_MAX) } else { i64::MAX });
+        let has_times = |span: &MeasuredSpan| {
+            *span != MeasuredSpan::at(origin)
+                || arrival.time.is_some()
+                || self.dated.iter().any(|reading| reading.time <= latest)
         };
-        let readings = self.readings(Timestamp(last));
-        Ok(readings.first().map(|oldest| MeasuredSpan { first: oldest.time, last: Timestamp(last) }))
+        let Some(span) = span_of(self.plausible_times(origin, latest)).filter(has_times) else {
+            return Ok((None, None));
+        };
+        let newest_undated = self.times(origin).skip(self.dated.len()).max();
+        let needs_origin = newest_undated.is_some_and(|time| time != span.last)
+            || self.times(origin).any(|time| time > latest);
+        Ok((Some(span), needs_origin.then_some(origin)))
+    }
+
+    /// Dates all readings from a stored origin, unless that contradicts the stored span.
+    pub(super) fn date_from(&mut self, origin: Timestamp, span: MeasuredSpan) {
+        let latest = span.last.max(Timestamp(origin.0.saturating_add(AHEAD_MAX)));
+        let times: Vec<Timestamp> = self.plausible_times(origin, latest).collect();
+        if span_of(times.iter().copied()) == Some(span) {
+            self.dated.append(&mut self.undated);
+            self.dated.iter_mut().zip(times).for_each(|(reading, time)| reading.time = time);
+        }
     }
 
     /// Returns the readings, all set to `time`.

@@ -6,6 +6,7 @@
 use super::{
     Number, Reading, Value,
     decimal::Decimal,
+    origin::split_origin,
     reading::Quantity,
     regular::{Label, Table, listed},
     shape::Shape,
@@ -36,7 +37,8 @@ impl Samples {
     /// Returns the same readings as [`stored`](super::stored), or `None` unless the content is a regular table of short
     /// numbers.
     pub fn stored(media_type: Option<&str>, bytes: &[u8], span: Option<MeasuredSpan>) -> Option<Samples> {
-        let is_csv = span.is_some() && Shape::of(media_type?) == Shape::Csv;
+        let is_csv =
+            span.is_some() && Shape::of(media_type?) == Shape::Csv && split_origin(media_type?).1.is_none();
         let table = is_csv.then(|| Table::open(bytes)).flatten()?;
         let capacity = table.rows_max() / table.names.len();
         let mut series: Vec<(Quantity, Vec<Sample>)> =
@@ -51,13 +53,6 @@ impl Samples {
             }
             Some(())
         })?;
-        // The span of a message ends before its timestamps that were too far ahead, which `stored` replaces.
-        let last = span?.last;
-        let ends =
-            || series.iter().flat_map(|(_, samples)| samples.first().into_iter().chain(samples.last()));
-        if ends().any(|one| one.time > last) && ends().any(|one| one.time <= last) {
-            return None;
-        }
         series.sort_by(|one, other| one.0.cmp(&other.0));
         series.is_sorted_by(|one, other| one.0 < other.0).then_some(Samples { series })
     }

@@ -279,7 +279,10 @@ impl Watch {
 
     /// Returns an instance as a RETRIEVE would, without the attributes that a stream's client does not need.
     fn representation(&self, instance: MeasuredInstance) -> Representation {
-        let MeasuredInstance { id, creation_time, content, .. } = instance;
+        let MeasuredInstance { id, creation_time, mut content, .. } = instance;
+        if let Some(readings_type) = &mut content.content_type {
+            banyan_codec::internal::set_origin(readings_type, None);
+        }
         let address = self.container.child("contentInstances").child(id.as_str());
         let mut representation = Representation::new(ResourceType::ContentInstance);
         representation.set("id", Value::Text(id));

@@ -1,6 +1,9 @@
 //! Content with readings, and the request that stores it in a container as one contentInstance.
 
-use banyan_codec::readings::{Arrival, NewBatch};
+use banyan_codec::{
+    internal::{set_origin, split_origin},
+    readings::{Arrival, NewBatch},
+};
 use banyan_model::{
     Body, Content, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, Scl,
     Timestamp, Value,
@@ -60,11 +63,11 @@ pub fn add_span(request: &mut RequestPrimitive) {
 
 /// Like [`add_span`]. Readings without a time get the time `accepted`, at which another SCL accepted the request.
 pub(crate) fn add_span_at(request: &mut RequestPrimitive, accepted: Option<Timestamp>) {
-    let (media_type, octets) = match &request.body {
+    let (media_type, octets) = match &mut request.body {
         Body::Raw { content_type, bytes } => (content_type, bytes),
         Body::Representation(instance) if instance.resource_type == ResourceType::ContentInstance => {
-            match instance.get("content") {
-                Some(Value::Content(Content { content_type: Some(media_type), bytes, .. })) => {
+            match instance.attributes.iter_mut().find(|(name, _)| *name == "content") {
+                Some((_, Value::Content(Content { content_type: Some(media_type), bytes, .. }))) => {
                     (media_type, bytes)
                 }
                 _ => return,
@@ -78,7 +81,10 @@ pub(crate) fn add_span_at(request: &mut RequestPrimitive, accepted: Option<Times
     }
     let arrival = Arrival { at: now(), time: None, zone: None };
     let batch = read_accepted(arrival, accepted, |arrival| NewBatch::read(Some(media_type), octets, arrival));
-    if let Ok(NewBatch { span: Some(span), .. }) = batch {
+    if let Ok(NewBatch { span: Some(span), media_type: readings_type, .. }) = batch {
+        if !super::target::is_for_apoc(&request.target) {
+            set_origin(media_type, split_origin(&readings_type).1);
+        }
         request.readings = Some(ReadingsRequest::Store { span: Some(span), once: false, is_retained: false });
     }
 }

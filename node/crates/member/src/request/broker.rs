@@ -11,6 +11,7 @@ use banyan_broker::{
     address,
     apply::{container_removed, rejection, response, result},
 };
+use banyan_codec::internal::split_origin;
 use banyan_model::{
     Body, Content, Entity, Method, Path, Refusal, Representation, RequestId, RequestPrimitive, ResourceType,
     StatusCode, Timestamp, Value, internal::Reason, placement::ShardId, primitive::ReferencePoint,
@@ -345,10 +346,16 @@ fn create(
 fn instance(publish: v1::MqttPublish) -> RequestPrimitive {
     let is_text = std::str::from_utf8(&publish.payload).is_ok();
     let form = if is_text { ContentForm::Text } else { ContentForm::Binary };
-    let content = Content { content_type: Some(publish.content_type), bytes: publish.payload, form };
+    // Such a request has no readings type, so its content type carries the origin.
+    let (content_type, span) = match publish.readings_type {
+        Some(name) if split_origin(&name).0 == publish.content_type => (name, publish.span),
+        Some(_) => (publish.content_type, None),
+        None => (publish.content_type, publish.span),
+    };
+    let content = Content { content_type: Some(content_type), bytes: publish.payload, form };
     let mut instance = Representation::new(ResourceType::ContentInstance);
     instance.set("content", Value::Content(content));
-    let span = publish.span.filter(|_| publish.readings_type.is_none()).and_then(|span| span.try_into().ok());
+    let span = span.and_then(|span| span.try_into().ok());
     let target = address::path(&publish.address).child("contentInstances");
     RequestPrimitive {
         body: Body::Representation(instance),

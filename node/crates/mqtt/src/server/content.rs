@@ -39,6 +39,34 @@ pub(super) struct Classification {
     pub(super) span: Option<MeasuredSpan>,
 }
 
+impl Classification {
+    fn untimed(content_type: &str, readings_type: &str) -> Classification {
+        let readings_type = (readings_type != content_type).then(|| readings_type.to_owned());
+        Classification { content_type: content_type.to_owned(), readings_type, span: None }
+    }
+
+    /// Parses a payload for the times of its readings. A payload that is not a valid batch has none.
+    fn parse(
+        content_type: &str,
+        readings_type: &str,
+        payload: &[u8],
+    ) -> Result<Classification, MessageRefusal> {
+        match banyan_codec::internal::read_message(readings_type, payload, now()) {
+            Ok(batch) => {
+                Ok(Classification { span: batch.span, ..Self::untimed(content_type, &batch.media_type) })
+            }
+            Err(refusal) if refusal.status == StatusCode::PayloadTooLarge => {
+                let why = format!(
+                    "the payload has more than {READINGS_MAX} readings; split it, or add a [[mqtt.keep]] rule with \
+                     readings = false for this topic"
+                );
+                Err(MessageRefusal::new(RefusalCause::Quota, why))
+            }
+            Err(_) => Ok(Classification::untimed(content_type, readings_type)),
+        }
+    }
+}
+
 impl Classifier {
     /// Returns the topic of the birth message that is needed to classify a message, unless that birth message is known.
     pub(super) fn missing_birth(&self, topic: &str) -> Option<String> {
@@ -80,18 +108,20 @@ impl Classifier {
         };
         if let Some(readings_type) = sparkplug_type {
             let content_type = declared.unwrap_or(sparkplug::MEDIA_TYPE);
-            return Ok(Classification {
-                content_type: content_type.to_owned(),
-                span: read_span(&readings_type, payload)?,
-                readings_type: Some(readings_type).filter(|readings_type| readings_type != content_type),
-            });
+            return Classification::parse(content_type, &readings_type, payload);
         }
         let content_type = declared.unwrap_or_else(|| guess_media_type(payload));
-        Ok(Classification {
-            content_type: content_type.to_owned(),
-            readings_type: (!has_readings).then(String::new),
-            span: if has_readings { span(content_type, payload)? } else { None },
-        })
+        if !has_readings {
+            return Ok(Classification::untimed(content_type, ""));
+        }
+        if may_have_times(content_type, payload) {
+            return Classification::parse(content_type, content_type, payload);
+        }
+        // A reading takes at least one byte, so a shorter payload cannot have too many.
+        if payload.len() > READINGS_MAX {
+            Classification::parse(content_type, content_type, payload)?;
+        }
+        Ok(Classification::untimed(content_type, content_type))
     }
 
     /// Replaces the definitions of a node or device, and returns the media type of a valid birth message. The previous
@@ -123,35 +153,15 @@ fn is_acceptable(content_type: &str) -> bool {
         && !content_type.contains(|c: char| c.is_control() || is_noncharacter(c))
 }
 
-/// Returns the span of a payload's readings, and avoids parsing the payload where possible.
-fn span(media_type: &str, payload: &[u8]) -> Result<Option<MeasuredSpan>, MessageRefusal> {
-    let may_have_times = match media_type {
+/// Returns false if a payload need not be parsed for timestamps.
+fn may_have_times(media_type: &str, payload: &[u8]) -> bool {
+    match media_type {
         "application/json" => json_times::may_have_times(payload),
         "text/plain" | "application/octet-stream" => false,
         // Content of other media types is almost always a single value.
         _ => {
             media_type.contains("json") || media_type.contains("csv") || sparkplug::is_media_type(media_type)
         }
-    };
-    // A reading takes at least one byte, so a shorter payload cannot have too many.
-    if !may_have_times && payload.len() <= READINGS_MAX {
-        return Ok(None);
-    }
-    Ok(read_span(media_type, payload)?.filter(|_| may_have_times))
-}
-
-/// Parses a payload and returns the span of its readings. A payload that is not a valid batch has no span.
-fn read_span(media_type: &str, payload: &[u8]) -> Result<Option<MeasuredSpan>, MessageRefusal> {
-    match banyan_codec::internal::message_span(media_type, payload, now()) {
-        Ok(span) => Ok(span),
-        Err(refusal) if refusal.status == StatusCode::PayloadTooLarge => {
-            let why = format!(
-                "the payload has more than {READINGS_MAX} readings; split it, or add a [[mqtt.keep]] rule with \
-                 readings = false for this topic"
-            );
-            Err(MessageRefusal::new(RefusalCause::Quota, why))
-        }
-        Err(_) => Ok(None),
     }
 }
 

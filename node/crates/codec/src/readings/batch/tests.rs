@@ -238,12 +238,12 @@ fn a_time_parameter_applies_to_values_without_a_time() {
 }
 
 #[test]
-fn readings_without_a_time_are_the_newest_of_their_batch() {
+fn readings_without_a_time_get_the_arrival_time_beside_other_times() {
     let content = br#"[{"v":1,"t":1798022700},{"v":2}]"#;
     assert_eq!(read(None, content, arrival()).unwrap(), ["10:45:00 1", "12:00:00 2"]);
     // The device's clock is ahead of ours.
     let content = br#"[{"v":1,"t":1798029000},{"v":2}]"#;
-    assert_eq!(read(None, content, arrival()).unwrap(), ["12:30:00 1", "12:30:00 2"]);
+    assert_eq!(read(None, content, arrival()).unwrap(), ["12:00:00 2", "12:30:00 1"]);
 }
 
 #[test]

@@ -131,3 +131,20 @@ async fn forwarded_readings_keep_their_times() {
         assert_eq!(instance.get("searchStrings"), Some(&Value::List(kept.collect())), "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claimed_span_that_ends_too_early_changes_no_time() {
+    let node = Node::leading(1, |_, _| {}).await;
+    node.create_container("copy").await;
+    node.shard_of(COPY).group().enable(Release::this().features).await.unwrap();
+    let text = r#"[{"time":"1969-12-31T23:59:57Z","v":1},{"time":"1969-12-31T23:59:59Z","v":2}]"#;
+    let label = "measured:1969-12-31T23:59:57Z/1969-12-31T23:59:58Z";
+    assert_eq!(node.ask(&forwarded(text, &[label])).await.status, StatusCode::Ok);
+    let readings = Some(ReadingsRequest::Read(ReadingsQuery::default()));
+    let read = RequestPrimitive { readings, ..retrieve("/containers/copy/readings") };
+    let Body::Readings(page) = node.ask(&read).await.body else { panic!("no page") };
+    assert_eq!(
+        page.instances[0].span,
+        Some(MeasuredSpan { first: Timestamp(-3_000), last: Timestamp(-1_000) })
+    );
+}

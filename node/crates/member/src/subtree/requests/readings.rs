@@ -7,10 +7,13 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
+use banyan_codec::internal::{set_origin, split_origin};
 use banyan_codec::readings::{Arrival, Deletion, FORECAST_MAX_MS, NewBatch, Reading, stored};
 use banyan_model::{
     Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
-    StatusCode, Timestamp, Value, envelope, forwarded, query,
+    StatusCode, Timestamp, Value, envelope, forwarded,
+    internal::mark_readings_type,
+    query,
     readings::{ANY_OVERLAP, MeasuredSpan, READINGS, ReadingsQuery, ReadingsRequest},
     record::Instance,
     repetition, represent,
@@ -118,6 +121,30 @@ pub(super) fn as_create(shard: &Inner, request: &mut RequestPrimitive) -> Result
     Ok(())
 }
 
+/// Moves the origin that an edge has added to a content type into the readings type, which clients do not see. Until the log
+/// can carry that type, the origin stays in the content type, where readers also find it.
+pub(super) fn mark_origin(shard: &Inner, operation: &mut Operation) {
+    let Operation::CreateInstance { representation, readings: Some(readings), .. } = operation else {
+        return;
+    };
+    let Some((Some(media_type), _)) = typed_content(representation) else { return };
+    if split_origin(media_type).1.is_none() || !shard.group.uses_later(LaterFeature::MqttBroker) {
+        return;
+    }
+    let readings_type = media_type.to_owned();
+    for attribute in &mut representation.attributes {
+        let types = match attribute {
+            ("content", Value::Content(content)) => content.content_type.as_mut_slice(),
+            ("contentTypes", Value::List(types)) => types.as_mut_slice(),
+            _ => continue,
+        };
+        types.iter_mut().for_each(|media_type| set_origin(media_type, None));
+    }
+    mark_readings_type(representation, readings_type);
+    // An instance with the same content and span can have another origin.
+    readings.once = false;
+}
+
 /// Gives the instances in a notification the times that their readings have at the source.
 ///
 /// Until the feature `ForwardedTimes` is enabled, the notification is stored as release 0.3.0 stores it, and the
@@ -126,7 +153,8 @@ pub(super) fn as_create(shard: &Inner, request: &mut RequestPrimitive) -> Result
 pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
     let Operation::StoreNotify { instances, .. } = &mut command.operation else { return };
     let has_times = shard.group.uses_later(LaterFeature::ForwardedTimes);
-    if !has_times || !shard.group.uses_later(LaterFeature::MqttBroker) {
+    let has_types = has_times && shard.group.uses_later(LaterFeature::MqttBroker);
+    if !has_types {
         instances.iter_mut().for_each(forwarded::unmark_readings_type);
     }
     if !has_times {
@@ -134,36 +162,37 @@ pub(super) fn mark_forwarded(shard: &Inner, command: &mut Command) {
     }
     for instance in instances {
         let claimed = forwarded::take_span(instance);
-        let span = forwarded_span(instance, claimed, command.at);
+        let (span, readings_type) = forwarded_span(instance, claimed, command.at).unzip();
         forwarded::mark(instance, span);
+        if let Some(readings_type) = readings_type.flatten().filter(|_| has_types) {
+            mark_readings_type(instance, readings_type);
+        }
     }
 }
 
 /// Returns the span that the sender claims if it matches the content. Otherwise derives the span from the content and
-/// the creationTime, as for senders that do not support spans.
+/// the creationTime, as for senders that do not support spans, and also returns the readings type if it has an origin.
 fn forwarded_span(
     instance: &Representation,
     claimed: Option<MeasuredSpan>,
     now: Timestamp,
-) -> Option<MeasuredSpan> {
+) -> Option<(MeasuredSpan, Option<String>)> {
     let (media_type, bytes) = typed_content(instance)?;
     let created = instance.datetime("creationTime").map(|created| created.min(now));
     let at = created.unwrap_or(now);
     let matches_content = |span: &MeasuredSpan| {
         let readings = stored(media_type, bytes, at, Some(*span));
         let ends = readings.first().zip(readings.last());
-        // The span of an MQTT message can start one millisecond early.
-        ends.is_some_and(|(first, last)| {
-            last.time == span.last && matches!(first.time.0.checked_sub(span.first.0), Some(0 | 1))
-        })
+        ends.is_some_and(|(first, last)| (first.time, last.time) == (span.first, span.last))
     };
     let claimed = claimed.filter(|span| span.last.0 <= now.0.saturating_add(FORECAST_MAX_MS));
-    claimed.filter(matches_content).or_else(|| {
-        let batch = NewBatch::read(media_type, bytes, Arrival { at, time: None, zone: None }).ok()?;
-        // This SCL may adjust the instance's creationTime, but readings without a time of their own keep the original
-        // one.
-        batch.span.or(created.filter(|_| batch.count > 0).map(MeasuredSpan::at))
-    })
+    if let Some(span) = claimed.filter(matches_content) {
+        return Some((span, None));
+    }
+    let batch = NewBatch::read(media_type, bytes, Arrival { at, time: None, zone: None }).ok()?;
+    // This SCL may adjust the instance's creationTime, but readings without a time of their own keep the original one.
+    let span = batch.span.or(created.filter(|_| batch.count > 0).map(MeasuredSpan::at))?;
+    Some((span, Some(batch.media_type).filter(|name| split_origin(name).1.is_some())))
 }
 
 /// Returns the media type and the bytes from which the readings of a new instance are decoded.

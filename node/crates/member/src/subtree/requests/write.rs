@@ -418,6 +418,7 @@ fn decide(
                 command.operation.order_instances(command.at);
             }
             command.operation = shard.with_members_named(command.operation);
+            readings::mark_origin(shard, &mut command.operation);
             match readings::repeated(shard, view, &mut command.operation)? {
                 Some(response) => Decision::Answer(response),
                 None => {

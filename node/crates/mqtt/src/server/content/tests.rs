@@ -198,8 +198,9 @@ fn a_metric_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs()
     // The boolean `x`, with a timestamp in the year 2109.
     let payload = [&birth("tilt")[..], b"\x12\x0c\x0a\x01x\x18\xff\xff\xff\xff\xff\x7f\x70\x01"].concat();
     let before = now();
-    let span = publish(&mut Classifier::default(), NBIRTH, &payload, true).span;
-    let readings = stored(Some(sparkplug::MEDIA_TYPE), &payload, now(), span);
+    let Classification { readings_type, span, .. } =
+        publish(&mut Classifier::default(), NBIRTH, &payload, true);
+    let readings = stored(readings_type.as_deref(), &payload, now(), span);
     assert_eq!((readings[0].name.as_deref(), readings[0].time), (Some("tilt"), TIME));
     assert!((before..=now()).contains(&readings[1].time), "{readings:?}");
 }
@@ -215,8 +216,10 @@ fn a_row_that_is_far_ahead_gets_the_arrival_time_and_the_others_keep_theirs() {
         ),
     ] {
         let before = now();
-        let span = classify(Some(media_type), payload).unwrap().span;
-        let readings = stored(Some(media_type), payload.as_bytes(), now(), span);
+        let Classification { content_type, readings_type, span } =
+            classify(Some(media_type), payload).unwrap();
+        assert_eq!(content_type, media_type);
+        let readings = stored(readings_type.as_deref(), payload.as_bytes(), now(), span);
         assert_eq!(readings[0].time, TIME, "{payload}");
         assert!((before..=now()).contains(&readings[1].time), "{readings:?}");
     }
@@ -229,8 +232,8 @@ fn an_offset_that_is_far_ahead_does_not_move_the_other_readings() {
         let payload =
             format!(r#"[{dated} {{"n": "x", "t": -60, "v": 1}}, {{"n": "x", "t": 900000, "v": 2}}]"#);
         let before = now();
-        let span = classify(media_type, &payload).unwrap().span;
-        let readings = stored(media_type, payload.as_bytes(), now(), span);
+        let Classification { readings_type, span, .. } = classify(media_type, &payload).unwrap();
+        let readings = stored(readings_type.as_deref(), payload.as_bytes(), now(), span);
         let [earlier @ .., near, far] = &readings[..] else { panic!("{readings:?}") };
         assert!((before..=now()).contains(&far.time), "{readings:?}");
         assert_eq!(far.time.0 - near.time.0, 60_000);
