@@ -128,7 +128,7 @@ fn watches_get_everything_while_leaders_are_killed_and_shards_are_split() {
     });
 }
 
-fn client_of(cluster: &Cluster) -> Client {
+pub(crate) fn client_of(cluster: &Cluster) -> Client {
     let config = banyan_client::Config { nodes: cluster.node_rpcs(), ..banyan_client::Config::default() };
     Client::new(config).expect("a sound configuration")
 }

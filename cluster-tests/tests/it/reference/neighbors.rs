@@ -4,212 +4,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use banyan_model::Timestamp;
-use banyan_program::clock;
 use banyan_testkit::mqtt::{connect_packet, publish_packet};
 use banyan_testkit::wait::eventually;
 use bytes::Bytes;
-use cluster_tests::body::{self, permission};
+use cluster_tests::body;
 use cluster_tests::fake::Server;
-use cluster_tests::fault::Signal;
 use cluster_tests::mqtt::{Connection, QoS};
 use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, Options, TIMEOUT};
 use futures_util::{StreamExt, stream};
 use http::Response;
 use http_body_util::Full;
 use serde_json::json;
-use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
+use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::forwarding::create_container;
 use crate::support::beside;
 
-const LIMIT: Duration = Duration::from_secs(400);
-const ALICE: &str = "/m2m/applications/alice";
-const BOB: &str = "/m2m/applications/bob";
-const CAROL: &str = "/m2m/applications/carol";
+pub(super) const LIMIT: Duration = Duration::from_secs(400);
+pub(super) const ALICE: &str = "/m2m/applications/alice";
+pub(super) const BOB: &str = "/m2m/applications/bob";
 /// The status of a [`Remote`] that never responds.
-const HANGING: u16 = 0;
-
-#[test]
-#[ignore = "extended: gateways"]
-fn an_unreachable_access_right_affects_only_its_container() {
-    beside(LIMIT, || async {
-        let site = start().await;
-        let alice = customer(&site, "alice", &["c"]).await;
-        let bob = customer(&site, "bob", &[]).await;
-        let carol = customer(&site, "carol", &["c"]).await;
-        let holders = [BOB, CAROL].map(|holder| format!("{}{holder}", site.base().trim_end_matches("/m2m")));
-        let all = [permission("all", &["READ", "CREATE"], &[&holders[0], &holders[1]])];
-        let gateway = Remote::start(200, body::access_right(Some("a"), &all, &all)).await;
-        let right = gateway.uri("/gw/accessRights/a");
-        bob.post(&format!("{BOB}/containers"), body::container("c", Some(&right), None)).await.expect(201);
-        let since = Timestamp(clock::now_ms());
-        store(&site.administrator(), BOB, "c", "1").await;
-        store(&carol, CAROL, "c", "2").await;
-        assert!(carol.get("/m2m/readings").await.expect(200).text().contains("bob/c"));
-        let wildcard_subscriber = async |name: &str| {
-            let password = std::fs::read_to_string(site.path(format!("{name}.password"))).unwrap();
-            let mut mqtt = Connection::log_in(&mqtt_address(&site), name, password.trim()).await.unwrap();
-            mqtt.subscribe("$apps/+/c", QoS::AtLeastOnce).await.unwrap();
-            mqtt
-        };
-        let mut mqtt = wildcard_subscriber("alice").await;
-        let mut known_reader = wildcard_subscriber("carol").await;
-
-        // A registered gateway that is offline results in 503, which also rejects writes to the container.
-        for status in [503, HANGING] {
-            gateway.status.store(status, Ordering::Relaxed);
-            let requests = gateway.requests();
-            let incomplete = eventually(TIMEOUT, async || {
-                let reply = carol.get("/m2m/readings").await;
-                (reply.status == 503 && gateway.requests() > requests)
-                    .then_some(reply)
-                    .ok_or("the lease is valid")
-            })
-            .await;
-            let value = status.to_string();
-            if status == HANGING {
-                store(&site.administrator(), BOB, "c", "3").await;
-            }
-            store(&alice, ALICE, "c", &value).await;
-            let rows = alice.get("/m2m/readings").await.expect(200);
-            assert!(rows.text().contains("alice/c") && !rows.text().contains("bob"), "{rows:?}");
-            assert!(alice.get("/m2m/discovery").await.expect(200).text().contains("alice/containers/c"));
-            let message = timeout(TIMEOUT, mqtt.receive()).await.unwrap().unwrap();
-            assert_eq!(message.payload, value);
-            mqtt.acknowledge(&message).await.unwrap();
-
-            for reply in [incomplete, alice.get("/m2m/readings?container=bob/c").await.expect(503)] {
-                assert!(reply.text().contains("bob/containers/c"), "{reply:?}");
-            }
-            let window =
-                format!("/m2m/readings?arrivedSince={since}&arrivedUntil={}", Timestamp(clock::now_ms()));
-            assert!(!alice.get(&window).await.expect(200).text().contains("bob"));
-            let feed = carol.get(&window).await.expect(200);
-            assert!(feed.text().contains("carol/c") && feed.text().contains("gap"), "{feed:?}");
-            assert_eq!(feed.text().matches("bob/c").count(), 1, "only the gap is reported: {feed:?}");
-        }
-        assert!(sum(&site, "banyan_permissions_undecided_total").await > 0.0);
-        assert!(site.nodes.iter().any(|node| node.log().contains(&right)));
-
-        gateway.status.store(200, Ordering::Relaxed);
-        while timeout(TIMEOUT, known_reader.receive()).await.unwrap().unwrap().payload != "3" {}
-        eventually(TIMEOUT, async || {
-            let reply = carol.get("/m2m/readings").await;
-            (reply.status == 200 && reply.text().contains("bob/c")).then_some(()).ok_or("bob/c is missing")
-        })
-        .await;
-    });
-}
-
-#[test]
-#[ignore = "extended: gateways"]
-fn the_readers_of_a_public_container_miss_nothing_and_get_the_rest() {
-    beside(LIMIT, || async {
-        let site = start().await;
-        let alice = customer(&site, "alice", &["c"]).await;
-        let bob = customer(&site, "bob", &[]).await;
-        let public = permission("public", &["READ", "CREATE"], &[]);
-        let public = [public.replace("<m2m:holderRefs></m2m:holderRefs>", "<m2m:all/>")];
-        let gateway = Remote::start(200, body::access_right(Some("a"), &public, &public)).await;
-        let right = gateway.uri("/gw/accessRights/a");
-        bob.post(&format!("{BOB}/containers"), body::container("c", Some(&right), None)).await.expect(201);
-        let password = std::fs::read_to_string(site.path("alice.password")).unwrap();
-        let connect = async || {
-            let persistent = connect_packet(&[4, 0xc0, 0, 0], &["alice", "alice", password.trim()]);
-            Connection::start(TcpStream::connect(mqtt_address(&site)).await.unwrap(), &persistent)
-                .await
-                .unwrap()
-        };
-        let next = async |mqtt: &mut Connection| {
-            let message = timeout(TIMEOUT, mqtt.receive()).await.unwrap().unwrap();
-            mqtt.acknowledge(&message).await.unwrap();
-            message.payload
-        };
-        let mut mqtt = connect().await;
-        mqtt.subscribe("$apps/+/c", QoS::AtLeastOnce).await.unwrap();
-        store(&site.administrator(), BOB, "c", "1").await;
-        assert_eq!(next(&mut mqtt).await, "1");
-
-        gateway.status.store(HANGING, Ordering::Relaxed);
-        eventually(TIMEOUT, async || {
-            let reply = alice.get("/m2m/readings").await;
-            assert!(reply.status != 200 || reply.text().contains("bob/c"), "the response is incomplete");
-            reply.text().contains("unreachable=skip").then_some(()).ok_or(format!("{reply:?}"))
-        })
-        .await;
-        for (waiting, delivered) in [("2", "20"), ("3", "30")] {
-            store(&site.administrator(), BOB, "c", waiting).await;
-            store(&alice, ALICE, "c", delivered).await;
-            assert_eq!(next(&mut mqtt).await, delivered);
-        }
-        let rest = alice.get("/m2m/readings?unreachable=skip").await.expect(200);
-        assert!(rest.text().contains("alice/c") && !rest.text().contains("bob"), "{rest:?}");
-        alice.get("/m2m/readings?until=2020-01-01T00:00:00Z").await.expect(200);
-
-        drop(mqtt);
-        store(&alice, ALICE, "c", "40").await;
-        let mut mqtt = connect().await;
-        // QoS 1 allows duplicates after a reconnection.
-        while next(&mut mqtt).await != "40" {}
-        gateway.status.store(200, Ordering::Relaxed);
-        for value in ["2", "3"] {
-            assert_eq!(next(&mut mqtt).await, value);
-        }
-    });
-}
-
-#[test]
-#[ignore = "extended: gateways"]
-fn the_readers_of_an_unreachable_access_right_are_known_after_a_restart_of_all_nodes() {
-    beside(LIMIT, || async {
-        let mut site = start().await;
-        let alice = customer(&site, "alice", &["c"]).await;
-        let bob = customer(&site, "bob", &[]).await;
-        let carol = customer(&site, "carol", &["c"]).await;
-        let holders = [BOB, CAROL].map(|holder| format!("{}{holder}", site.base().trim_end_matches("/m2m")));
-        let all = [permission("all", &["READ", "CREATE"], &[&holders[0], &holders[1]])];
-        let gateway = Remote::start(200, body::access_right(Some("a"), &all, &all)).await;
-        let right = gateway.uri("/gw/accessRights/a");
-        let since = Timestamp(clock::now_ms());
-        // Nobody reads the containers before the outage.
-        for name in ["c", "deleted"] {
-            let container = body::container(name, Some(&right), None);
-            bob.post(&format!("{BOB}/containers"), container).await.expect(201);
-            store(&site.administrator(), BOB, name, "1").await;
-        }
-        site.administrator().delete(&format!("{BOB}/containers/deleted")).await.expect(204);
-
-        gateway.status.store(HANGING, Ordering::Relaxed);
-        site.stop_cluster(Signal::Kill).await;
-        site.start_cluster().await;
-        eventually(TIMEOUT, async || {
-            let reply = carol.get("/m2m/readings").await;
-            assert_ne!(reply.status, 200, "the response is incomplete: {reply:?}");
-            reply.text().contains("bob/containers/c").then_some(()).ok_or(format!("{reply:?}"))
-        })
-        .await;
-        let window =
-            format!("/m2m/readings?arrivedSince={since}&arrivedUntil={}", Timestamp(clock::now_ms()));
-        assert!(!alice.get("/m2m/readings").await.expect(200).text().contains("bob"));
-        assert!(!alice.get(&window).await.expect(200).text().contains("bob"));
-        let feed = carol.get(&window).await.expect(200);
-        assert!(["gap", "bob/c", "bob/deleted"].iter().all(|text| feed.text().contains(*text)), "{feed:?}");
-
-        let password = std::fs::read_to_string(site.path("carol.password")).unwrap();
-        let mut mqtt = Connection::log_in(&mqtt_address(&site), "carol", password.trim()).await.unwrap();
-        mqtt.subscribe("$apps/+/c", QoS::AtLeastOnce).await.unwrap();
-        let undecided = "banyan_permissions_undecided_total";
-        let before = sum(&site, undecided).await;
-        store(&site.administrator(), BOB, "c", "2").await;
-        eventually(TIMEOUT, async || {
-            (sum(&site, undecided).await > before).then_some(()).ok_or("no check has failed")
-        })
-        .await;
-        gateway.status.store(200, Ordering::Relaxed);
-        while timeout(TIMEOUT, mqtt.receive()).await.unwrap().unwrap().payload != "2" {}
-    });
-}
+pub(super) const HANGING: u16 = 0;
 
 #[test]
 #[ignore = "extended: gateways"]
@@ -370,15 +185,15 @@ fn a_failed_forward_does_not_reveal_the_point_of_contact() {
 }
 
 /// A customer's server.
-struct Remote {
+pub(super) struct Remote {
     server: Server,
-    status: Arc<AtomicU16>,
+    pub(super) status: Arc<AtomicU16>,
     /// Each request holds a weak reference until it gets its response or the edge closes its connection.
     requests: Arc<AtomicUsize>,
 }
 
 impl Remote {
-    async fn start(status: u16, document: String) -> Remote {
+    pub(super) async fn start(status: u16, document: String) -> Remote {
         let status = Arc::new(AtomicU16::new(status));
         let requests = Arc::new(AtomicUsize::new(0));
         let current = Arc::clone(&status);
@@ -403,11 +218,11 @@ impl Remote {
         Remote { server: server.await, status, requests }
     }
 
-    fn uri(&self, path: &str) -> String {
+    pub(super) fn uri(&self, path: &str) -> String {
         format!("http://{}{path}", self.server.authority)
     }
 
-    fn requests(&self) -> usize {
+    pub(super) fn requests(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 
@@ -417,7 +232,7 @@ impl Remote {
 }
 
 /// Starts the cluster with a plain MQTT listener, because the test's client has no TLS.
-async fn start() -> Installation {
+pub(super) async fn start() -> Installation {
     let mut site = Installation::init(Options::default()).await;
     site.edges[0].edit_settings(|settings| {
         settings.insert("plaintext_credentials".to_owned(), true.into());
@@ -430,17 +245,17 @@ async fn start() -> Installation {
     site
 }
 
-fn mqtt_address(site: &Installation) -> String {
+pub(super) fn mqtt_address(site: &Installation) -> String {
     format!("{}:1883", site.edges[0].host)
 }
 
-async fn customer(site: &Installation, name: &str, containers: &[&str]) -> Client {
+pub(super) async fn customer(site: &Installation, name: &str, containers: &[&str]) -> Client {
     let client = site.application(name);
     client.register(name, containers).await;
     client
 }
 
-async fn store(client: &Client, application: &str, container: &str, value: &str) {
+pub(super) async fn store(client: &Client, application: &str, container: &str, value: &str) {
     client.post(&format!("{application}/containers/{container}/contentInstances"), value).await.expect(201);
 }
 
@@ -463,12 +278,4 @@ async fn wait_for(site: &Installation, path: &str, value: &str) {
         received(site, path).contains(&value.to_owned()).then_some(()).ok_or(format!("{path} lacks {value}"))
     })
     .await;
-}
-
-async fn sum(site: &Installation, metric: &str) -> f64 {
-    let mut sum = 0.0;
-    for node in &site.nodes {
-        sum += node.metrics().await.sum(metric).expect("the node exports the metric");
-    }
-    sum
 }

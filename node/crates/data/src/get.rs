@@ -64,6 +64,7 @@ impl Get {
                 || !self.name.is_empty()
                 || !self.search_string.is_empty()
                 || self.newest.is_some()
+                || self.skip_unreachable
                 || self.options.output == Output::Csv;
         match &self.selector {
             Selector::Resource(address) if address.is_container() => {
@@ -83,6 +84,10 @@ impl Get {
     async fn readings(&self, edge: &Edge, container: Option<&Address>) -> Result<(), DataError> {
         let output = self.options.output;
         let is_single = container.is_some() && self.combine.is_none() && self.search_string.is_empty();
+        if is_single && self.skip_unreachable {
+            let reason = "--skip-unreachable applies only to many containers; remove it, or use a pattern such as +/energy";
+            return Err(DataError::Usage(reason.to_owned()));
+        }
         let is_export =
             output == Output::Csv || self.every.is_some() && (output != Output::Table || !is_single);
         let is_shortened =
@@ -96,7 +101,7 @@ impl Get {
             ("columns", self.columns.clone()),
             ("zone", self.zone.clone()),
             ("combine", self.combine.clone()),
-            ("unreachable", (self.skip_unreachable && !is_single).then(|| "skip".to_owned())),
+            ("unreachable", self.skip_unreachable.then(|| "skip".to_owned())),
         ];
         let names = self.name.iter().map(|name| ("name", Some(name.clone())));
         let search_strings = self.search_string.iter().map(|text| ("searchString", Some(text.clone())));

@@ -10,10 +10,14 @@ use super::Broker;
 use crate::subtree::{EventQueue, ShardEvent, ShardHandle};
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
-use banyan_model::{Path, envelope, placement::ShardId};
+use banyan_model::{Path, envelope, path::Slot, placement::ShardId};
 use banyan_proto::v1::{self, broker_operation::Kind};
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, OptionFuture},
+};
 use parking_lot::Mutex;
+use source::Output;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     future::pending,
@@ -139,14 +143,15 @@ struct Dispatcher {
     waiting: BTreeMap<u64, v1::TopicMessage>,
     sent: BTreeMap<u64, (u64, v1::TopicMessage)>,
     tickets: u64,
-    /// The order of the last message that was taken.
+    /// The order up to which messages were taken, and the same for each deferred slot.
     taken: u64,
+    deferred: BTreeMap<Slot, u64>,
 }
 
 impl Dispatcher {
     fn new(shard: ShardHandle) -> Dispatcher {
-        let members = VecDeque::new();
-        Dispatcher { shard, members, waiting: BTreeMap::new(), sent: BTreeMap::new(), tickets: 0, taken: 0 }
+        let (members, waiting, sent, deferred) = Default::default();
+        Dispatcher { shard, members, waiting, sent, tickets: 0, taken: 0, deferred }
     }
 
     /// Runs until the last member has left and the position is saved.
@@ -168,14 +173,16 @@ impl Dispatcher {
             }
             pending::<()>().await;
         });
-        let mut saved = 0;
+        let mut saved = Position::default();
+        let mut has_changed = false;
         let mut saving: Option<BoxFuture<'static, ()>> = None;
         loop {
             self.dispatch();
-            if saving.is_none() && self.acknowledged() > saved {
-                saved = self.acknowledged();
-                let save = store.clone().advance([(slots, saved)].into_iter().collect());
-                saving = Some(save.then(|_| sleep(SAVE_INTERVAL)).boxed());
+            if saving.is_none() && std::mem::take(&mut has_changed) {
+                let previous = saved.clone();
+                saved.raise(&self.acknowledged(slots));
+                let save = (saved != previous).then(|| store.clone().advance(saved.clone()));
+                saving = Some(OptionFuture::from(save).then(|_| sleep(SAVE_INTERVAL)).boxed());
             }
             if self.members.is_empty() && saving.is_none() {
                 let mut dispatchers = groups.dispatchers.lock();
@@ -193,23 +200,43 @@ impl Dispatcher {
             };
             tokio::select! {
                 biased;
-                Some(command) = commands.recv() => self.handle(command),
+                Some(command) = commands.recv() => {
+                    has_changed |= matches!(command, Command::Ack { .. });
+                    self.handle(command);
+                }
                 () = save => saving = None,
-                Some(message) = messages.recv(), if has_credit => {
-                    self.tickets += 1;
-                    self.taken = message.order;
-                    self.waiting.insert(self.tickets, message);
+                Some(output) = messages.recv(), if has_credit => {
+                    has_changed = true;
+                    self.take(output);
                 }
                 () = &mut source => {}
             }
         }
     }
 
-    /// Returns the order up to which all messages are acknowledged.
-    fn acknowledged(&self) -> u64 {
-        let oldest =
-            self.waiting.values().take(1).chain(self.sent.values().take(1).map(|(_, message)| message));
-        oldest.map(|message| message.order.saturating_sub(1)).min().unwrap_or(self.taken)
+    fn take(&mut self, output: Output) {
+        match output {
+            Output::Message(message) => {
+                self.tickets += 1;
+                self.taken = self.taken.max(message.order);
+                self.waiting.insert(self.tickets, message);
+            }
+            Output::Deferred(slot, order) => self.deferred.extend([(slot, order)]),
+            Output::Resumed(slot) => {
+                self.deferred.remove(&slot);
+            }
+        }
+    }
+
+    /// Returns the position up to which all messages are acknowledged.
+    fn acknowledged(&self, slots: Slots) -> Position {
+        let open = self.waiting.values().chain(self.sent.values().map(|(_, message)| message));
+        let order = open.map(|message| message.order.saturating_sub(1)).min().unwrap_or(self.taken);
+        let mut position: Position = [(slots, order)].into_iter().collect();
+        for (slot, taken) in &self.deferred {
+            position.update(Slots::only(*slot), |order| order.min(*taken));
+        }
+        position
     }
 
     fn handle(&mut self, command: Command) {

@@ -79,7 +79,7 @@ impl Reader {
         let split = |one: v1::TopicSelector| ((one.pattern, one.after.as_ref().into()), Entity(one.entity));
         let (patterns, entities) = selectors.into_iter().map(split).unzip();
         let query = Query { slots, patterns, until, is_retained, ahead_until: None };
-        Reader { shard, query, entities, merge: None, reports_undecided: false }
+        Reader { shard, query, entities, merge: None, reports_undecided: true }
     }
 
     /// Returns the next messages that the entities may read.
@@ -154,8 +154,8 @@ impl Reader {
         let container = address::path(&instance.address);
         // The subscriber may already have received the message, so its delivery must be completed.
         let filter = TopicFilter::Literal;
-        let is_allowed =
-            self.shard.may_receive(entity, &container, filter, Instant::now() + RIGHTS_TIMEOUT).await?;
-        if is_allowed { self.shard.message(instance) } else { Ok(None) }
+        let deadline = Instant::now() + RIGHTS_TIMEOUT;
+        let permission = self.shard.try_receive_permission(entity, &container, filter, deadline).await?;
+        if permission.ok_or_else(ShardError::undecided)? { self.shard.message(instance) } else { Ok(None) }
     }
 }

@@ -32,6 +32,9 @@ const RIGHTS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum lag in milliseconds of the last reported `complete_before` while there are no new instances.
 const LAG_MAX_MS: i64 = 1_000;
 
+/// Interval at which a watch on several containers retries those whose accessRight is unreachable.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
 /// A sequence that makes a watch check its permission without reading an instance again.
 const NO_INSTANCE: u64 = u64::MAX;
 
@@ -120,6 +123,10 @@ pub struct Observer {
     /// The container that was read last, with the creationTime and sequence of its newest instance. Prevents
     /// duplicates, because an instance may be announced after it was read.
     last_read: Option<(Path, (Timestamp, u64))>,
+    /// The first unread sequences of the containers that wait for an accessRight, and the time of their next attempt. The
+    /// watch reports no time while there are any.
+    deferred: HashMap<Path, u64>,
+    retry_at: Instant,
 }
 
 impl Default for WatchRegistry {
@@ -268,6 +275,8 @@ impl ShardHandle {
             round: Round::default(),
             first: None,
             last_read: None,
+            deferred: HashMap::new(),
+            retry_at: Instant::now(),
         };
         // Instances that are not in this state yet will be announced.
         observer.registered_at = self.inner.read(|view| view.newest())?;
@@ -370,10 +379,7 @@ impl Observer {
                 return Err(ShardError::NotLeader { leader: None });
             }
             if self.round.left == 0 {
-                // Read the time first, so that the queue contains everything up to that time.
-                let announced = Timestamp(observers.announced.load(Ordering::Acquire));
-                let began_at = Some(announced.max(self.registered_at)).filter(|time| time.0 > i64::MIN);
-                self.round = Round { began_at, left: news.waiting() };
+                self.start_round();
             }
             match news.take() {
                 Some((container, sequence)) => {
@@ -405,20 +411,53 @@ impl Observer {
                     self.owes_time = false;
                     return Ok(Arrived { complete_before: self.round.began_at, ..Arrived::default() });
                 }
-                None => changed.await,
+                None if self.deferred.is_empty() => changed.await,
+                None => tokio::select! {
+                    () = changed => {}
+                    () = tokio::time::sleep_until(self.retry_at.into()) => {}
+                },
             }
         }
     }
 
-    /// Returns the next instances of a container; `None` if the container is gone, or the entity may not read it.
+    fn start_round(&mut self) {
+        if !self.deferred.is_empty() && self.retry_at <= Instant::now() {
+            self.deferred.drain().for_each(|(container, sequence)| self.news.add(&container, sequence));
+            self.owes_time = true;
+        }
+        // Read the time first, so that the queue contains everything up to that time.
+        let announced = Timestamp(self.shard.inner.signals.observers().announced.load(Ordering::Acquire));
+        let began_at = Some(announced.max(self.registered_at))
+            .filter(|time| time.0 > i64::MIN && self.deferred.is_empty());
+        self.round = Round { began_at, left: self.news.waiting() };
+    }
+
+    /// Sets a container aside, so that the watch continues with the others.
+    fn defer(&mut self, container: &Path, sequence: u64) {
+        if self.deferred.is_empty() {
+            self.retry_at = Instant::now() + RETRY_INTERVAL;
+        }
+        let first = self.deferred.entry(container.clone()).or_insert(sequence);
+        *first = sequence.min(*first);
+        self.round.began_at = None;
+    }
+
+    /// Returns the next instances of a container; `None` if the container is gone or deferred, or the entity may not read it.
     async fn read(&mut self, container: &Path, sequence: u64) -> Result<Option<ArrivalsPage>, ShardError> {
         let deadline = Instant::now() + RIGHTS_TIMEOUT;
         let may_read = if *container == self.scope {
-            self.shard.may_read(&self.entity, &container.child("contentInstances"), deadline).await?
+            Some(self.shard.may_read(&self.entity, &container.child("contentInstances"), deadline).await?)
+        } else if self.deferred.contains_key(container) {
+            None
         } else {
-            self.shard.may_receive(&self.entity, container, TopicFilter::Wildcard, deadline).await?
+            self.shard
+                .try_receive_permission(&self.entity, container, TopicFilter::Wildcard, deadline)
+                .await?
         };
-        if !may_read {
+        if may_read.is_none() {
+            self.defer(container, sequence);
+        }
+        if may_read != Some(true) {
             return Ok(None);
         }
         let inner = &self.shard.inner;

@@ -99,18 +99,6 @@ impl ShardHandle {
         })
     }
 
-    /// Like [`ShardHandle::try_receive_permission`], but messages that must wait result in an error.
-    pub(crate) async fn may_receive(
-        &self,
-        entity: &Entity,
-        container: &Path,
-        filter: TopicFilter,
-        deadline: Instant,
-    ) -> Result<bool, ShardError> {
-        let is_allowed = self.try_receive_permission(entity, container, filter, deadline).await?;
-        is_allowed.ok_or_else(ShardError::undecided)
-    }
-
     /// Continues a search for containers.
     pub(crate) fn walk(&self, walk: &mut Walk, query: &Query) -> Result<Vec<Source>, ShardError> {
         self.read_slots(query.slots, |view| walk.step(view, &self.inner.scl, query))
