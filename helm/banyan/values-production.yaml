@@ -2,7 +2,7 @@
 # cert-manager and the Prometheus operator. Add your own values for scl.hosts, for exposing the edges (edge.service, edge.ingress
 # or edge.httpRoute), and for backup.
 #
-# A year of quarter-hour values from a million meters needs 15 of these nodes, with 12Gi of memory (docs/capacity.md).
+# For a million meters, add values-million-meters.yaml.
 #
 #   helm install banyan helm/banyan -f helm/banyan/values-production.yaml -f yours.yaml
 node:

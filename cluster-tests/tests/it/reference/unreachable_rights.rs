@@ -181,7 +181,7 @@ fn read_beside_a_public_container(filter: &'static str) {
 fn a_watch_of_all_containers_misses_nothing_and_gets_the_rest() {
     beside(LIMIT, || async {
         let cluster = cluster(Config { shards: 1, ..Config::single() }).await;
-        let remotes = [("near", public_right().await), ("far", public_right().await)];
+        let remotes = [("a", public_right().await), ("b", public_right().await)];
         let create = async |path: &str, body: &str| {
             assert_eq!(Device::new(cluster.edges(), "/m2m").create(path, body).await.unwrap().status, 201);
         };
@@ -200,23 +200,27 @@ fn a_watch_of_all_containers_misses_nothing_and_gets_the_rest() {
             Observation { scope: Path::scl_base(), entity: Entity(ALICE.to_owned()), since: None };
         let client = crate::observers::client_of(&cluster);
         let mut watch = client.observe(everything, Instant::now() + TIMEOUT).await.unwrap();
-        store("far", "1").await;
-        assert_eq!(next(&mut watch).await, "1");
+        // The unreachable container comes first in one of the two turns.
+        for ((far, remote), (near, _)) in remotes.iter().zip(remotes.iter().rev()) {
+            store(far, "1").await;
+            assert_eq!(next(&mut watch).await, "1");
 
-        remotes[1].1.status.store(HANGING, Ordering::Relaxed);
-        eventually(TIMEOUT, async || {
-            let reply = Device::new(cluster.edges(), ALICE).retrieve("/m2m/containers/far").await;
-            (!reply.is_ok_and(|reply| reply.status == 200)).then_some(()).ok_or("the lease is valid")
-        })
-        .await;
-        for (waiting, delivered) in [("2", "20"), ("3", "30")] {
-            store("far", waiting).await;
-            store("near", delivered).await;
-            assert_eq!(next(&mut watch).await, delivered);
-        }
-        remotes[1].1.status.store(200, Ordering::Relaxed);
-        for value in ["2", "3"] {
-            assert_eq!(next(&mut watch).await, value);
+            remote.status.store(HANGING, Ordering::Relaxed);
+            eventually(TIMEOUT, async || {
+                let reply =
+                    Device::new(cluster.edges(), ALICE).retrieve(&format!("/m2m/containers/{far}")).await;
+                (!reply.is_ok_and(|reply| reply.status == 200)).then_some(()).ok_or("the lease is valid")
+            })
+            .await;
+            for (waiting, delivered) in [("2", "20"), ("3", "30")] {
+                store(far, waiting).await;
+                store(near, delivered).await;
+                assert_eq!(next(&mut watch).await, delivered);
+            }
+            remote.status.store(200, Ordering::Relaxed);
+            for value in ["2", "3"] {
+                assert_eq!(next(&mut watch).await, value);
+            }
         }
     });
 }
