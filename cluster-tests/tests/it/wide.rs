@@ -61,7 +61,7 @@ fn a_cold_write_changes_two_keys_and_the_caches_stay_within_the_budget() {
         // Each flush also changes the stored responses of the requests in flight.
         assert!(keys < 2.9 && reads < 4.0 && bytes < 2_000.0);
         let memory = metrics(&cluster, 0).await.by_label("banyan_memory_used_bytes", "part");
-        for part in ["read_cache", "state_cache", "actors"] {
+        for part in ["read_cache", "state_cache", "actors", "log_index"] {
             assert!((1.0..2.5e6).contains(&memory[part]), "{memory:?}");
         }
         fleet.check(0..1 + ROUNDS).await.unwrap();

@@ -314,6 +314,9 @@ impl Node {
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
         shards.cache_budget().set_bytes_max(crate::config::memory::read_cache_bytes(config.memory_bytes));
+        if let Some(bytes) = config.log_index_bytes_max {
+            banyan_raft::internal::limit_log_index(&groups, bytes);
+        }
         if let Some(quota) = config.subtree_bytes_max {
             shards.storage_limits().subtree_bytes_max.get_or_init(|| quota);
         }

@@ -47,6 +47,8 @@ pub struct Groups {
     pub(crate) held_logs: Mutex<BTreeMap<GroupId, u64>>,
     /// See [`crate::disk_space::record_shipped`].
     pub(crate) shipped: Mutex<BTreeMap<GroupId, u64>>,
+    /// See [`crate::log_budget`].
+    pub(crate) log_entries_max: Mutex<Option<u64>>,
     /// Limits how many groups elect their first leader concurrently.
     start_permits: Arc<Semaphore>,
     closed: AtomicBool,
@@ -89,6 +91,7 @@ impl Groups {
             first_leaders: Mutex::default(),
             held_logs: Mutex::default(),
             shipped: Mutex::default(),
+            log_entries_max: Mutex::default(),
             start_permits: Arc::new(Semaphore::new(STARTING_MAX)),
             closed: AtomicBool::new(false),
             emptied: OnceLock::new(),
@@ -373,16 +376,19 @@ impl Groups {
     }
 
     /// Periodically compacts the logs and removes old snapshot files. A sleeping group is skipped once its initial
-    /// entry is purged, because it has written nothing since the last check.
+    /// entry is purged, because it has written nothing since the last check, unless its log must make room for others.
     async fn reclaim_logs(groups: Weak<Groups>) {
         loop {
             tokio::time::sleep(COMPACTION_INTERVAL).await;
             let Some(this) = groups.upgrade() else { return };
-            for group in this.running() {
+            let running = this.running();
+            let shortened = crate::log_budget::shortened_logs(&this, &running);
+            for group in running {
                 group.drop_copy();
-                if !group.is_asleep() || group.has_founding_entry() {
+                let keep_max = shortened.get(&group.id()).copied();
+                if !group.is_asleep() || group.has_founding_entry() || keep_max.is_some() {
                     let held_after = this.held_logs.lock().get(&group.id()).copied();
-                    group.reclaim(held_after).await;
+                    group.reclaim(held_after, keep_max).await;
                 }
             }
         }

@@ -16,3 +16,4 @@ pub fn uses(group: GroupId, state: &ReadView<'_>, feature: LaterFeature) -> io::
     Ok(feature.is_in(&AppliedState::read(group, state)?.features))
 }
 pub use crate::disk_space::{exchange_disk_levels, quorum_disk_level, record_shipped};
+pub use crate::log_budget::{limit_log_index, log_index_bytes};

@@ -29,6 +29,7 @@ mod timers;
 mod disk_space;
 mod load;
 mod log;
+mod log_budget;
 mod machine;
 mod reclaim;
 mod replay;

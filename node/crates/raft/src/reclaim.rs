@@ -155,8 +155,9 @@ impl Group {
         metrics.purged.is_none() && metrics.last_applied.is_some()
     }
 
-    /// Purges log entries that no member needs, or that exceed the limit, but none after `held_after`.
-    pub(crate) async fn reclaim(&self, held_after: Option<u64>) {
+    /// Purges log entries that no member needs, or that exceed the limit, but none after `held_after`. `keep_max` lowers the
+    /// number of entries that are retained as a precaution.
+    pub(crate) async fn reclaim(&self, held_after: Option<u64>, keep_max: Option<u64>) {
         let Inner { raft, shared, config, .. } = &*self.inner;
         let has_founding_entry = self.has_founding_entry();
         let (durable, purged, last, lacking) = {
@@ -184,19 +185,21 @@ impl Group {
             let copy = shared.sent.parts(config.log_bytes_max / PARTS);
             (parts.before(PARTS_IN_MEMORY_MAX), beyond.or_else(|| parts.before(copy.max(PARTS))))
         };
-        if due > durable {
+        let over_budget = last.zip(keep_max).map(|(last, keep)| last.saturating_sub(keep));
+        if due.max(over_budget) > durable {
             let _ = raft.trigger().snapshot().await;
         }
         if shared.sent.is_followed() {
             return;
         }
-        let up_to = last.and_then(|last| up_to(last, config.log_keep_entries, lacking, beyond)).min(durable);
+        let keep = config.log_keep_entries.min(keep_max.unwrap_or(u64::MAX));
+        let up_to = last.and_then(|last| up_to(last, keep, lacking, beyond)).min(durable);
         shared.applied_log.lock().forget(purged);
         // Entries that no longer follow the held index are of no use to the backup.
         let up_to = up_to.min(held_after.filter(|held| Some(*held) >= purged).or(up_to));
         // Each purge costs an fsync, so purges are batched unless the log is too long.
         let begins = purged.map_or(0, |purged| purged + 1);
-        let worth = if beyond >= Some(begins) { 0 } else { config.purge_batch() };
+        let worth = if beyond.max(over_budget) >= Some(begins) { 0 } else { config.purge_batch() };
         if let Some(up_to) = up_to.filter(|up_to| *up_to >= begins + worth) {
             let _ = raft.trigger().purge_log(up_to).await;
             shared.surplus.fetch_max(up_to, Ordering::Relaxed);

@@ -317,10 +317,11 @@ fn chunk(copy: &Copy, vote: Vote, offset: u64, data: Bytes) -> v1::SnapshotChunk
 
 async fn read(copy: &Arc<Copy>, offset: u64) -> io::Result<Bytes> {
     let copy = copy.clone();
+    // The allocator returns freed memory to the thread that allocated it, and an idle blocking thread would keep it.
+    let mut data = Vec::with_capacity(CHUNK_BYTES);
     let read = task::blocking(move || {
         let mut file = File::open(&copy.file.path)?;
         file.seek(SeekFrom::Start(offset))?;
-        let mut data = Vec::with_capacity(CHUNK_BYTES);
         file.take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
         Ok(data.into())
     });

@@ -118,7 +118,10 @@ async fn measure(server: &mut Server, fleet: &Fleet, options: &WideOptions) -> F
         .into_iter()
         .try_fold(0, |peak, pid| peak_resident_bytes(pid).map(|own| own.max(peak)))?;
     figures.push(("peak memory of a node, MiB", peak as f64 / MIB));
-    figures.extend(server.page_table_bytes().await?.map(|bytes| ("table of pages, MiB", bytes / MIB)));
+    for (part, label) in [("page_table", "table of pages, MiB"), ("log_index", "index of the Raft logs, MiB")]
+    {
+        figures.extend(server.memory_bytes(part).await?.map(|bytes| (label, bytes / MIB)));
+    }
     if let Some(pid) = server.kill_and_restart().await {
         figures.push(("MiB read until a killed node is ready", statistic(pid, "io", "rchar")? as f64 / MIB));
     }

@@ -1,6 +1,6 @@
 //! Divides a node's memory budget among its caches and buffers (docs/decisions/0122).
 //!
-//! They get about a quarter. The rest is for the program, the shards, the requests in flight and sled's table of pages.
+//! They get about a third. The rest is for the program, the shards, the requests in flight and sled's table of pages.
 
 use std::{fs, path::Path};
 
@@ -33,6 +33,11 @@ pub(super) fn storage_defaults(budget: u64) -> banyan_storage::Config {
 /// Returns the size of the shards' read caches together.
 pub(crate) fn read_cache_bytes(budget: u64) -> usize {
     usize::try_from(budget / 32).unwrap_or(usize::MAX)
+}
+
+/// Returns the size of the index of all Raft logs.
+pub(super) fn log_index_bytes(budget: u64) -> u64 {
+    budget / 16
 }
 
 /// Returns the lowest limit of the process's cgroup and its ancestors, in version 1 or 2. In a container, the root is the

@@ -178,6 +178,7 @@ impl NodeMonitor {
         let parts = [
             ("actors", self.shards.actor_bytes() as u64),
             ("log_cache", stats.log_cache_bytes),
+            ("log_index", banyan_raft::internal::log_index_bytes(&self.groups)),
             ("log_queue", stats.log_queue_bytes),
             ("overlay", stats.overlay_bytes),
             ("page_table", state.page_table_bytes),

@@ -237,3 +237,18 @@ async fn a_group_that_is_used_does_not_sleep() {
         assert_eq!(group.serves_reads(), Ok(()));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sleeping_group_shortens_its_log_to_the_memory_limit() {
+    use banyan_raft::internal::{limit_log_index, log_index_bytes};
+    let cluster = Cluster::of_three(sleepy).await;
+    let mut written = crate::write_all(&cluster, 1, 1..100).await;
+    all_asleep(&cluster).await;
+    let bytes = || cluster.nodes.values().map(|node| log_index_bytes(&node.groups));
+    let limit = bytes().min().unwrap() * 3 / 4;
+    cluster.nodes.values().for_each(|node| limit_log_index(&node.groups, limit));
+    until("shorter logs", || async { bytes().all(|bytes| bytes <= limit).then_some(()) }).await;
+    assert!(bytes().all(|bytes| bytes > 0), "the newest entries remain");
+    written.extend(crate::write_all(&cluster, 1, 100..110).await);
+    cluster.agree_on(&written).await;
+}

@@ -102,10 +102,10 @@ impl Server {
         Ok(self.metrics().await?.and_then(|metrics| metrics.sum("banyan_state_changes_total")))
     }
 
-    /// Returns the only part of a node's memory that grows with its data, if the server reports it.
-    pub(super) async fn page_table_bytes(&self) -> Fallible<Option<f64>> {
+    /// Returns a part of the first node's memory, if the server reports it.
+    pub(super) async fn memory_bytes(&self, part: &str) -> Fallible<Option<f64>> {
         let parts = self.metrics().await?.map(|metrics| metrics.by_label("banyan_memory_used_bytes", "part"));
-        Ok(parts.and_then(|parts| parts.get("page_table").copied()))
+        Ok(parts.and_then(|parts| parts.get(part).copied()))
     }
 
     async fn metrics(&self) -> Fallible<Option<Metrics>> {
