@@ -8,6 +8,7 @@ use banyan_codec::onem2m::duration;
 use banyan_http::identity::no_longer_valid;
 use banyan_model::{Timestamp, onem2m::filter::parse_time, saf::DELAY_MS_MAX};
 use banyan_program::clock;
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// Maximum time for which a blocking request waits for its execution time.
@@ -112,6 +113,19 @@ pub(super) fn format(time: Timestamp) -> String {
     time.basic_digits().into_iter().map(char::from).collect()
 }
 
+/// Returns the time some milliseconds from now. It has microseconds, because a timeSeries rejects a repeated time, and an
+/// edge can handle several requests in one millisecond.
+pub(super) fn precise_time_after(millis: i64) -> Option<String> {
+    static PREVIOUS_MICROS: Mutex<u128> = Mutex::new(0);
+    let mut previous = PREVIOUS_MICROS.lock();
+    let now = clock::since_1970().as_micros();
+    // The cluster's time has only milliseconds. A larger step back is a correction of the clock.
+    *previous = if (now..now + 1_000_000).contains(&*previous) { *previous + 1 } else { now };
+    let time = i64::try_from(*previous / 1_000).ok()?.checked_add(millis)?;
+    let micros = *previous % 1_000;
+    (0..=Timestamp::LAST.0).contains(&time).then(|| format!("{}{micros:03}", format(Timestamp(time))))
+}
+
 /// Returns the time that is a duration, such as `PT10S` or `-PT10S`, after `base`.
 pub(super) fn after(base: Timestamp, text: &str) -> Option<Timestamp> {
     let millis = i64::try_from(duration(text.trim_start_matches('-'))?.as_millis()).ok()?;
@@ -145,5 +159,17 @@ fn expiry(
             Err(OneM2mResponse::bad_request(format!("{name}: must be later than X-M2M-OET")))
         }
         time => Ok(time),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relative_generation_times_are_unique() {
+        let times: Vec<String> = (0..500).map(|_| precise_time_after(0).unwrap()).collect();
+        assert!(times.is_sorted_by(|one, next| one < next));
+        assert!(parse_time(&times[0]).is_some_and(|time| time <= now()));
     }
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use banyan_codec::onem2m::{Element, Serialization, Specializations, check_creatable};
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Timestamp, Value,
+    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     internal::Reason,
     onem2m::{
         address, copies, extra,
@@ -128,9 +128,7 @@ impl Call {
         // XML does not distinguish numbers from strings.
         let is_xml = self.parameters.head.serialization == Serialization::Xml;
         let millis: i64 = if is_xml { sent.trim_matches('"') } else { sent }.parse().ok()?;
-        let time =
-            timing::now().0.checked_add(millis).filter(|time| (0..=Timestamp::LAST.0).contains(time))?;
-        to_raw_value(&timing::format(Timestamp(time))).ok()
+        to_raw_value(&timing::precise_time_after(millis)?).ok()
     }
 
     pub(super) async fn update(mut self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
