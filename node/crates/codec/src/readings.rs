@@ -7,7 +7,7 @@
 //!
 //! If the content has no absolute time (a bare value, a relative time, or a local time without a zone), times are
 //! relative to a reference that is known only on arrival. The [`MeasuredSpan`](banyan_model::readings::MeasuredSpan)
-//! stored with the batch preserves that reference.
+//! stored with the batch preserves that reference, or else a parameter of its media type does.
 
 pub(crate) mod batch;
 mod builder;

@@ -67,15 +67,14 @@ impl NewBatch {
     }
 }
 
-/// Reads a published message, which is stored even if it comes from a wrong clock. A reading that is too far ahead gets the
-/// arrival time `at`.
+/// Reads content that is stored even if it comes from a wrong clock, such as an MQTT message. A reading that is too far ahead
+/// counts as having no timestamp.
 ///
 /// # Errors
-/// The payload is not a valid batch for another reason.
-pub fn read_message(media_type: &str, payload: &[u8], at: Timestamp) -> Result<NewBatch, Refusal> {
-    let arrival = Arrival { at, time: None, zone: None };
-    let builder = Builder { accepts_future: true, ..Builder::new(at, Some(arrival)) };
-    NewBatch::read_into(builder, Some(media_type), payload, arrival)
+/// The content is not a valid batch for another reason.
+pub fn read_message(media_type: Option<&str>, bytes: &[u8], arrival: Arrival) -> Result<NewBatch, Refusal> {
+    let builder = Builder { accepts_future: true, ..Builder::new(arrival.at, Some(arrival)) };
+    NewBatch::read_into(builder, media_type, bytes, arrival)
 }
 
 /// Returns the readings in stored content, oldest first. `created` is the arrival time, which also applies to all
@@ -129,7 +128,7 @@ fn read_stored(
         builder.date_from(origin, span);
     }
     // For a compressed payload, release 0.4.0 stored the span of the envelope.
-    if media_type.is_some_and(sparkplug::is_media_type) {
+    if media_type.is_some_and(sparkplug::is_media_type) && sparkplug::is_compressed(bytes) {
         for reading in &mut builder.dated {
             reading.time = reading.time.max(span.first).min(span.last);
         }

@@ -238,8 +238,11 @@ impl Builder {
             ));
         }
         let origin = arrival.time.unwrap_or(arrival.at);
-        let latest =
-            Timestamp(if self.accepts_future { origin.0.saturating_add(AHEAD_MAX) } else { i64::MAX });
+        let latest = Timestamp(if self.accepts_future {
+            origin.max(arrival.at).0.saturating_add(AHEAD_MAX)
+        } else {
+            i64::MAX
+        });
         let has_times = |span: &MeasuredSpan| {
             *span != MeasuredSpan::at(origin)
                 || arrival.time.is_some()

@@ -54,7 +54,7 @@ mod tests {
             let at = Timestamp(AT * 1000);
             let arrival = Arrival { at, time: None, zone: None };
             let forecast = NewBatch::read_ahead(Some(&declared), payload.as_bytes(), arrival, 20 * DAY * 1000).unwrap();
-            let message = read_message(&declared, payload.as_bytes(), at).unwrap();
+            let message = read_message(Some(&declared), payload.as_bytes(), arrival).unwrap();
 
             for (NewBatch { media_type, span, .. }, offset_max) in [(forecast, 20 * DAY), (message, DAY)] {
                 prop_assert_eq!(split_origin(&media_type).0, SENML);

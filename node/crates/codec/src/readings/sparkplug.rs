@@ -12,6 +12,7 @@ mod payload;
 mod wire;
 
 pub use definitions::Definitions;
+pub(super) use payload::is_compressed;
 
 use super::{
     builder::{Builder, NAME_MAX},

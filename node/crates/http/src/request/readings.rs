@@ -1,7 +1,7 @@
 //! Content with readings, and the request that stores it in a container as one contentInstance.
 
 use banyan_codec::{
-    internal::{set_origin, split_origin},
+    internal::{read_message, set_origin, split_origin},
     readings::{Arrival, NewBatch},
 };
 use banyan_model::{
@@ -80,7 +80,7 @@ pub(crate) fn add_span_at(request: &mut RequestPrimitive, accepted: Option<Times
         return;
     }
     let arrival = Arrival { at: now(), time: None, zone: None };
-    let batch = read_accepted(arrival, accepted, |arrival| NewBatch::read(Some(media_type), octets, arrival));
+    let batch = read_accepted(arrival, accepted, |arrival| read_message(Some(media_type), octets, arrival));
     if let Ok(NewBatch { span: Some(span), media_type: readings_type, .. }) = batch {
         if !super::target::is_for_apoc(&request.target) {
             set_origin(media_type, split_origin(&readings_type).1);

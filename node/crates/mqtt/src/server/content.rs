@@ -9,7 +9,7 @@ mod sparkplug_topic;
 
 use crate::protocol::{MessageRefusal, RefusalCause};
 use banyan_codec::readings::{
-    READINGS_MAX,
+    Arrival, READINGS_MAX,
     sparkplug::{self, Definitions},
 };
 use banyan_http::request::readings::{guess_media_type, now};
@@ -51,7 +51,8 @@ impl Classification {
         readings_type: &str,
         payload: &[u8],
     ) -> Result<Classification, MessageRefusal> {
-        match banyan_codec::internal::read_message(readings_type, payload, now()) {
+        let arrival = Arrival { at: now(), time: None, zone: None };
+        match banyan_codec::internal::read_message(Some(readings_type), payload, arrival) {
             Ok(batch) => {
                 Ok(Classification { span: batch.span, ..Self::untimed(content_type, &batch.media_type) })
             }

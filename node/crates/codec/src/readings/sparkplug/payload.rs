@@ -77,6 +77,11 @@ pub(super) fn visit<'d, E: From<Malformed> + From<Oversized>>(
     })
 }
 
+/// Returns true if a payload is the envelope of a compressed one.
+pub(crate) fn is_compressed(payload: &[u8]) -> bool {
+    header(payload).is_ok_and(|header| header.compressed_body.is_some())
+}
+
 /// The fields of a payload that apply to all its metrics.
 struct Header<'a> {
     timestamp: Option<u64>,

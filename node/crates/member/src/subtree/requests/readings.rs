@@ -7,8 +7,8 @@ use crate::subtree::{
     handle::Inner,
     state::view::{View, ViewError},
 };
-use banyan_codec::internal::{set_origin, split_origin};
-use banyan_codec::readings::{Arrival, Deletion, FORECAST_MAX_MS, NewBatch, Reading, stored};
+use banyan_codec::internal::{read_message, set_origin, split_origin};
+use banyan_codec::readings::{Arrival, Deletion, FORECAST_MAX_MS, Reading, stored};
 use banyan_model::{
     Command, Content, Method, Operation, Refusal, Representation, RequestPrimitive, ResponsePrimitive,
     StatusCode, Timestamp, Value, envelope, forwarded,
@@ -189,7 +189,7 @@ fn forwarded_span(
     if let Some(span) = claimed.filter(matches_content) {
         return Some((span, None));
     }
-    let batch = NewBatch::read(media_type, bytes, Arrival { at, time: None, zone: None }).ok()?;
+    let batch = read_message(media_type, bytes, Arrival { at, time: None, zone: None }).ok()?;
     // This SCL may adjust the instance's creationTime, but readings without a time of their own keep the original one.
     let span = batch.span.or(created.filter(|_| batch.count > 0).map(MeasuredSpan::at))?;
     Some((span, Some(batch.media_type).filter(|name| split_origin(name).1.is_some())))
