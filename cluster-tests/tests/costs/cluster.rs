@@ -25,10 +25,10 @@ const COUNT: u64 = 200;
 /// Followers apply the last entries after the response, which must not count as idle work.
 const FOLLOWERS_APPLY_WITHIN: Duration = Duration::from_millis(100);
 
-/// 5% above the measured count, because a busy machine batches fewer messages and entries together.
-const CREATE_MAX: u64 = 430;
-const ONEM2M_CREATE_MAX: u64 = 490;
-const COLD_CREATE_MAX: u64 = 635;
+/// About 8% above the measured count, because a busy machine batches fewer messages and entries together.
+const CREATE_MAX: u64 = 400;
+const ONEM2M_CREATE_MAX: u64 = 440;
+const COLD_CREATE_MAX: u64 = 600;
 
 #[derive(Parser)]
 struct Program {
