@@ -306,6 +306,7 @@ impl Node {
         };
         let id = identity(&store).await?;
         let links = Links::new(config.raft.link_queue_bytes_max);
+        let log_index_bytes = crate::config::memory::log_index_bytes(config.memory_bytes, &config.raft);
         let groups = Groups::new(id, store.clone(), links.clone(), config.raft);
         let directory =
             Directory::open_until(config.directory, config.restore_until, id, store.clone(), groups.clone())
@@ -314,7 +315,7 @@ impl Node {
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
         shards.cache_budget().set_bytes_max(crate::config::memory::read_cache_bytes(config.memory_bytes));
-        if let Some(bytes) = config.log_index_bytes_max {
+        if let Some(bytes) = log_index_bytes {
             banyan_raft::internal::limit_log_index(&groups, bytes);
         }
         if let Some(quota) = config.subtree_bytes_max {

@@ -26,9 +26,6 @@ pub struct ValidConfig {
     pub raft: banyan_raft::Config,
     pub storage: banyan_storage::Config,
     pub memory_bytes: u64,
-    /// `None` if the operator has chosen how many entries the logs retain.
-    #[doc(hidden)]
-    pub log_index_bytes_max: Option<u64>,
     pub subtree: subtree::Config,
     pub subtree_bytes_max: Option<u64>,
     pub request: request::Config,
@@ -119,11 +116,6 @@ impl Config {
             raft,
             storage,
             memory_bytes,
-            log_index_bytes_max: self
-                .raft
-                .log_keep_entries
-                .is_none()
-                .then(|| memory::log_index_bytes(memory_bytes)),
             subtree,
             subtree_bytes_max: self.policy.subtree_bytes_max.filter(|bytes| *bytes > 0),
             request,
