@@ -150,11 +150,14 @@ class Scenario:
         time.sleep(ACME_WRITES_WITHIN)
         self.device.create(DEVICE, 3, "m2m:cnt", rn="last-change")
         time.sleep(ACME_WRITES_WITHIN)
+        edge = self.banyan.processes[-1]
         with self.acme.killed(0):
             self.app.expect("5103", "retrieve", f"{REMOTE_DEVICE}/data")
             value = self.write(self.app, APP, "/id-mn")
-        # ACME accepts requests before it has loaded the definitions of attributes.
+            # ACME listens before it has loaded the definitions of attributes, and rejects valid requests as invalid until then.
+            edge.send_signal(signal.SIGSTOP)
         self.acme.wait_until(lambda: self.acme.log.read_text().count("CSE started") == 2)
+        edge.send_signal(signal.SIGCONT)
         self.assert_arrived(self.device, REMOTE_APP, self.announced, "dev", value)
         self.values_flow_both_ways()
 
