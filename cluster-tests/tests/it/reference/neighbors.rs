@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::forwarding::create_container;
-use crate::support::beside;
+use crate::support::{beside, busy};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(400);
 pub(super) const ALICE: &str = "/m2m/applications/alice";
@@ -31,7 +31,7 @@ pub(super) const HANGING: u16 = 0;
 fn a_hanging_webhook_leaves_slots_to_other_subscribers() {
     /// The slots of both edges.
     const SLOTS: usize = 512;
-    beside(LIMIT, || async {
+    busy(LIMIT, || async {
         let site = start().await;
         let alice = customer(&site, "alice", &["own"]).await;
         let bob = customer(&site, "bob", &[]).await;
