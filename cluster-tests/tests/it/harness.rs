@@ -11,7 +11,7 @@ use cluster_tests::cluster::{Cluster, Config, is_ready};
 use cluster_tests::oracle::stored;
 use cluster_tests::process::cpu_time;
 
-use crate::support::{application, beside, busy, cluster, expect};
+use crate::support::{alone, application, beside, cluster, expect};
 
 /// Creates a fake binary that listens on the `admin` address in its configuration and responds to every request with 200.
 fn fake_binaries(dir: &Path) -> Binaries {
@@ -78,7 +78,8 @@ fn a_process_that_exits_early_fails_the_test_with_its_log() {
 #[test]
 #[ignore = "extended: large-clusters"]
 fn instances_are_read_in_parts_if_they_exceed_one_response() {
-    busy(Duration::from_secs(60), || async {
+    // An unoptimized leader parses each value for up to half a second. Beside other tests, it would lose its lease.
+    alone(Duration::from_secs(60), || async {
         let cluster = cluster(Config::default()).await;
         let (mut device, collection) = application(&cluster, "measured").await;
         // A response is limited to 16 MiB.
