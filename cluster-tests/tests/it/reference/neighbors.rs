@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::forwarding::create_container;
-use crate::support::{beside, busy};
+use crate::support::{alone, beside};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(400);
 pub(super) const ALICE: &str = "/m2m/applications/alice";
@@ -31,7 +31,8 @@ pub(super) const HANGING: u16 = 0;
 fn a_hanging_webhook_leaves_slots_to_other_subscribers() {
     /// The slots of both edges.
     const SLOTS: usize = 512;
-    busy(LIMIT, || async {
+    // An unoptimized leader is slow to queue so many notifications. Beside other tests, it would lose its lease.
+    alone(LIMIT, || async {
         let site = start().await;
         let alice = customer(&site, "alice", &["own"]).await;
         let bob = customer(&site, "bob", &[]).await;
