@@ -26,12 +26,18 @@ const QUERIES: usize = 8;
 const WEBSOCKETS: usize = 600;
 const WEBSOCKET_MESSAGE_BYTES: usize = 900_000;
 const PUBLISHERS: usize = 128;
+/// Enough applications to cover most shards, and the number of containers in each.
+const AGING_APPLICATIONS: usize = 32;
+const AGING_CONTAINERS: usize = 1_000;
+const RETENTION_S: i64 = 3_600;
 const DELETION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(super) enum Scenario {
     /// Delete a tree of MQTT topics.
     Deletion,
+    /// Let the values of many containers expire at the same time, as after an outage.
+    Expiry,
     /// Notify a server that never responds.
     Webhooks,
     /// Fill the HTTP listener with idle connections.
@@ -59,6 +65,9 @@ impl Neighbor<'_> {
         match scenario {
             Scenario::Deletion => {
                 try_join_all((0..PUBLISHERS).map(|first| self.publish(first))).await?;
+            }
+            Scenario::Expiry => {
+                try_join_all((0..AGING_APPLICATIONS).map(|number| self.store_aging(number))).await?;
             }
             Scenario::Webhooks => {
                 let server = Subscriber::start().await;
@@ -95,6 +104,7 @@ impl Neighbor<'_> {
     pub(super) async fn disturb(&self, scenario: Scenario) -> Fallible<String> {
         match scenario {
             Scenario::Deletion => self.delete().await,
+            Scenario::Expiry => self.expire().await,
             Scenario::Webhooks => {
                 create(self.customer, "/containers/c/contentInstances", "text/plain", ["1".to_owned()])
                     .await?;
@@ -165,6 +175,44 @@ impl Neighbor<'_> {
             }
         }
         Err("the deletion did not finish".into())
+    }
+
+    /// Registers an application whose containers each have an age limit and one value.
+    async fn store_aging(&self, application: usize) -> Fallible<()> {
+        let customer = Customer::register(self.site, &format!("aging{application}")).await?;
+        let mut connection = Connection::over(customer.connect().await?);
+        for number in 0..self.scaled(AGING_CONTAINERS) {
+            let container = json!({"container": {"id": format!("c{number}"), "maxInstanceAge": format!("PT{RETENTION_S}S")}});
+            for request in [
+                customer.post("/containers", "application/json", &container.to_string()),
+                customer.post(&format!("/containers/c{number}/contentInstances"), "text/plain", "1"),
+            ] {
+                timeout(TIMEOUT, exchange(&mut connection, &request, &[201])).await??;
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances all clocks past the age limit, and waits until the newest value of each application has expired.
+    async fn expire(&self) -> Fallible<String> {
+        let containers = self.scaled(AGING_CONTAINERS);
+        let administrator = self.site.administrator();
+        let start = Instant::now();
+        self.site.set_clocks_ahead(2 * RETENTION_S);
+        for application in 0..AGING_APPLICATIONS {
+            let container = format!("/m2m/applications/aging{application}/containers/c{}", containers - 1);
+            while administrator.get(&format!("{container}/contentInstances/latest")).await.status != 404 {
+                if start.elapsed() > DELETION_TIMEOUT {
+                    return Err("the expiry did not finish".into());
+                }
+                sleep(Duration::from_millis(200)).await;
+            }
+        }
+        Ok(format!(
+            "{} containers in {:.1} s",
+            AGING_APPLICATIONS * containers,
+            start.elapsed().as_secs_f64()
+        ))
     }
 
     async fn sum(&self, metric: &str) -> Fallible<f64> {
