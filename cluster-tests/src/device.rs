@@ -169,7 +169,7 @@ impl Device {
     /// No response.
     pub async fn raw(&mut self, request: &[u8], no_body: bool) -> Result<Reply, Error> {
         let mut connection = match self.connection.take() {
-            Some(connection) if connection.is_open() => connection,
+            Some(connection) if connection.is_reusable() => connection,
             _ => Connection::open(&self.edges[self.current], Duration::from_secs(2)).await?,
         };
         let reply = {

@@ -77,8 +77,6 @@ fn a_long_collection_is_listed_completely() {
             let time = owner.retrieve(&format!("{collection}?attributeAccessor=creationTime")).await;
             assert!(expect("one attribute", 200, time).header("content-length").is_some());
         }
-        // The edge may have closed the first connection as idle.
-        let mut owner = cluster.device(OWNER);
         let reply = owner.delete(&format!("{containers}/c0000")).await;
         expect("delete", 204, reply);
         let fewer = expect("again", 200, owner.retrieve(&containers).await);

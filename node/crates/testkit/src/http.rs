@@ -100,6 +100,15 @@ impl Connection {
             .map_err(|source| Error::Connect { to: to.to_owned(), source })?;
         Ok(Connection::over(stream))
     }
+
+    /// Like [`Connection::is_open`], but also returns false if the server has closed the connection while it was idle.
+    pub fn is_reusable(&self) -> bool {
+        self.open
+            && self
+                .stream
+                .try_read(&mut [0])
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -295,6 +304,18 @@ mod tests {
             (201, &b"abc"[..], Some("/m2m/x"))
         );
         assert!(connection.is_open());
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_is_reusable_until_the_server_closes_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let to = listener.local_addr().unwrap().to_string();
+        let connection = Connection::open(&to, Duration::from_secs(30)).await.unwrap();
+        let accepted = listener.accept().await.unwrap();
+        assert!(connection.is_reusable());
+        drop(accepted);
+        connection.stream.readable().await.unwrap();
+        assert!(connection.is_open() && !connection.is_reusable());
     }
 
     #[tokio::test]
