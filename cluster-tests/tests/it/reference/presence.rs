@@ -256,34 +256,42 @@ fn each_removal_of_an_scl_is_logged_and_audited_with_its_contents() {
 #[test]
 #[ignore = "extended: gateways"]
 fn scls_that_expire_between_other_resources_are_all_audited() {
-    const SCLS: i64 = 60;
-    beside(LIMIT, || async {
-        let mut site = Installation::init(Options::default()).await;
-        site.start_cluster().await;
-        let operator = site.administrator();
-        let first = banyan::clock::now().0 + HOUR_S * 1_000;
-        for number in 0..SCLS {
-            // The container wakes the leader just before its scl expires.
-            let at = |offset| Timestamp(first + 30 * number + offset).to_string();
-            let id = format!("site-{number}");
-            operator
-                .post("/m2m/scls", body::scl(&id, &format!("https://{id}.invalid/m2m")))
-                .await
-                .expect(201);
-            let container = json!({"container": {"id": "c", "expirationTime": at(0)}});
-            operator.post(&format!("/m2m/scls/{id}/containers"), container).await.expect(201);
-            let expiration = json!({"expirationTime": at(1 + number % 4)});
-            operator.put(&format!("/m2m/scls/{id}/expirationTime"), expiration).await.expect(200);
-        }
-        site.stop_cluster(Signal::Terminate).await;
-        site.set_clocks_ahead((first - banyan::clock::now().0) / 1_000 - 5);
-        site.start_cluster().await;
-        for number in 0..SCLS {
-            wait_for_status(&operator, &format!("/m2m/scls/site-{number}"), 404).await;
-            let audit = site.ctl(&format!("audit --device site-{number}"));
-            assert!(audit.contains("expire"), "site-{number}: {audit}");
-        }
-    });
+    beside(LIMIT, || check_expiry((0..60).map(|number| format!("site-{number}")).collect(), 30));
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn more_scls_than_one_step_removes_expire_together_and_are_all_audited() {
+    let is_in_first_shard =
+        |id: &String| banyan_model::Path::scl_base().child("scls").child(id).slot().0 < u64::MAX / 64;
+    let ids =
+        || (0..10_000).map(|number| format!("site-{number}")).filter(is_in_first_shard).take(40).collect();
+    beside(LIMIT, || check_expiry(ids(), 0));
+}
+
+/// Lets scls expire at an interval, and checks that each removal is audited.
+async fn check_expiry(ids: Vec<String>, interval_ms: i64) {
+    let mut site = Installation::init(Options::default()).await;
+    site.start_cluster().await;
+    let operator = site.administrator();
+    let first = banyan::clock::now().0 + HOUR_S * 1_000;
+    for (id, number) in ids.iter().zip(0..) {
+        // The container wakes the leader just before its scl expires.
+        let at = |offset| Timestamp(first + interval_ms * number + offset).to_string();
+        operator.post("/m2m/scls", body::scl(id, &format!("https://{id}.invalid/m2m"))).await.expect(201);
+        let container = json!({"container": {"id": "c", "expirationTime": at(0)}});
+        operator.post(&format!("/m2m/scls/{id}/containers"), container).await.expect(201);
+        let expiration = json!({"expirationTime": at(1 + number % 4)});
+        operator.put(&format!("/m2m/scls/{id}/expirationTime"), expiration).await.expect(200);
+    }
+    site.stop_cluster(Signal::Terminate).await;
+    site.set_clocks_ahead((first - banyan::clock::now().0) / 1_000 - 5);
+    site.start_cluster().await;
+    for id in ids {
+        wait_for_status(&operator, &format!("/m2m/scls/{id}"), 404).await;
+        let audit = site.ctl(&format!("audit --device {id}"));
+        assert!(audit.contains("expire"), "{id}: {audit}");
+    }
 }
 
 async fn check_removal(site: &Installation, action: &str, contents: &str) {

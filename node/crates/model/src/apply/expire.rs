@@ -3,6 +3,7 @@
 
 use super::{
     Answer, Effect, deferred, delete,
+    deletion_budget::INLINE_RECORDS_MAX,
     instances::{self, Limits},
     reply, series, subscription,
     subscription::ResourceChange,
@@ -18,10 +19,19 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Maximum number of expiry index entries that one command reads.
-const DUE_MAX: usize = 256;
-/// Number of changes after which a command starts no further deletion.
-const CHANGES_MAX: usize = 4096;
+/// The work of one command. Replicas must agree on it.
+#[derive(Clone, Copy)]
+struct Budget {
+    /// Maximum number of expiry index entries that the command reads.
+    due_max: usize,
+    /// Number of changes after which the command starts no further deletion.
+    changes_max: usize,
+}
+
+/// All shards of a node may have a backlog at the same time, and a request then waits for one command of each.
+const BUDGET: Budget = Budget { due_max: 32, changes_max: INLINE_RECORDS_MAX };
+/// The budget until the feature `stepped-deletion` is enabled.
+const BUDGET_OF_0_4: Budget = Budget { due_max: 256, changes_max: 4096 };
 /// Maximum expected delay in expiring an idle client session of the reply table, in milliseconds. The leader's timer is
 /// exact, but an election takes seconds.
 const LATE_MS: i64 = 60_000;
@@ -31,6 +41,7 @@ const LATE_MS: i64 = 60_000;
 pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<V> {
     // No originator causes an expiration.
     writer.entity = None;
+    let budget = if writer.journal.deletes_in_steps { BUDGET } else { BUDGET_OF_0_4 };
     let mut due = Vec::new();
     let mut corrupt = None;
     writer.staged.scan(&Range::due_until(writer.at), false, &mut |key, record| {
@@ -38,7 +49,7 @@ pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<
             (Some(at), Record::Due { path }) => due.push((at, path)),
             _ => corrupt = Some(writer.staged.corrupt(key)),
         }
-        if corrupt.is_none() && due.len() < DUE_MAX {
+        if corrupt.is_none() && due.len() < budget.due_max {
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())
@@ -48,19 +59,19 @@ pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<
         return Err(corrupt);
     }
     for (at, path) in due {
-        if writer.change_count() >= CHANGES_MAX {
+        if writer.change_count() >= budget.changes_max {
             break;
         }
         // Skip a resource that this command has already deleted together with an ancestor.
         if writer.staged.get(&Key::due(at, &path))?.is_some() {
-            expire_one(writer, at, &path)?;
+            expire_one(writer, at, &path, budget)?;
             // A large tree is hidden only from the next command on.
             if writer.staged.has(&crate::deletion::marker(&path))? {
                 break;
             }
         }
     }
-    forget_sessions(writer)?;
+    forget_sessions(writer, budget)?;
     if let Some(next) = next_due(&writer.staged)? {
         writer.effect(Effect::Due(next));
     }
@@ -85,6 +96,7 @@ fn expire_one<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     at: Timestamp,
     path: &Path,
+    budget: Budget,
 ) -> Result<(), V::Error> {
     if crate::deferred::is_place(path) {
         return deferred::forget(writer, at, path);
@@ -101,7 +113,7 @@ fn expire_one<V: TreeView>(
                 return Ok(());
             };
             let limits = Limits::of(&resource.representation);
-            let most = CHANGES_MAX.saturating_sub(writer.change_count()).max(1);
+            let most = budget.changes_max.saturating_sub(writer.change_count()).max(1);
             if instances::evict_some(writer, &container, &mut state, &limits, most)?.count > 0 {
                 state.change(writer.at);
                 writer.put_instances(&container, state.clone());
@@ -131,17 +143,17 @@ fn expire_one<V: TreeView>(
     }
 }
 
-/// Deletes idle sessions and their replies, up to `CHANGES_MAX` changes. A session is deleted after its last reply.
+/// Deletes idle sessions and their replies, within the budget. A session is deleted after its last reply.
 ///
 /// A session that is long overdue has not really been idle for that long: a leader with a fast clock took over, and
 /// clients are retrying requests to which the former leader did not respond. The idle time of such a session restarts
 /// now.
-fn forget_sessions<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Result<(), V::Error> {
+fn forget_sessions<V: TreeView>(writer: &mut CommandContext<'_, V>, budget: Budget) -> Result<(), V::Error> {
     for (session, forgotten_at) in sessions(&writer.staged)? {
         if forgotten_at > writer.at {
             continue;
         }
-        if writer.change_count() >= CHANGES_MAX {
+        if writer.change_count() >= budget.changes_max {
             break;
         }
         if writer.at.0.saturating_sub(forgotten_at.0) > LATE_MS {

@@ -1,13 +1,15 @@
 //! The leader's expiry timer, which proposes `Expire` when a resource expires.
 
+use super::deletions::delay_after;
 use crate::{
     clock,
     subtree::{ShardHandle, handle::Inner},
 };
 use banyan_model::{Timestamp, apply};
 use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 
-/// Delay between two batches of resources that expired together, so that other writes can proceed.
+/// Minimum delay between two batches of resources that expired together, so that other writes can proceed.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// Delay after a failed proposal.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -46,7 +48,13 @@ pub(crate) async fn run(shard: Arc<Inner>) {
         // The resource may have been deleted or changed.
         let is_due = |due: Option<Timestamp>| due.is_some_and(|due| due <= clock::now());
         if shard.read(|view| apply::next_due(view)).is_ok_and(is_due) {
-            tokio::time::sleep(if expire(&shard, &mut checked).await { BATCH_DELAY } else { PAUSE }).await;
+            let started = Instant::now();
+            let delay = if expire(&shard, &mut checked).await {
+                delay_after(started.elapsed()).max(BATCH_DELAY)
+            } else {
+                PAUSE
+            };
+            tokio::time::sleep(delay).await;
         }
     }
 }

@@ -22,6 +22,9 @@ use std::{fmt, ops::ControlFlow};
 /// The number of expiry index entries that are checked in one step.
 const DUE_MAX: usize = 1_024;
 
+/// The number of expired scls that are removed in one step. After a network outage, a whole fleet expires together.
+const REMOVALS_MAX: usize = 16;
+
 /// The number of containers that are counted. No entry is applied meanwhile.
 const COUNTED_MAX: u64 = 4_096;
 
@@ -140,6 +143,9 @@ impl ShardHandle {
             })?;
             let mut expired = Vec::new();
             for (time, path) in &due {
+                if expired.len() == REMOVALS_MAX {
+                    break;
+                }
                 if let Some(scl) = scl_at(&Tree::new(view, &shard.scl), path)?
                     && scl.representation.datetime("expirationTime") == *time
                 {

@@ -310,7 +310,7 @@ fn compare(store: &Store, oracle: &Store, seed: u64, seen: &mut BTreeSet<&str>) 
         let known = oracle.tree(false);
         for one in [&mut shard, &mut oracle] {
             one.at.0 += 1_000;
-            one.apply(vec![Operation::Expire; 20]);
+            one.apply(vec![Operation::Expire; 40]);
         }
         seen.extend(shard.pending().map(|_| "expiry"));
         for _ in 0..12 {
@@ -442,4 +442,50 @@ fn the_steps_of_an_eviction_leave_overdue_instances_to_the_expiry() {
         shard.finish();
         assert_eq!(shard.records(*b"i", false).len(), 30);
     });
+}
+
+fn age_limit(millis: u64) -> Attributes {
+    vec![(
+        "maxInstanceAge",
+        Value::Duration(banyan_model::time::XsdDuration { millis, ..Default::default() }),
+    )]
+}
+
+/// Fills containers, lets all instances expire, and returns how many each `Expire` has evicted.
+fn evictions_per_entry(mut shard: TestShard, containers: usize, instances: usize) -> Vec<usize> {
+    let [application, _] = applications();
+    shard.apply([create(&application, ResourceType::Application, Vec::new())]);
+    for number in 0..containers {
+        let container = application.child("containers").child(format!("c{number}"));
+        shard.apply([create(&container, ResourceType::Container, age_limit(1_000))]);
+        shard.apply(vec![instance(&container, None, 1, Vec::new()); instances]);
+    }
+    shard.at.0 += 3_600_000;
+    let mut left = containers * instances;
+    let mut evictions = Vec::new();
+    while left > 0 {
+        shard.apply([Operation::Expire]);
+        let evicted = left - shard.records(*b"i", false).len();
+        assert!(evicted > 0, "the expiry makes no progress");
+        evictions.push(evicted);
+        left -= evicted;
+    }
+    evictions
+}
+
+#[test]
+fn a_backlog_expires_in_small_entries() {
+    with_store(|store| {
+        assert_eq!(evictions_per_entry(TestShard::with_steps(store), 100, 1), [32, 32, 32, 4])
+    });
+    with_store(|store| {
+        assert_eq!(evictions_per_entry(TestShard::with_steps(store), 1, 2_500), [1_024, 1_024, 452])
+    });
+}
+
+#[test]
+fn a_backlog_expires_as_in_release_0_4_0_until_the_feature_is_enabled() {
+    let start = |store: &Store| TestShard::start(store, OLD, Timestamp(1_000));
+    with_store(|store| assert_eq!(evictions_per_entry(start(store), 300, 1), [256, 44]));
+    with_store(|store| assert_eq!(evictions_per_entry(start(store), 1, 4_100), [4_096, 4]));
 }
