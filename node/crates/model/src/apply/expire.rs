@@ -5,7 +5,7 @@ use super::{
     Answer, Effect, deferred, delete,
     deletion_budget::INLINE_RECORDS_MAX,
     instances::{self, Limits},
-    reply, series, subscription,
+    series, session_expiry, subscription,
     subscription::ResourceChange,
     tombstone,
     writer::{CommandContext, DETECTION, SubscriptionTarget},
@@ -32,9 +32,6 @@ struct Budget {
 const BUDGET: Budget = Budget { due_max: 32, changes_max: INLINE_RECORDS_MAX };
 /// The budget until the feature `stepped-deletion` is enabled.
 const BUDGET_OF_0_4: Budget = Budget { due_max: 256, changes_max: 4096 };
-/// Maximum expected delay in expiring an idle client session of the reply table, in milliseconds. The leader's timer is
-/// exact, but an election takes seconds.
-const LATE_MS: i64 = 60_000;
 
 /// Deletes expired resources, evicts old instances and expires idle sessions. `Effect::Due` gives the time of the next
 /// `Expire`, which is due immediately if work remains.
@@ -71,7 +68,7 @@ pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<
             }
         }
     }
-    forget_sessions(writer, budget)?;
+    session_expiry::expire(writer, budget.changes_max)?;
     if let Some(next) = next_due(&writer.staged)? {
         writer.effect(Effect::Due(next));
     }
@@ -88,8 +85,7 @@ pub fn next_due<V: TreeView>(view: &V) -> Result<Option<Timestamp>, V::Error> {
         next = Key::due_time(key);
         ControlFlow::Break(())
     })?;
-    let forgotten = sessions(view)?.into_iter().map(|(_, at)| at).min();
-    Ok(next.into_iter().chain(forgotten).min())
+    Ok(next.into_iter().chain(session_expiry::next_due(view)?).min())
 }
 
 fn expire_one<V: TreeView>(
@@ -141,45 +137,4 @@ fn expire_one<V: TreeView>(
             tombstone::expire(writer, path)
         }
     }
-}
-
-/// Deletes idle sessions and their replies, within the budget. A session is deleted after its last reply.
-///
-/// A session that is long overdue has not really been idle for that long: a leader with a fast clock took over, and
-/// clients are retrying requests to which the former leader did not respond. The idle time of such a session restarts
-/// now.
-fn forget_sessions<V: TreeView>(writer: &mut CommandContext<'_, V>, budget: Budget) -> Result<(), V::Error> {
-    for (session, forgotten_at) in sessions(&writer.staged)? {
-        if forgotten_at > writer.at {
-            continue;
-        }
-        if writer.change_count() >= budget.changes_max {
-            break;
-        }
-        if writer.at.0.saturating_sub(forgotten_at.0) > LATE_MS {
-            reply::restart_idle_time(writer, session)?;
-            continue;
-        }
-        if reply::forget(writer, session, 0, u64::MAX)? == u64::MAX {
-            writer.staged.delete(Key::session(session));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the shard's sessions, one for each client process, with their expiration times.
-fn sessions<V: TreeView>(view: &V) -> Result<Vec<(u64, Timestamp)>, V::Error> {
-    let mut sessions = Vec::new();
-    let mut corrupt = None;
-    view.scan(&Range::sessions(), false, &mut |key, record| match (Key::number(key), record) {
-        (Some(session), Record::Session { last_used, .. }) => {
-            sessions.push((session, reply::forgotten_at(last_used)));
-            ControlFlow::Continue(())
-        }
-        _ => {
-            corrupt = Some(view.corrupt(key));
-            ControlFlow::Break(())
-        }
-    })?;
-    corrupt.map_or(Ok(sessions), Err)
 }

@@ -2,9 +2,9 @@
 //!
 //! Each write stores one small session record, whose `highest` avoids lookups of replies that cannot exist. A request
 //! that arrives out of order changes neither `highest` nor `acked_below`, and updates `last_used` only if that is a
-//! minute old. A session may therefore expire up to a minute late, but never early.
+//! minute old. A session may therefore expire late, but never early.
 
-use super::{Effect, Journal, Outcome, writer::CommandContext};
+use super::{Effect, Journal, Outcome, session_expiry, writer::CommandContext};
 use crate::{
     RequestId, ResponsePrimitive, Timestamp, TreeView,
     key::{Key, Range},
@@ -17,6 +17,8 @@ use std::ops::ControlFlow;
 const SESSION_IDLE_MS: i64 = 15 * 60_000;
 /// Age at which a session's `last_used` is refreshed, in milliseconds.
 const STALE_MS: i64 = 60_000;
+/// Time from a session's `last_used` until it expires, in milliseconds.
+pub(super) const SESSION_LIFETIME_MS: i64 = SESSION_IDLE_MS + STALE_MS;
 /// Maximum number of replies that one command deletes. The session's stored `acked_below` advances only as far as
 /// replies were deleted.
 const FORGET_MAX: usize = 256;
@@ -98,6 +100,7 @@ fn remember<V: TreeView>(writer: &mut CommandContext<'_, V>, id: RequestId) -> R
         writer.staged.put(Key::session(id.session), record);
     }
     if record.is_none() {
+        session_expiry::schedule(writer)?;
         writer.effect(Effect::Due(forgotten_at(writer.at)));
     }
     Ok(Some(Key::reply(id.session, id.sequence)))
@@ -117,7 +120,7 @@ pub(super) fn restart_idle_time<V: TreeView>(
 
 /// Returns the expiration time of a session that was last used at this time.
 pub(super) fn forgotten_at(last_used: Timestamp) -> Timestamp {
-    Timestamp(last_used.0.saturating_add(SESSION_IDLE_MS + STALE_MS))
+    Timestamp(last_used.0.saturating_add(SESSION_LIFETIME_MS))
 }
 
 /// Deletes the replies `from <= sequence < to`, oldest first, up to `FORGET_MAX`. Returns the sequence number below

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod expiry;
+
 use crate::subtree::{
     simulation::SimulatedReplica,
     state::{
@@ -70,16 +72,20 @@ impl TestShard {
         }
     }
 
-    /// Enables the feature in a running replica, as its Raft group does.
     fn with_steps(store: &Store) -> TestShard {
         let mut shard = TestShard::start(store, OLD, Timestamp(1_000));
         shard.apply([Operation::Expire]);
+        shard.enable_steps();
+        shard
+    }
+
+    /// Enables the feature in a running replica, as its Raft group does.
+    fn enable_steps(&mut self) {
         let features = v1::Features { features: vec![LaterFeature::SteppedDeletion.into()] };
         let mut batch = Batch::default();
         batch.put([&[2], &OLD.0.to_be_bytes()[..], b"f"].concat(), features.encode_to_vec().into(), false);
-        shard.state.commit(batch);
-        shard.replica.replica().applied();
-        shard
+        self.state.commit(batch);
+        self.replica.replica().applied();
     }
 
     fn commit(&mut self, entries: &[Bytes]) -> Vec<Bytes> {
@@ -442,50 +448,4 @@ fn the_steps_of_an_eviction_leave_overdue_instances_to_the_expiry() {
         shard.finish();
         assert_eq!(shard.records(*b"i", false).len(), 30);
     });
-}
-
-fn age_limit(millis: u64) -> Attributes {
-    vec![(
-        "maxInstanceAge",
-        Value::Duration(banyan_model::time::XsdDuration { millis, ..Default::default() }),
-    )]
-}
-
-/// Fills containers, lets all instances expire, and returns how many each `Expire` has evicted.
-fn evictions_per_entry(mut shard: TestShard, containers: usize, instances: usize) -> Vec<usize> {
-    let [application, _] = applications();
-    shard.apply([create(&application, ResourceType::Application, Vec::new())]);
-    for number in 0..containers {
-        let container = application.child("containers").child(format!("c{number}"));
-        shard.apply([create(&container, ResourceType::Container, age_limit(1_000))]);
-        shard.apply(vec![instance(&container, None, 1, Vec::new()); instances]);
-    }
-    shard.at.0 += 3_600_000;
-    let mut left = containers * instances;
-    let mut evictions = Vec::new();
-    while left > 0 {
-        shard.apply([Operation::Expire]);
-        let evicted = left - shard.records(*b"i", false).len();
-        assert!(evicted > 0, "the expiry makes no progress");
-        evictions.push(evicted);
-        left -= evicted;
-    }
-    evictions
-}
-
-#[test]
-fn a_backlog_expires_in_small_entries() {
-    with_store(|store| {
-        assert_eq!(evictions_per_entry(TestShard::with_steps(store), 100, 1), [32, 32, 32, 4])
-    });
-    with_store(|store| {
-        assert_eq!(evictions_per_entry(TestShard::with_steps(store), 1, 2_500), [1_024, 1_024, 452])
-    });
-}
-
-#[test]
-fn a_backlog_expires_as_in_release_0_4_0_until_the_feature_is_enabled() {
-    let start = |store: &Store| TestShard::start(store, OLD, Timestamp(1_000));
-    with_store(|store| assert_eq!(evictions_per_entry(start(store), 300, 1), [256, 44]));
-    with_store(|store| assert_eq!(evictions_per_entry(start(store), 1, 4_100), [4_096, 4]));
 }
