@@ -68,6 +68,7 @@ struct Node {
     metrics: Arc<Metrics>,
     limits: Arc<StorageLimits>,
     limit_usage: Arc<LimitUsage>,
+    expiry_backlogs: Arc<super::queues::expiry::Backlogs>,
     cache_budget: Arc<CacheBudget>,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
     /// Notified when a shard on this node has lost or gained slots.
@@ -91,6 +92,7 @@ impl Shards {
                 metrics: Arc::default(),
                 limits: Arc::default(),
                 limit_usage: Arc::default(),
+                expiry_backlogs: Arc::default(),
                 cache_budget: Arc::default(),
                 shards: RwLock::default(),
                 parted: Arc::default(),
@@ -153,6 +155,7 @@ impl Shards {
             listings: node.listings.clone(),
             metrics: node.metrics.clone(),
             limit_usage: node.limit_usage.clone(),
+            expiry_backlogs: node.expiry_backlogs.clone(),
             limits: node.limits.clone(),
             quotas: QuotaLedger::default(),
             failed: OnceLock::new(),

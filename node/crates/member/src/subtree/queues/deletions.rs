@@ -42,11 +42,6 @@ pub(crate) async fn run(shard: Arc<Inner>) {
     }
 }
 
-/// Returns the delay after a step of background work that took this long.
-pub(super) fn delay_after(step: Duration) -> Duration {
-    (step * DELAY_FACTOR).min(DELAY_MAX)
-}
-
 impl ShardHandle {
     /// Returns the number of unfinished deletions and evictions. Does not wake the shard.
     pub(crate) fn pending_deletions(&self) -> Result<u64, ShardError> {
@@ -92,7 +87,7 @@ impl ShardHandle {
         match awaited {
             Some(path) if self.has_deletion(&path)? => self.deletion_step(&path, AWAITED_RECORDS_MAX).await?,
             Some(_) => *self.inner.signals.awaited_deletion.lock() = None,
-            None => sleep(delay_after(started.elapsed())).await,
+            None => sleep((started.elapsed() * DELAY_FACTOR).min(DELAY_MAX)).await,
         }
         Ok(())
     }

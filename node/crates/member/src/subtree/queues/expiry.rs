@@ -1,22 +1,57 @@
 //! The leader's expiry timer, which proposes `Expire` when a resource expires.
 
-use super::deletions::delay_after;
 use crate::{
     clock,
     subtree::{ShardHandle, handle::Inner},
 };
 use banyan_model::{Timestamp, apply};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 use tokio::time::Instant;
 
-/// Minimum delay between two batches of resources that expired together, so that other writes can proceed.
-const BATCH_DELAY: Duration = Duration::from_millis(20);
+/// Minimum delay between two steps, so that resources which expire at nearly the same time share one.
+const DELAY_MIN: Duration = Duration::from_millis(20);
+/// Maximum delay between two steps, so that one slow step does not postpone the next for long.
+const DELAY_MAX: Duration = Duration::from_secs(2);
 /// Delay after a failed proposal.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum sleep time. The wall clock may be adjusted in the meantime, so it is read again.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// Timeout for the outcome of a proposal.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of a node's shards that have more expired data than one step removes.
+#[derive(Default)]
+pub(crate) struct Backlogs(AtomicU32);
+
+/// One of the [`Backlogs`], until it is dropped.
+struct Backlog<'a>(&'a Backlogs);
+
+impl Backlogs {
+    fn add(&self) -> Backlog<'_> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Backlog(self)
+    }
+}
+
+impl Backlog<'_> {
+    /// Returns the delay after a step that took this long. However many shards have a backlog, the node has a step in flight
+    /// for less than half of the time. No shard waits for another, so one without a quorum stops only itself.
+    fn delay_after(&self, step: Duration) -> Duration {
+        (step * 2 * self.0.0.load(Ordering::Relaxed)).clamp(DELAY_MIN, DELAY_MAX)
+    }
+}
+
+impl Drop for Backlog<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 /// Runs while the replica is the leader. The caller cancels the task.
 pub(crate) async fn run(shard: Arc<Inner>) {
@@ -46,17 +81,25 @@ pub(crate) async fn run(shard: Arc<Inner>) {
         }
         shard.group.wake().await;
         // The resource may have been deleted or changed.
-        let is_due = |due: Option<Timestamp>| due.is_some_and(|due| due <= clock::now());
-        if shard.read(|view| apply::next_due(view)).is_ok_and(is_due) {
-            let started = Instant::now();
-            let delay = if expire(&shard, &mut checked).await {
-                delay_after(started.elapsed()).max(BATCH_DELAY)
-            } else {
-                PAUSE
-            };
-            tokio::time::sleep(delay).await;
+        let now = clock::now();
+        if !has_due(&shard, now) {
+            continue;
+        }
+        let backlog = shard.expiry_backlogs.add();
+        let started = Instant::now();
+        let is_applied = expire(&shard, &mut checked).await;
+        if is_applied && has_due(&shard, now) {
+            tokio::time::sleep(backlog.delay_after(started.elapsed())).await;
+        } else {
+            drop(backlog);
+            tokio::time::sleep(if is_applied { DELAY_MIN } else { PAUSE }).await;
         }
     }
+}
+
+/// Returns true if the shard is known to have something that expires at this time or earlier.
+fn has_due(shard: &Inner, until: Timestamp) -> bool {
+    shard.read(|view| apply::next_due(view)).is_ok_and(|due| due.is_some_and(|due| due <= until))
 }
 
 /// Returns true if `Expire` would get a time that may be far in the future.
@@ -81,4 +124,20 @@ async fn expire(shard: &Arc<Inner>, checked: &mut Option<Vec<u8>>) -> bool {
 fn until(due: Timestamp) -> Duration {
     let ms_left = due.0.saturating_sub(clock::now().0);
     Duration::from_millis(u64::try_from(ms_left).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_grows_with_the_number_of_shards_that_have_a_backlog() {
+        let backlogs = Backlogs::default();
+        let own = backlogs.add();
+        let delay_ms = |step_ms| own.delay_after(Duration::from_millis(step_ms)).as_millis();
+        let others: Vec<_> = (0..9).map(|_| backlogs.add()).collect();
+        assert_eq!([15, 1_000].map(delay_ms), [300, 2_000]);
+        drop(others);
+        assert_eq!([1, 15].map(delay_ms), [20, 30]);
+    }
 }
