@@ -67,7 +67,12 @@ impl Neighbor<'_> {
                 try_join_all((0..PUBLISHERS).map(|first| self.publish(first))).await?;
             }
             Scenario::Expiry => {
-                try_join_all((0..AGING_APPLICATIONS).map(|number| self.store_aging(number))).await?;
+                // Adding a password blocks this thread, so concurrent handshakes would time out.
+                let mut customers = Vec::new();
+                for number in 0..AGING_APPLICATIONS {
+                    customers.push(Customer::register(self.site, &format!("aging{number}")).await?);
+                }
+                try_join_all(customers.iter().map(|customer| self.store_aging(customer))).await?;
             }
             Scenario::Webhooks => {
                 let server = Subscriber::start().await;
@@ -177,9 +182,8 @@ impl Neighbor<'_> {
         Err("the deletion did not finish".into())
     }
 
-    /// Registers an application whose containers each have an age limit and one value.
-    async fn store_aging(&self, application: usize) -> Fallible<()> {
-        let customer = Customer::register(self.site, &format!("aging{application}")).await?;
+    /// Creates containers that each have an age limit and one value.
+    async fn store_aging(&self, customer: &Customer) -> Fallible<()> {
         let mut connection = Connection::over(customer.connect().await?);
         for number in 0..self.scaled(AGING_CONTAINERS) {
             let container = json!({"container": {"id": format!("c{number}"), "maxInstanceAge": format!("PT{RETENTION_S}S")}});
