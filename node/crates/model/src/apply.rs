@@ -34,7 +34,6 @@ mod resource_change;
 mod restore;
 mod retained;
 mod series;
-mod session_expiry;
 mod staged;
 mod store_notify;
 mod subscription;

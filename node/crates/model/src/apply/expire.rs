@@ -5,7 +5,7 @@ use super::{
     Answer, Effect, deferred, delete,
     deletion_budget::INLINE_RECORDS_MAX,
     instances::{self, Limits},
-    series, session_expiry, subscription,
+    reply, series, subscription,
     subscription::ResourceChange,
     tombstone,
     writer::{CommandContext, DETECTION, SubscriptionTarget},
@@ -68,7 +68,7 @@ pub(super) fn expire<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Answer<
             }
         }
     }
-    session_expiry::expire(writer, budget.changes_max)?;
+    reply::expiry::expire(writer, budget.changes_max)?;
     if let Some(next) = next_due(&writer.staged)? {
         writer.effect(Effect::Due(next));
     }
@@ -85,7 +85,7 @@ pub fn next_due<V: TreeView>(view: &V) -> Result<Option<Timestamp>, V::Error> {
         next = Key::due_time(key);
         ControlFlow::Break(())
     })?;
-    Ok(next.into_iter().chain(session_expiry::next_due(view)?).min())
+    Ok(next.into_iter().chain(reply::expiry::next_due(view)?).min())
 }
 
 fn expire_one<V: TreeView>(

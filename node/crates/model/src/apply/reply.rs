@@ -4,7 +4,9 @@
 //! that arrives out of order changes neither `highest` nor `acked_below`, and updates `last_used` only if that is a
 //! minute old. A session may therefore expire late, but never early.
 
-use super::{Effect, Journal, Outcome, session_expiry, writer::CommandContext};
+pub(super) mod expiry;
+
+use super::{Effect, Journal, Outcome, writer::CommandContext};
 use crate::{
     RequestId, ResponsePrimitive, Timestamp, TreeView,
     key::{Key, Range},
@@ -18,7 +20,7 @@ const SESSION_IDLE_MS: i64 = 15 * 60_000;
 /// Age at which a session's `last_used` is refreshed, in milliseconds.
 const STALE_MS: i64 = 60_000;
 /// Time from a session's `last_used` until it expires, in milliseconds.
-pub(super) const SESSION_LIFETIME_MS: i64 = SESSION_IDLE_MS + STALE_MS;
+const SESSION_LIFETIME_MS: i64 = SESSION_IDLE_MS + STALE_MS;
 /// Maximum number of replies that one command deletes. The session's stored `acked_below` advances only as far as
 /// replies were deleted.
 const FORGET_MAX: usize = 256;
@@ -100,17 +102,14 @@ fn remember<V: TreeView>(writer: &mut CommandContext<'_, V>, id: RequestId) -> R
         writer.staged.put(Key::session(id.session), record);
     }
     if record.is_none() {
-        session_expiry::schedule(writer)?;
+        expiry::schedule(writer)?;
         writer.effect(Effect::Due(forgotten_at(writer.at)));
     }
     Ok(Some(Key::reply(id.session, id.sequence)))
 }
 
 /// Restarts a session's idle time.
-pub(super) fn restart_idle_time<V: TreeView>(
-    writer: &mut CommandContext<'_, V>,
-    id: u64,
-) -> Result<(), V::Error> {
+fn restart_idle_time<V: TreeView>(writer: &mut CommandContext<'_, V>, id: u64) -> Result<(), V::Error> {
     if let Some(SessionRecord { acked_below, highest, .. }) = session(&writer.staged, id)? {
         let record = Record::Session { last_used: writer.at, acked_below, highest };
         writer.staged.put(Key::session(id), record);
@@ -119,13 +118,13 @@ pub(super) fn restart_idle_time<V: TreeView>(
 }
 
 /// Returns the expiration time of a session that was last used at this time.
-pub(super) fn forgotten_at(last_used: Timestamp) -> Timestamp {
+fn forgotten_at(last_used: Timestamp) -> Timestamp {
     Timestamp(last_used.0.saturating_add(SESSION_LIFETIME_MS))
 }
 
 /// Deletes the replies `from <= sequence < to`, oldest first, up to `FORGET_MAX`. Returns the sequence number below
 /// which no reply is left.
-pub(super) fn forget<V: TreeView>(
+fn forget<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     session: u64,
     from: u64,

@@ -3,7 +3,7 @@
 //! Each CoAP or LwM2M message is a session of its own, so a shard can have very many. A sweep visits them in steps. Until
 //! the feature `stepped-deletion` is enabled, each command reads all sessions instead.
 
-use super::{reply, writer::CommandContext};
+use super::{CommandContext, SESSION_LIFETIME_MS, forget, forgotten_at, restart_idle_time};
 use crate::{
     Timestamp, TreeView,
     key::{Key, Range},
@@ -34,7 +34,7 @@ impl Step {
         let key = Key::session(SWEEP);
         match view.get(&key)? {
             Some(Record::Session { last_used, acked_below, .. }) => {
-                Ok(Some(Step { due: reply::forgotten_at(last_used), from: acked_below }))
+                Ok(Some(Step { due: forgotten_at(last_used), from: acked_below }))
             }
             Some(_) => Err(view.corrupt(&key.bytes)),
             None => Ok(None),
@@ -42,7 +42,7 @@ impl Step {
     }
 
     fn write<V: TreeView>(self, writer: &mut CommandContext<'_, V>) {
-        let last_used = Timestamp(self.due.0.saturating_sub(reply::SESSION_LIFETIME_MS));
+        let last_used = Timestamp(self.due.0.saturating_sub(SESSION_LIFETIME_MS));
         writer
             .staged
             .put(Key::session(SWEEP), Record::Session { last_used, acked_below: self.from, highest: 0 });
@@ -50,12 +50,12 @@ impl Step {
 
     /// Returns the start of a sweep for the time when every current session has expired, unless it is used again.
     fn after_lifetime(now: Timestamp) -> Step {
-        Step { due: reply::forgotten_at(now), from: FIRST_SESSION }
+        Step { due: forgotten_at(now), from: FIRST_SESSION }
     }
 }
 
 /// Returns when the sessions next need an `Expire`.
-pub(super) fn next_due<V: TreeView>(view: &V) -> Result<Option<Timestamp>, V::Error> {
+pub(in crate::apply) fn next_due<V: TreeView>(view: &V) -> Result<Option<Timestamp>, V::Error> {
     Ok(match Step::read(view)? {
         Some(step) => Some(step.due),
         None => sessions(view, SWEEP, usize::MAX)?.into_iter().map(|(_, at)| at).min(),
@@ -73,7 +73,7 @@ pub(super) fn schedule<V: TreeView>(writer: &mut CommandContext<'_, V>) -> Resul
 }
 
 /// Deletes idle sessions and their replies, until the command has made `changes_max` changes.
-pub(super) fn expire<V: TreeView>(
+pub(in crate::apply) fn expire<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     changes_max: usize,
 ) -> Result<(), V::Error> {
@@ -104,8 +104,8 @@ fn sweep<V: TreeView>(
     changes_max: usize,
 ) -> Result<Option<u64>, V::Error> {
     let mut sessions = sessions(&writer.staged, from, STEP_SESSIONS_MAX + 1)?.into_iter();
-    for (session, forgotten_at) in sessions.by_ref().take(STEP_SESSIONS_MAX) {
-        if forgotten_at <= writer.at && (writer.change_count() >= changes_max || !delete(writer, session)?) {
+    for (session, expires) in sessions.by_ref().take(STEP_SESSIONS_MAX) {
+        if expires <= writer.at && (writer.change_count() >= changes_max || !delete(writer, session)?) {
             return Ok(Some(session));
         }
     }
@@ -116,15 +116,15 @@ fn expire_as_in_0_4<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     changes_max: usize,
 ) -> Result<(), V::Error> {
-    for (session, forgotten_at) in sessions(&writer.staged, SWEEP, usize::MAX)? {
-        if forgotten_at > writer.at {
+    for (session, expires) in sessions(&writer.staged, SWEEP, usize::MAX)? {
+        if expires > writer.at {
             continue;
         }
         if writer.change_count() >= changes_max {
             break;
         }
-        if is_late(forgotten_at, writer.at) {
-            reply::restart_idle_time(writer, session)?;
+        if is_late(expires, writer.at) {
+            restart_idle_time(writer, session)?;
         } else {
             delete(writer, session)?;
         }
@@ -138,7 +138,7 @@ fn is_late(due: Timestamp, now: Timestamp) -> bool {
 
 /// Deletes some replies of a session, and after the last one the session. Returns true if the session is gone.
 fn delete<V: TreeView>(writer: &mut CommandContext<'_, V>, session: u64) -> Result<bool, V::Error> {
-    let is_empty = reply::forget(writer, session, 0, u64::MAX)? == u64::MAX;
+    let is_empty = forget(writer, session, 0, u64::MAX)? == u64::MAX;
     if is_empty {
         writer.staged.delete(Key::session(session));
     }
@@ -153,7 +153,7 @@ fn sessions<V: TreeView>(view: &V, from: u64, count: usize) -> Result<Vec<(u64, 
     view.scan(&range, false, &mut |key, record| {
         match (Key::number(key), record) {
             (Some(session), Record::Session { last_used, .. }) => {
-                sessions.push((session, reply::forgotten_at(last_used)));
+                sessions.push((session, forgotten_at(last_used)));
             }
             _ => corrupt = Some(view.corrupt(key)),
         }
