@@ -40,7 +40,7 @@ impl Backlogs {
 }
 
 impl Backlog<'_> {
-    /// Returns the delay after a step that took this long. However many shards have a backlog, the node has a step in flight
+    /// Returns the delay after a step that took this long. Unless [`DELAY_MAX`] applies, the node has a step in flight
     /// for less than half of the time. No shard waits for another, so one without a quorum stops only itself.
     fn delay_after(&self, step: Duration) -> Duration {
         (step * 2 * self.0.0.load(Ordering::Relaxed)).clamp(DELAY_MIN, DELAY_MAX)
