@@ -60,7 +60,7 @@ pub(super) struct Inner {
     pub(super) listings: FairPool,
     pub(super) metrics: Arc<Metrics>,
     pub(super) limit_usage: Arc<LimitUsage>,
-    pub(super) expiry_backlogs: Arc<super::queues::expiry::Backlogs>,
+    pub(super) expiry_turns: Arc<super::queues::expiry::Turns>,
     pub(super) limits: Arc<super::storage::StorageLimits>,
     pub(super) quotas: super::storage::QuotaLedger,
     /// Set when this replica cannot read its own state.

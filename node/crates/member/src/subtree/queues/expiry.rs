@@ -5,19 +5,20 @@ use crate::{
     subtree::{ShardHandle, handle::Inner},
 };
 use banyan_model::{Timestamp, apply};
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
+use parking_lot::Mutex;
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// Minimum delay between two steps, so that resources which expire at nearly the same time share one.
 const DELAY_MIN: Duration = Duration::from_millis(20);
-/// Maximum delay between two steps, so that one slow step does not postpone the next for long.
-const DELAY_MAX: Duration = Duration::from_secs(2);
+/// Maximum wait for a turn, which a node with many shards can reach.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// The length of a turn, as a multiple of a step's duration. A node also applies the steps of the shards that others lead.
+const TURN_FACTOR: u32 = 4;
+/// Minimum length of a turn. It also applies before any step has been measured.
+const TURN_MIN: Duration = Duration::from_millis(8);
+/// Maximum length of a turn, so that the expiry keeps up when steps wait for a slow disk or network.
+const TURN_MAX: Duration = Duration::from_millis(100);
 /// Delay after a failed proposal.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum sleep time. The wall clock may be adjusted in the meantime, so it is read again.
@@ -25,31 +26,28 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// Timeout for the outcome of a proposal.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number of a node's shards that have more expired data than one step removes.
+/// Spreads the steps of a node's shards over time. A turn ends at a fixed time and not with its step, so a shard without a
+/// quorum stops only itself.
 #[derive(Default)]
-pub(crate) struct Backlogs(AtomicU32);
-
-/// One of the [`Backlogs`], until it is dropped.
-struct Backlog<'a>(&'a Backlogs);
-
-impl Backlogs {
-    fn add(&self) -> Backlog<'_> {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        Backlog(self)
-    }
+pub(crate) struct Turns {
+    /// The end of the last reserved turn.
+    reserved_until: Mutex<Option<Instant>>,
+    /// The duration of the last successful step.
+    step: Mutex<Duration>,
 }
 
-impl Backlog<'_> {
-    /// Returns the delay after a step that took this long. Unless [`DELAY_MAX`] applies, the node has a step in flight
-    /// for less than half of the time. No shard waits for another, so one without a quorum stops only itself.
-    fn delay_after(&self, step: Duration) -> Duration {
-        (step * 2 * self.0.0.load(Ordering::Relaxed)).clamp(DELAY_MIN, DELAY_MAX)
+impl Turns {
+    /// Reserves the next turn, and returns its start.
+    fn reserve(&self, now: Instant) -> Instant {
+        let length = (*self.step.lock() * TURN_FACTOR).clamp(TURN_MIN, TURN_MAX);
+        let mut reserved_until = self.reserved_until.lock();
+        let start = reserved_until.unwrap_or(now).clamp(now, now + WAIT_MAX);
+        *reserved_until = Some(start + length);
+        start
     }
-}
 
-impl Drop for Backlog<'_> {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    fn record(&self, step: Duration) {
+        *self.step.lock() = step;
     }
 }
 
@@ -76,30 +74,28 @@ pub(crate) async fn run(shard: Arc<Inner>) {
                 () = tokio::time::sleep(due.map_or(SLEEP_MAX, until).min(SLEEP_MAX)) => {}
             }
         }
+        tokio::time::sleep_until(shard.expiry_turns.reserve(Instant::now())).await;
         while is_time_suspect(&shard) {
             tokio::time::sleep(PAUSE).await;
         }
         shard.group.wake().await;
         // The resource may have been deleted or changed.
-        let now = clock::now();
-        if !has_due(&shard, now) {
+        if !has_due(&shard) {
             continue;
         }
-        let backlog = shard.expiry_backlogs.add();
         let started = Instant::now();
-        let is_applied = expire(&shard, &mut checked).await;
-        if is_applied && has_due(&shard, now) {
-            tokio::time::sleep(backlog.delay_after(started.elapsed())).await;
+        if expire(&shard, &mut checked).await {
+            shard.expiry_turns.record(started.elapsed());
+            tokio::time::sleep(DELAY_MIN).await;
         } else {
-            drop(backlog);
-            tokio::time::sleep(if is_applied { DELAY_MIN } else { PAUSE }).await;
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-/// Returns true if the shard is known to have something that expires at this time or earlier.
-fn has_due(shard: &Inner, until: Timestamp) -> bool {
-    shard.read(|view| apply::next_due(view)).is_ok_and(|due| due.is_some_and(|due| due <= until))
+/// Returns true if the shard is known to have something that has expired.
+fn has_due(shard: &Inner) -> bool {
+    shard.read(|view| apply::next_due(view)).is_ok_and(|due| due.is_some_and(|due| due <= clock::now()))
 }
 
 /// Returns true if `Expire` would get a time that may be far in the future.
@@ -130,14 +126,28 @@ fn until(due: Timestamp) -> Duration {
 mod tests {
     use super::*;
 
+    /// Returns the milliseconds that four shards wait if they all become due at this time.
+    fn waits_ms(turns: &Turns, now: Instant) -> [u128; 4] {
+        [(); 4].map(|()| (turns.reserve(now) - now).as_millis())
+    }
+
     #[test]
-    fn the_delay_grows_with_the_number_of_shards_that_have_a_backlog() {
-        let backlogs = Backlogs::default();
-        let own = backlogs.add();
-        let delay_ms = |step_ms| own.delay_after(Duration::from_millis(step_ms)).as_millis();
-        let others: Vec<_> = (0..9).map(|_| backlogs.add()).collect();
-        assert_eq!([15, 1_000].map(delay_ms), [300, 2_000]);
-        drop(others);
-        assert_eq!([1, 15].map(delay_ms), [20, 30]);
+    fn shards_that_are_due_together_take_turns() {
+        let turns = Turns::default();
+        let start = Instant::now();
+        assert_eq!(waits_ms(&turns, start), [0, 8, 16, 24]);
+        turns.record(Duration::from_millis(15));
+        assert_eq!(waits_ms(&turns, start + Duration::from_millis(30)), [2, 62, 122, 182]);
+        assert_eq!(waits_ms(&turns, start + Duration::from_secs(1)), [0, 60, 120, 180]);
+    }
+
+    #[test]
+    fn slow_steps_and_many_shards_cause_a_limited_wait() {
+        let turns = Turns::default();
+        let start = Instant::now();
+        turns.record(Duration::from_secs(9));
+        let waits = [(); 8].map(|()| waits_ms(&turns, start));
+        assert_eq!([waits[0], waits[7]], [[0, 100, 200, 300], [2_000; 4]]);
+        assert_eq!(waits_ms(&turns, start + Duration::from_secs(2)), [100, 200, 300, 400]);
     }
 }
