@@ -162,3 +162,21 @@ fn sessions_from_before_the_feature_expire() {
         assert_no_session_is_left(&shard);
     });
 }
+
+#[test]
+fn a_sweep_continues_after_a_split_and_a_merge() {
+    with_store(|store| {
+        let mut shard = TestShard::with_steps(store);
+        use_sessions(&mut shard, 1..=600);
+        pass_minutes(&mut shard, 10);
+        use_sessions(&mut shard, 601..=700);
+        shard.at.0 += 6 * MINUTE_MS;
+        shard.apply([Operation::Expire]);
+        assert_eq!(replies(&shard, 1..=600), 600 - 256);
+        shard.split_and_merge(store);
+        pass_minutes(&mut shard, 9);
+        assert_eq!((replies(&shard, 1..=600), replies(&shard, 601..=700)), (0, 100));
+        pass_minutes(&mut shard, 3);
+        assert_no_session_is_left(&shard);
+    });
+}
