@@ -205,11 +205,14 @@ impl Neighbor<'_> {
         self.site.set_clocks_ahead(2 * RETENTION_S);
         for application in 0..AGING_APPLICATIONS {
             let container = format!("/m2m/applications/aging{application}/containers/c{}", containers - 1);
-            while administrator.get(&format!("{container}/contentInstances/latest")).await.status != 404 {
-                if start.elapsed() > DELETION_TIMEOUT {
-                    return Err("the expiry did not finish".into());
+            loop {
+                let reply = administrator.get(&format!("{container}/contentInstances/latest")).await;
+                match reply.status {
+                    404 => break,
+                    200 if start.elapsed() < DELETION_TIMEOUT => sleep(Duration::from_millis(200)).await,
+                    200 => return Err("the expiry did not finish".into()),
+                    status => return Err(format!("{container}: {status} {}", reply.text()).into()),
                 }
-                sleep(Duration::from_millis(200)).await;
             }
         }
         Ok(format!(
