@@ -18,7 +18,7 @@ use flate2::{Compression, write::GzEncoder};
 use http_body_util::BodyExt;
 use serde_json::json;
 
-use crate::support::beside;
+use crate::support::{alone, beside};
 
 const LIMIT: Duration = Duration::from_secs(400);
 /// The meter's container at the gateway, as the gateway and the cluster address it.
@@ -88,7 +88,8 @@ fn the_settings_of_an_edge_take_effect_at_a_gateway() {
 #[test]
 #[ignore = "extended: gateways"]
 fn the_cluster_serves_the_readings_of_a_gateway() {
-    beside(LIMIT, || async {
+    // Unoptimized, a query of 10,000 readings takes most of a CPU second. Beside other tests, it can miss the request timeout.
+    alone(LIMIT, || async {
         let site = Installation::start().await;
         let (meter, billing) = applications(&site).await;
         let readings = format!("{REMOTE_DATA}/readings");
@@ -207,7 +208,8 @@ fn stored_requests_keep_their_parameters_and_their_time_in_both_directions() {
 #[ignore = "extended: gateways"]
 fn a_stored_file_of_several_batches_is_imported_in_both_directions() {
     const ROWS: usize = 12_000;
-    beside(LIMIT, || async {
+    // As above, the final query needs the CPU.
+    alone(LIMIT, || async {
         let mut site = Installation::start().await;
         let (meter, billing) = applications(&site).await;
         let mut file = "time,power\n".to_owned();

@@ -287,10 +287,13 @@ async fn check_expiry(ids: Vec<String>, interval_ms: i64) {
     site.stop_cluster(Signal::Terminate).await;
     site.set_clocks_ahead((first - banyan::clock::now().0) / 1_000 - 5);
     site.start_cluster().await;
-    for id in ids {
+    for id in &ids {
         wait_for_status(&operator, &format!("/m2m/scls/{id}"), 404).await;
-        let audit = site.ctl(&format!("audit --device {id}"));
-        assert!(audit.contains("expire"), "{id}: {audit}");
+    }
+    let audit = site.ctl("audit --limit 1000");
+    for id in &ids {
+        let target = format!("/scls/{id} ");
+        assert!(audit.lines().any(|line| line.contains("expire") && line.contains(&target)), "{id}: {audit}");
     }
 }
 
