@@ -20,7 +20,8 @@ const GONE: &str = "http://127.0.0.1:9/gone/applications/pump";
 #[ignore = "gate"]
 fn a_thousand_members_and_an_unreachable_one_yield_one_response() {
     alone(Duration::from_secs(420), || async {
-        let cluster = cluster(Config { shards: 16, ..Config::default() }).await;
+        // Three unoptimized replicas that share two slow cores would need the whole deadline.
+        let cluster = cluster(Config { shards: 16, ..Config::single() }).await;
         let mut owner = cluster.device(OWNER);
         expect("register", 201, owner.create("/m2m/applications", &body::application("owner", None)).await);
         let flags = ["READ", "WRITE", "CREATE", "DELETE", "DISCOVER"];

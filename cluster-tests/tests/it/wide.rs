@@ -11,7 +11,7 @@ use cluster_tests::repeat::{Seed, value_of};
 use cluster_tests::wide::{Fleet, Protocol};
 
 use crate::membership::{Load, wait_for_metadata};
-use crate::support::{alone, beside, cluster};
+use crate::support::{alone, cluster};
 
 const LIMIT: Duration = Duration::from_secs(900);
 const WITHIN: Duration = Duration::from_secs(30);
@@ -39,7 +39,8 @@ async fn wait_for_metric(cluster: &Cluster, node: usize, name: &str, value: f64)
 fn a_cold_write_changes_two_keys_and_the_caches_stay_within_the_budget() {
     const DEVICES: u64 = 2_000;
     const ROUNDS: u64 = 2;
-    beside(LIMIT, || async {
+    // The fewer writes a flush contains, the more keys each changes, so other tests would raise the count.
+    alone(LIMIT, || async {
         let cluster = cluster(Config {
             storage: "memory_bytes = '64 MiB'\nstate_cache_bytes = '1 MiB'",
             ..Config::single()

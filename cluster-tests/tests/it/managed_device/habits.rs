@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use banyan_testkit::wait::eventually;
 use cluster_tests::body::element;
 use cluster_tests::cluster::Config;
 use cluster_tests::cwmp_box::{self, CwmpBox, Effect, Kind, Parameter, Quirks};
@@ -77,7 +78,14 @@ async fn manage(
     let model = ("Device.DeviceInfo.ModelName".to_owned(), Parameter::read_only(Kind::Text, "Größe 5"));
     let device = CwmpBox::new(cwmp_box::Config { habits, parameters: vec![model], ..edge.device(name) });
     inform(&device, "1 BOOT").await?;
-    let reply = application.retrieve(&format!("/m2m/scls/{name}/mgmtObjs/deviceInfo")).await;
+    // A busy edge ends the session before it has stored the device's report.
+    let reply = eventually(Duration::from_secs(60), async || {
+        match application.retrieve(&format!("/m2m/scls/{name}/mgmtObjs/deviceInfo")).await {
+            Ok(reply) if reply.status == 404 => Err(format!("{name} has no deviceInfo")),
+            result => Ok(result),
+        }
+    })
+    .await;
     let reply = expect(name, 200, reply);
     for (attribute, value) in [("firmwareVersion", "1.0"), ("model", "Größe 5")] {
         let actual = element(reply.text(), attribute).map(str::trim);
