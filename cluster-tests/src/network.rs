@@ -144,6 +144,9 @@ impl Drop for Namespace {
 
 /// Removes the namespaces of processes that have exited, together with their interfaces.
 pub(crate) fn remove_orphans() -> Result<(), String> {
+    // Tests start concurrently, and only one can remove a namespace.
+    static REMOVAL: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _removal = REMOVAL.lock();
     let namespaces = ip(&["netns", "list"])?;
     for name in namespaces.lines().filter_map(|line| line.split_whitespace().next()) {
         let process = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next());
