@@ -31,6 +31,7 @@ mod maintenance;
 #[cfg(test)]
 mod mounted;
 mod read;
+mod recent_runs;
 #[cfg(test)]
 mod restart_tests;
 mod run;

@@ -9,18 +9,15 @@ use std::sync::atomic::Ordering;
 use sled::IVec;
 
 use super::cursor::{self, Cursor, Entry};
+use super::recent_runs::RecentRuns;
 use super::run::{Lane, Row, Run};
 use super::{EngineError, SledState, head_key};
 
 /// New heads by their keys. `None` deletes one.
 pub(super) type HeadChanges = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// A run, and the version of the state from which it was read.
-type VersionedRun = (u64, Rc<Run>);
-
 thread_local! {
-    /// The last run of each lane. A request reads several rows of the same run.
-    static RECENT: RefCell<[Option<VersionedRun>; 2]> = const { RefCell::new([None, None]) };
+    static RECENT: RefCell<[RecentRuns; 2]> = const { RefCell::new([RecentRuns::new(), RecentRuns::new()]) };
 }
 
 impl SledState {
@@ -87,19 +84,12 @@ impl SledState {
     /// Returns the run in which a key belongs.
     fn run(&self, lane: Lane, key: &[u8]) -> Result<Option<Rc<Run>>, EngineError> {
         let version = self.moves.settled();
-        RECENT.with_borrow_mut(|recent| {
-            let recent = &mut recent[lane as usize];
-            let covers = |(known, run): &VersionedRun| {
-                *known == version && (run.row(0).0..=run.bound()).contains(&key)
-            };
-            if !recent.as_ref().is_some_and(covers) {
-                // A leaf of values is usually changed soon after it is read.
-                let stored =
-                    self.db.first_in(&lane.key(key), &lane.last_key(key), lane == Lane::Values).transpose();
-                *recent = stored.map(cursor::decode_run).transpose()?.map(|run| (version, run));
-            }
-            Ok(recent.as_ref().map(|(_, run)| Rc::clone(run)))
-        })
+        let read = || {
+            // A leaf of values is usually changed soon after it is read.
+            let stored = self.db.first_in(&lane.key(key), &lane.last_key(key), lane == Lane::Values);
+            stored.transpose().map(cursor::decode_run).transpose()
+        };
+        RECENT.with_borrow_mut(|recent| recent[lane as usize].get(version, key, read))
     }
 }
 
