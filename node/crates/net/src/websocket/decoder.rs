@@ -110,9 +110,7 @@ impl Decoder {
             let rest = bytes.len() - read;
             let length = usize::try_from(frame.missing).map_or(rest, |missing| missing.min(rest));
             let payload = read..read + length;
-            for (byte, key) in bytes[payload.clone()].iter_mut().zip(frame.mask.iter().cycle()) {
-                *byte ^= key;
-            }
+            unmask(&mut bytes[payload.clone()], frame.mask);
             frame.mask.rotate_left(length % 4);
             frame.missing -= length as u64;
             read = payload.end;
@@ -160,6 +158,15 @@ impl Decoder {
             _ => {}
         }
     }
+}
+
+/// Works on whole words, which the compiler vectorizes.
+fn unmask(payload: &mut [u8], mask: [u8; 4]) {
+    let (words, rest) = payload.as_chunks_mut();
+    for word in words {
+        *word = (u32::from_ne_bytes(*word) ^ u32::from_ne_bytes(mask)).to_ne_bytes();
+    }
+    rest.iter_mut().zip(mask).for_each(|(byte, key)| *byte ^= key);
 }
 
 /// Starts a frame if its header is complete.

@@ -28,9 +28,12 @@ use pages::Pages;
 use rows::Rows;
 use std::time::Duration;
 
-/// Number of rows, and their size in bytes, at which a part of the response is sent.
-const PART_ROWS: usize = 1_000;
+/// Number of rows, and their size in bytes, at which a part of the response is sent. The main runtime formats a part in
+/// one step, during which other requests can wait.
+const PART_ROWS: usize = 256;
 const PART_BYTES: usize = 512 << 10;
+/// The first part is longer, because only an error within it can be the status of the response.
+const FIRST_PART_ROWS: usize = 1_000;
 
 /// Sends the requests of one query.
 #[derive(Clone)]
@@ -74,18 +77,19 @@ pub(in crate::cluster) async fn read(
     let is_buffered = matches!(selection.rows, RowSelection::Gauges { .. });
     let query = Query::open(forwarder, &entity, &scope, selection).await?;
     // As long as nothing is sent, an error is the status of the response.
-    let (mut part, mut query) = query.next_part().await?;
+    let (mut part, mut query) = query.next_part(FIRST_PART_ROWS).await?;
     let mut first = vec![part];
     while is_buffered && !query.is_complete {
         query.buffered_bytes += first.last().map_or(0, |part| part.footprint());
-        (part, query) = query.next_part().await?;
+        (part, query) = query.next_part(PART_ROWS).await?;
         first.push(part);
     }
     let rest = stream::try_unfold((query, scope, permit), |(query, scope, permit)| async move {
         if query.is_complete {
             return Ok(None);
         }
-        let (part, query) = query.next_part().await.map_err(|response| listing_error(&scope, response))?;
+        let (part, query) =
+            query.next_part(PART_ROWS).await.map_err(|response| listing_error(&scope, response))?;
         Ok(Some((part, (query, scope, permit))))
     });
     Ok(stream::iter(first).map(Ok).chain(rest).boxed())
@@ -126,15 +130,18 @@ impl Query {
         }))
     }
 
-    async fn next_part(mut self: Box<Self>) -> Result<(Vec<FleetRows>, Box<Query>), ResponsePrimitive> {
-        query_threads::run(async move { Ok((self.read_part().await?, self)) }).await
+    async fn next_part(
+        mut self: Box<Self>,
+        rows_max: usize,
+    ) -> Result<(Vec<FleetRows>, Box<Query>), ResponsePrimitive> {
+        query_threads::run(async move { Ok((self.read_part(rows_max).await?, self)) }).await
     }
 
-    async fn read_part(&mut self) -> Result<Vec<FleetRows>, ResponsePrimitive> {
+    async fn read_part(&mut self, rows_max: usize) -> Result<Vec<FleetRows>, ResponsePrimitive> {
         let mut part = Vec::new();
         let mut count = 0;
         let mut bytes = 0;
-        while count < PART_ROWS && bytes < PART_BYTES && !self.is_complete {
+        while count < rows_max && bytes < PART_BYTES && !self.is_complete {
             let known = part.len();
             if self.rows.is_open() {
                 count += self.rows.advance(&mut part).await?;

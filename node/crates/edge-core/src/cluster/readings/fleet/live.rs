@@ -87,7 +87,7 @@ impl Follower {
             (self.query, self.until) =
                 window(&self.forwarder, &self.entity, &self.scope, &self.selection, self.until).await?;
         }
-        let (mut part, query) = self.query.next_part().await?;
+        let (mut part, query) = self.query.next_part(super::PART_ROWS).await?;
         self.query = query;
         part.extend(self.query.is_complete.then_some(FleetRows::Position(self.until)));
         self.busy += started.elapsed();
