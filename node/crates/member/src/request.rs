@@ -71,7 +71,7 @@ use banyan_model::{
     path::Slot,
     placement::{NodeId, ShardId},
 };
-use banyan_net::FairPool;
+use banyan_net::{FairPool, TenantId};
 use banyan_proto::{
     convert,
     v1::{self, answer::What, submission},
@@ -85,7 +85,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use waiting_changes::WaitingChanges;
 
 /// This node's request router; cheap to clone.
@@ -100,8 +100,8 @@ struct Inner {
     views: watch::Receiver<Option<Arc<View>>>,
     client: Client,
     pending: Arc<PendingRequests>,
-    /// Limits requests that wait for a sleeping shard.
-    waking: Arc<Semaphore>,
+    /// Limits requests that wait for a sleeping shard. Each shard has a share, because one without a quorum does not wake.
+    waking: FairPool,
     fan_outs: Arc<FanOutRegistry>,
     /// Limits concurrent subrequests across all fan-outs.
     fan_out_permits: SlotPool,
@@ -181,7 +181,7 @@ impl RequestRouter {
         client: Client,
     ) -> RequestRouter {
         let pending = PendingRequests::new(config.requests_max);
-        let waking = Arc::new(Semaphore::new(config.requests_max.min(Semaphore::MAX_PERMITS)));
+        let waking = FairPool::new(config.requests_max);
         let fan_outs = FanOutRegistry::new(config.fan_outs_max);
         let fan_out_permits = SlotPool::new(config.fan_out_node_concurrency);
         let polls = FairPool::new(config.polls_max);
@@ -270,7 +270,7 @@ impl RequestRouter {
                 self.enter_request(submission, internal, deadline, answer)
             });
         };
-        let Ok(permit) = self.inner.waking.clone().try_acquire_owned() else {
+        let Some(permit) = self.inner.waking.take_for(TenantId::named(submission.shard), 1) else {
             self.inner.refused.requests.inc();
             return answer(busy(
                 self.inner.config.retry_after,

@@ -120,7 +120,9 @@ async fn accept(
     slots.wait_for_room().await;
     let (socket, address) = listener.accept().await?;
     socket.set_nodelay(true)?;
-    Ok((socket, address, slots.open()))
+    let slot = slots.open();
+    slot.handle().set_source(Source::of(address));
+    Ok((socket, address, slot))
 }
 
 /// Per-source limits of a port.

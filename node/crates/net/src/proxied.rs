@@ -1,6 +1,6 @@
 //! Connections behind a layer 4 load balancer, which prepends a PROXY protocol header with the client's address.
 
-use crate::{AcceptFuture, Channel, Peer};
+use crate::{AcceptFuture, Channel, ConnectionSlot, Peer, Source};
 use ppp::{v1, v2};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::{io::AsyncReadExt, net::TcpStream};
@@ -22,6 +22,7 @@ impl Channel for Proxied {
             let header = read(&mut socket).await?;
             // A load balancer's health check has no client address.
             let address = client(&header)?.unwrap_or(balancer);
+            ConnectionSlot::current().set_source(Source::of(address));
             let (stream, peer) = self.0.accept(socket, address).await?;
             Ok((stream, Peer { address, ..peer }))
         })
@@ -72,7 +73,7 @@ fn client(header: &[u8]) -> io::Result<Option<SocketAddr>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Plain;
+    use crate::{Plain, slots::Slots};
     use tokio::{io::AsyncWriteExt, net::TcpListener};
 
     /// Returns the peer's address and the bytes after the header, or `None` if the header was rejected.
@@ -83,7 +84,10 @@ mod tests {
         client.shutdown().await.expect("a reader");
         let (socket, _) = listener.accept().await.expect("a client");
         let balancer = SocketAddr::from(([10, 0, 0, 1], 7));
-        let (mut stream, peer) = Proxied(Arc::new(Plain)).accept(socket, balancer).await.ok()?;
+        let slot = Slots::new(1).open();
+        let (mut stream, peer) =
+            slot.handle().scope(Proxied(Arc::new(Plain)).accept(socket, balancer)).await.ok()?;
+        assert_eq!(slot.handle().source(), Some(Source::of(peer.address)));
         let mut rest = Vec::new();
         stream.read_to_end(&mut rest).await.expect("the end");
         Some((peer.address.to_string(), rest))

@@ -42,6 +42,7 @@ pub(crate) struct SlotGuard(Arc<Slot>);
 struct Slot {
     slots: Arc<Slots>,
     serial: u64,
+    source: Mutex<Option<Source>>,
     is_authenticated: AtomicBool,
     displaced: SetOnce<()>,
 }
@@ -84,6 +85,7 @@ impl Slots {
         SlotGuard(Arc::new(Slot {
             slots: Arc::clone(self),
             serial,
+            source: Mutex::default(),
             is_authenticated: AtomicBool::new(false),
             displaced: SetOnce::new(),
         }))
@@ -119,6 +121,17 @@ impl ConnectionSlot {
     /// Makes this the current slot of a future.
     pub fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, future)
+    }
+
+    /// Returns the source of the connection's client.
+    pub fn source(&self) -> Option<Source> {
+        *self.0.as_ref()?.source.lock()
+    }
+
+    pub(crate) fn set_source(&self, source: Source) {
+        if let Some(slot) = &self.0 {
+            *slot.source.lock() = Some(source);
+        }
     }
 
     /// Counts the connection toward the share of the first tenant that authenticates on it.

@@ -11,10 +11,11 @@ use banyan_client::{
 };
 use banyan_http::identity::{Digest, LookUpFuture, TokenLookup};
 use banyan_model::{Entity, Refusal, StatusCode, Timestamp};
+use banyan_net::{ConnectionSlot, FairPermit, FairPool, TenantId};
 use banyan_program::clock;
 use parking_lot::Mutex;
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, VecDeque, hash_map::Entry},
     fmt,
     sync::Arc,
     time::Duration,
@@ -45,18 +46,25 @@ pub(crate) struct Tokens {
     client: Client,
     timeout: Duration,
     memory: Mutex<TokenCache>,
+    /// Limits the lookups in flight, with a share for each source.
+    lookups: FairPool,
 }
 
 #[derive(Default)]
 struct TokenCache {
     entities: ExpiringCache<ValidToken>,
     unknown: ExpiringCache<()>,
-    lookups: HashMap<Digest, Arc<OnceCell<LookUpResult>>>,
+    lookups: HashMap<Digest, (Arc<OnceCell<LookUpResult>>, FairPermit)>,
 }
 
 impl Tokens {
     pub(crate) fn new(client: Client, timeout: Duration) -> Tokens {
-        Tokens { client, timeout: timeout.min(LOOKUP_TIMEOUT_MAX), memory: Mutex::default() }
+        Tokens {
+            client,
+            timeout: timeout.min(LOOKUP_TIMEOUT_MAX),
+            memory: Mutex::default(),
+            lookups: FairPool::new(LOOKUPS_MAX),
+        }
     }
 
     /// Returns a token; `None` if it is unknown, expired or revoked.
@@ -74,10 +82,18 @@ impl Tokens {
             if memory.unknown.get(&digest, now).is_some() {
                 return Ok(None);
             }
-            if memory.lookups.len() >= LOOKUPS_MAX && !memory.lookups.contains_key(&digest) {
-                return Err(unavailable("Authorization: too many concurrent token lookups; retry later"));
+            match memory.lookups.entry(digest) {
+                Entry::Occupied(lookup) => Arc::clone(&lookup.get().0),
+                Entry::Vacant(entry) => {
+                    let source = TenantId::named(ConnectionSlot::current().source());
+                    let Some(permit) = self.lookups.take_for(source, 1) else {
+                        return Err(unavailable(
+                            "Authorization: too many concurrent token lookups; retry later",
+                        ));
+                    };
+                    Arc::clone(&entry.insert((Arc::default(), permit)).0)
+                }
             }
-            Arc::clone(memory.lookups.entry(digest).or_default())
         };
         let question = LookupWaiter { tokens: self, digest, cell };
         let token = self.ask(digest, &question.cell).await;
@@ -156,7 +172,7 @@ struct LookupWaiter<'a> {
 
 impl LookupWaiter<'_> {
     fn is_current(&self, memory: &TokenCache) -> bool {
-        memory.lookups.get(&self.digest).is_some_and(|cell| Arc::ptr_eq(cell, &self.cell))
+        memory.lookups.get(&self.digest).is_some_and(|(cell, _)| Arc::ptr_eq(cell, &self.cell))
     }
 
     /// Caches the result, unless the token was evicted in the meantime.
@@ -249,6 +265,8 @@ impl fmt::Debug for Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt;
+    use tokio::net::{TcpListener, TcpStream};
 
     fn digest(number: usize) -> Digest {
         let mut digest = [0; 32];
@@ -273,6 +291,46 @@ mod tests {
         assert_eq!(memory.get(&digest(CACHED_MAX), until), None);
         memory.remove(&digest(0));
         assert_eq!(memory.get(&digest(0), now), None);
+    }
+
+    #[tokio::test]
+    async fn a_flood_of_unknown_tokens_leaves_lookups_to_other_sources() {
+        let silent_node = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let nodes = vec![silent_node.local_addr().unwrap().to_string()];
+        let client = Client::new(banyan_client::Config { nodes, ..Default::default() }).unwrap();
+        let tokens = Tokens::new(client, LOOKUP_TIMEOUT_MAX);
+        let mut flood: Vec<_> =
+            (1..=LOOKUPS_MAX).map(|number| Box::pin(tokens.find(digest(number)))).collect();
+        assert_eq!(flood.iter_mut().filter_map(FutureExt::now_or_never).count(), LOOKUPS_MAX / 4);
+
+        let other = accepted_connection().await.scope(tokens.find(digest(0)));
+        assert!(other.now_or_never().is_none(), "the lookup was rejected");
+        drop(flood);
+        assert_eq!(tokens.lookups.in_use(), 0);
+    }
+
+    async fn accepted_connection() -> ConnectionSlot {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let acceptor = banyan_net::Acceptor {
+            connections_max: 1,
+            source_connections_max: 0,
+            source_half_open_max: 0,
+            handshakes_per_second: 0,
+            drain_timeout: Duration::ZERO,
+            refused: Arc::default(),
+        };
+        let (sender, mut slots) = tokio::sync::mpsc::channel(1);
+        tokio::spawn(acceptor.serve(
+            listener,
+            std::future::pending(),
+            || {},
+            move |_| {
+                let sender = sender.clone();
+                async move { sender.send(ConnectionSlot::current()).await.unwrap() }
+            },
+        ));
+        slots.recv().await.unwrap()
     }
 
     #[test]

@@ -3,16 +3,17 @@
 //! An account is cached until the key group reports a change to that device. A credential that does not match is looked
 //! up again, so a new device or secret works immediately. The cache is small, because a connection does not need it.
 
-use super::{ANSWER_WITHIN, RevocableCache};
+use super::{ANSWER_WITHIN, RevocableCache, lookup_pool::LookupPool};
 use aws_lc_rs::digest;
 use banyan_client::{Client, RequestError, registry::Registry};
 use banyan_model::{Path, security::M2mNodeId};
+use banyan_net::ConnectionSlot;
 use banyan_proto::v1::{self, LoginKind, RegistryStatus, registry_operation::Kind};
 use banyan_registry::{Protocol, device};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("more than 0");
 /// Maximum number of concurrent lookups, so that devices which reconnect together leave capacity for the connected ones.
@@ -33,7 +34,7 @@ pub struct Accounts {
     confirmations: Registry,
     /// `None` is cached only for a resource that is no device.
     pub(super) cache: Mutex<RevocableCache<Option<Arc<Account>>>>,
-    lookups: Semaphore,
+    lookups: LookupPool,
 }
 
 /// A device with its credentials.
@@ -73,7 +74,7 @@ impl Accounts {
             registry: Registry::new(client.clone(), ANSWER_WITHIN),
             confirmations: Registry::new(client, CONFIRMATION_TIMEOUT),
             cache: Mutex::new(RevocableCache::with_capacity(CACHED_MAX)),
-            lookups: Semaphore::new(LOOKUPS_MAX),
+            lookups: LookupPool::new(LOOKUPS_MAX),
         }
     }
 
@@ -202,7 +203,7 @@ impl Accounts {
         &self,
         lookup: impl Future<Output = Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
-        let permit = timeout(ANSWER_WITHIN, self.lookups.acquire()).await;
+        let permit = timeout(ANSWER_WITHIN, self.lookups.acquire(ConnectionSlot::current().source())).await;
         let _permit = permit.map_err(|_| RequestError::Busy { retry_after: ANSWER_WITHIN })?;
         lookup.await
     }
