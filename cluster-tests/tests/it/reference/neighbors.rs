@@ -9,6 +9,7 @@ use banyan_testkit::wait::eventually;
 use bytes::Bytes;
 use cluster_tests::body;
 use cluster_tests::fake::Server;
+use cluster_tests::fault::Signal;
 use cluster_tests::mqtt::{Connection, QoS};
 use cluster_tests::reference::{Client, GATEWAY_BASE, Installation, Options, TIMEOUT};
 use futures_util::{StreamExt, stream};
@@ -53,6 +54,41 @@ fn a_hanging_webhook_leaves_slots_to_other_subscribers() {
         wait_for(&site, "/alice", "2").await;
         let open = webhook.open_requests();
         assert!(open < SLOTS * 3 / 4, "the hanging webhook holds {open} slots");
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
+fn a_large_value_is_stored_once_for_all_subscribers_and_outlasts_its_deletion_and_a_crash() {
+    const SUBSCRIBERS: usize = 40;
+    alone(LIMIT, || async {
+        let mut site = start().await;
+        let alice = customer(&site, "alice", &["firmware"]).await;
+        site.contact.subscriber.respond_with(503);
+        let paths: Vec<String> = (0..SUBSCRIBERS).map(|number| format!("/s{number}")).collect();
+        for path in &paths {
+            subscribe(&alice, "firmware", &site.contact.uri(path)).await;
+        }
+        let usage = |site: &Installation| {
+            let report: serde_json::Value = serde_json::from_str(&site.ctl("usage -o json")).unwrap();
+            report["bytes"].as_u64().unwrap_or_else(|| panic!("{report}"))
+        };
+        let value = "f".repeat(200_000);
+        store(&alice, ALICE, "firmware", &value).await;
+        alice.delete(&format!("{ALICE}/containers/firmware")).await.expect(204);
+        let bytes = usage(&site);
+        assert!((200_000..400_000).contains(&bytes), "{bytes} bytes are stored");
+
+        site.stop_cluster(Signal::Kill).await;
+        site.contact.subscriber.respond_with(200);
+        site.start_cluster().await;
+        for path in &paths {
+            wait_for(&site, path, &value).await;
+        }
+        eventually(TIMEOUT, async || {
+            (usage(&site) < 100_000).then_some(()).ok_or("the value is still stored")
+        })
+        .await;
     });
 }
 

@@ -34,6 +34,7 @@ mod resource_change;
 mod restore;
 mod retained;
 mod series;
+mod shared_bodies;
 mod staged;
 mod store_notify;
 mod subscription;

@@ -21,7 +21,7 @@ pub use vocabulary::{
 use vocabulary::{deferred_path, percent, reason, remote_entity};
 
 mod stored;
-use stored::deletion;
+use stored::{deletion, outbox_body};
 pub use stored::{
     envelope, key, late, late_group, memory, name_index, record, restored, tombstone, tree, view, waiting,
 };

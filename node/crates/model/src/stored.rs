@@ -8,6 +8,7 @@ pub mod late;
 pub mod late_group;
 pub mod memory;
 pub mod name_index;
+pub(crate) mod outbox_body;
 pub mod record;
 pub mod restored;
 pub mod tombstone;

@@ -14,7 +14,7 @@ use super::{
 use crate::request::SlotClaim;
 use banyan_model::{
     Body, Operation, Path, StatusCode,
-    internal::is_container_contact,
+    internal::{body_size, is_container_contact},
     onem2m::event,
     outbox::{self, Message, Notification, OutboxEntry, next_notify},
 };
@@ -49,6 +49,8 @@ pub(super) enum QueueAction {
     Failed { retry_after: Option<Duration> },
     /// Like `Failed`, but the response was a rejection, which may be temporary.
     Refused { retry_after: Option<Duration> },
+    /// The entries need a slot for large deliveries.
+    Large,
     /// This node may not serve the shard now.
     Lost,
 }
@@ -82,14 +84,16 @@ impl Failure {
     }
 }
 
-/// Delivers the head of `queue`, if there is one. `tries` describes the previous failed attempts.
+/// Delivers the head of `queue`, if there is one. `tries` describes the previous failed attempts, and `bytes_max` is the
+/// size that the attempt's slot allows.
 pub(super) async fn attempt<S: Source>(
     source: &S,
     context: &DispatcherContext,
     queue: &Path,
     tries: FailedAttempts,
+    bytes_max: usize,
 ) -> QueueAction {
-    match deliver(source, context, queue, tries).await {
+    match deliver(source, context, queue, tries, bytes_max).await {
         Ok(next) => next,
         Err(SourceError::NotServing) => QueueAction::Lost,
         Err(error @ SourceError::Failed(_)) => {
@@ -105,11 +109,22 @@ async fn deliver<S: Source>(
     context: &DispatcherContext,
     queue: &Path,
     tries: FailedAttempts,
+    bytes_max: usize,
 ) -> Result<QueueAction, SourceError> {
-    if event::is_queue(queue) {
-        return events::deliver(source, context, queue, tries).await;
+    let has_events = event::is_queue(queue);
+    let entries = if has_events {
+        events::read(source, queue, bytes_max)?
+    } else {
+        source.entries_within(queue, ENTRIES_MAX, bytes_max)?
+    };
+    let size =
+        |entries: &[OutboxEntry]| -> usize { entries.iter().map(|entry| body_size(&entry.message)).sum() };
+    let Some(entries) = entries.filter(|entries| size(entries) <= bytes_max) else {
+        return Ok(QueueAction::Large);
+    };
+    if has_events {
+        return events::deliver(source, context, queue, &entries, tries).await;
     }
-    let entries = source.entries(queue, ENTRIES_MAX)?;
     match entries.first().map(|head| &head.message) {
         None => Ok(QueueAction::Rest),
         Some(Message::CollectionChanged { .. } | Message::MemberChanged { .. }) => {

@@ -14,7 +14,11 @@ use crate::{
 };
 use banyan_model::{Path, deferred, dependent::Dependent};
 use banyan_program::backoff;
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, OptionFuture},
+    stream::FuturesUnordered,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     future::pending,
@@ -23,12 +27,18 @@ use std::{
 };
 use tokio::{
     sync::watch,
-    task::{Id, JoinError, JoinSet, consume_budget},
+    task::{Id, JoinError, JoinSet, consume_budget, yield_now},
     time::{Instant, sleep_until},
 };
 
 /// Maximum number of messages to other subtrees in flight. They need no edge, so they do not wait for one.
 const MESSAGES_MAX: usize = 64;
+/// The size above which a delivery is large, and the maximum number of those in flight. Together they bound the memory that
+/// notifications use at this node and at the edges.
+const SMALL_BYTES_MAX: usize = 128 << 10;
+const LARGE_MAX: usize = 32;
+/// Number of attempts after whose start the dispatcher yields, so that requests run between the deliveries of a burst.
+const BURST_MAX: usize = 8;
 /// Delay before checking again whether the leader lease is confirmed.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum delay before a queue is checked again.
@@ -43,6 +53,7 @@ pub(super) struct DispatcherContext {
     pub(super) counters: Arc<Counters>,
     pub(super) failures: Arc<DeliveryFailures>,
     notifies: SlotPool,
+    large: SlotPool,
     messages: SlotPool,
     requests: SlotPool,
 }
@@ -52,6 +63,7 @@ impl DispatcherContext {
         let edges = Edges::default();
         DispatcherContext {
             notifies: SlotPool::new(config.deliveries_max),
+            large: SlotPool::new(LARGE_MAX),
             messages: SlotPool::new(MESSAGES_MAX),
             requests: SlotPool::new(config.carry_out_max),
             failures: edges.failures(),
@@ -78,11 +90,18 @@ pub(super) struct Dispatcher<S> {
     messages: BTreeSet<(Instant, Path)>,
     requests: BTreeSet<(Instant, Path)>,
     /// Due queues that wait for a slot.
-    claiming: FuturesUnordered<BoxFuture<'static, (Path, SlotPermit)>>,
+    claiming: FuturesUnordered<BoxFuture<'static, (Path, Permits)>>,
     running: JoinSet<QueueAction>,
     paths: HashMap<Id, Path>,
     /// When to retry listing the queues, if they could not be listed before.
     look: Option<Instant>,
+}
+
+/// The slots of one attempt.
+struct Permits {
+    own: SlotPermit,
+    /// It gets no outcome, because the share of a healthy owner would be the whole of so small a pool.
+    large: Option<SlotPermit>,
 }
 
 /// A queue that may hold entries.
@@ -97,6 +116,8 @@ struct Queue {
     failed: Option<Instant>,
     /// The claim of the last attempt.
     claim: Option<SlotClaim>,
+    /// True if the next attempt needs a slot for large deliveries.
+    is_large: bool,
     /// True while the queue waits for a slot or holds one.
     running: bool,
     /// Due time of the entries that were added during a delivery, or during the interval between two notifications.
@@ -161,6 +182,7 @@ impl<S: Source> Dispatcher<S> {
         let mut edges = self.context.edges.count();
         let mut returns = self.context.failures.returns();
         let mut counted = Queues::new(self.context.counters.clone());
+        let mut started = 0;
         self.wake();
         loop {
             counted.set(self.queues.len());
@@ -189,7 +211,13 @@ impl<S: Source> Dispatcher<S> {
                 () = consume_budget(), if message => self.claim_slot(QueueKind::Message),
                 () = consume_budget(), if request => self.claim_slot(QueueKind::Request),
                 () = consume_budget(), if notify => self.claim_slot(QueueKind::Notification),
-                Some((path, permit)) = self.claiming.next(), if !stop => self.start(path, permit, has_edge),
+                Some((path, permits)) = self.claiming.next(), if !stop => {
+                    self.start(path, permits, has_edge);
+                    started = (started + 1) % BURST_MAX;
+                    if started == 0 {
+                        yield_now().await;
+                    }
+                }
                 Ok(queues) = returns.recv() => self.try_again(&queues),
                 _ = edges.changed() => {}
                 // A dropped sender counts as a stop, too.
@@ -324,10 +352,15 @@ impl<S: Source> Dispatcher<S> {
             QueueKind::Message => self.context.messages.clone(),
             QueueKind::Request => self.context.requests.clone(),
         };
-        self.claiming.push(async move { (path, pool.acquire(claim).await) }.boxed());
+        let large = queue.is_large.then(|| self.context.large.clone());
+        self.claiming.push(Box::pin(async move {
+            // In the other order, waiting large deliveries would hold the slots of the small ones.
+            let large = OptionFuture::from(large.as_ref().map(|pool| pool.acquire(claim.clone()))).await;
+            (path, Permits { large, own: pool.acquire(claim).await })
+        }));
     }
 
-    fn start(&mut self, path: Path, permit: SlotPermit, has_edge: bool) {
+    fn start(&mut self, path: Path, permits: Permits, has_edge: bool) {
         let queue = self.queues.entry(path.clone()).or_default();
         queue.more = None;
         if !has_edge && QueueKind::of(&path) == QueueKind::Notification {
@@ -339,13 +372,16 @@ impl<S: Source> Dispatcher<S> {
         let context = self.context.clone();
         let queue = path.clone();
         let task = crate::task::spawn_in(&mut self.running, async move {
-            let next = attempt(&*source, &context, &queue, tries).await;
+            let bytes_max = if permits.large.is_some() { usize::MAX } else { SMALL_BYTES_MAX };
+            let next = attempt(&*source, &context, &queue, tries, bytes_max).await;
             match next {
-                QueueAction::Again(_) => permit.release(true),
+                QueueAction::Again(_) => permits.own.release(true),
                 QueueAction::Tried(_) | QueueAction::Failed { .. } | QueueAction::Refused { .. } => {
-                    permit.release(false);
+                    permits.own.release(false);
                 }
-                QueueAction::Rest | QueueAction::Held(_) | QueueAction::Lost => drop(permit),
+                QueueAction::Rest | QueueAction::Held(_) | QueueAction::Large | QueueAction::Lost => {
+                    drop(permits)
+                }
             }
             next
         });
@@ -362,7 +398,9 @@ impl<S: Source> Dispatcher<S> {
         };
         let Some(path) = self.paths.remove(&id) else { return };
         let is_refusal = matches!(next, QueueAction::Refused { .. });
-        if !is_refusal && !matches!(next, QueueAction::Failed { .. } | QueueAction::Tried(_)) {
+        if !is_refusal
+            && !matches!(next, QueueAction::Failed { .. } | QueueAction::Tried(_) | QueueAction::Large)
+        {
             self.context.failures.clear(&path);
         }
         let Some(queue) = self.queues.get_mut(&path) else { return };
@@ -378,7 +416,12 @@ impl<S: Source> Dispatcher<S> {
                 self.queues.remove(&path);
             }
             QueueAction::Rest => self.schedule(now, path, WaitReason::Turn),
+            QueueAction::Large => {
+                queue.is_large = true;
+                self.schedule(now, path, WaitReason::Turn);
+            }
             QueueAction::Again(pause) => {
+                queue.is_large = false;
                 (queue.tries, queue.pauses, queue.hastened) = (FailedAttempts::default(), 0, 0);
                 if is_application(&path) {
                     self.wake_children(&path, now);

@@ -22,18 +22,27 @@ use banyan_model::{
 use banyan_proto::v1::{self, DeliveryJob, EdgeAbility, delivery_job::What};
 use std::time::Duration;
 
+/// Returns the entries for the next notification of a queue, as [`Source::entries_within`] does.
+pub(super) fn read<S: Source>(
+    source: &S,
+    queue: &Path,
+    bytes_max: usize,
+) -> Result<Option<Vec<OutboxEntry>>, SourceError> {
+    let head = source.entries_within(queue, 1, bytes_max)?;
+    head.as_deref()
+        .and_then(batch_size)
+        .map_or(Ok(head), |size| source.entries_within(queue, size, bytes_max))
+}
+
 /// Sends the next notification of a queue, if it is due.
 pub(super) async fn deliver<S: Source>(
     source: &S,
     context: &DispatcherContext,
     queue: &Path,
+    entries: &[OutboxEntry],
     tries: FailedAttempts,
 ) -> Result<QueueAction, SourceError> {
-    let mut entries = source.entries(queue, 1)?;
-    if let Some(size) = batch_size(&entries) {
-        entries = source.entries(queue, size)?;
-    }
-    let (Some(head), Some(batch)) = (entries.first(), event::next_batch(&entries)) else {
+    let (Some(head), Some(batch)) = (entries.first(), event::next_batch(entries)) else {
         return Ok(QueueAction::Rest);
     };
     if let Some(delay) = batch.open_until.map(|until| source.until(until)).filter(|delay| !delay.is_zero()) {

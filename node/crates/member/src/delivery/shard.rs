@@ -64,6 +64,15 @@ impl Source for ShardSource {
         self.handle.outbox(queue, max).map_err(from_shard)
     }
 
+    fn entries_within(
+        &self,
+        queue: &Path,
+        max: usize,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<OutboxEntry>>, SourceError> {
+        self.handle.outbox_within(queue, max, bytes_max).map_err(from_shard)
+    }
+
     fn head(&self, queue: &Path) -> Result<Option<OutboxEntry>, SourceError> {
         self.handle.outbox_head(queue).map_err(from_shard)
     }

@@ -44,6 +44,16 @@ pub(super) trait Source: Send + Sync + 'static {
     /// Returns the oldest entries of a queue, at most `max`.
     fn entries(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, SourceError>;
 
+    /// Like `entries`, but may return `None` instead of reading more than `bytes_max`.
+    fn entries_within(
+        &self,
+        queue: &Path,
+        max: usize,
+        _bytes_max: usize,
+    ) -> Result<Option<Vec<OutboxEntry>>, SourceError> {
+        self.entries(queue, max).map(Some)
+    }
+
     /// Returns the oldest entry of a queue, which may lack the resource that it refers to.
     fn head(&self, queue: &Path) -> Result<Option<OutboxEntry>, SourceError> {
         Ok(self.entries(queue, 1)?.pop())

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod large;
 mod returned_replica;
 mod revocation;
 
@@ -79,6 +80,25 @@ struct List {
     pause: Duration,
     tolerance: Option<Timestamp>,
     began: tokio::time::Instant,
+}
+
+impl List {
+    fn new(state: Arc<Mutex<State>>) -> List {
+        List {
+            state,
+            ring: watch::channel(0).0,
+            scl: Scl {
+                id: "nscl".into(),
+                base: "/m2m".into(),
+                authorities: Vec::new(),
+                founded_at: Timestamp(0),
+            },
+            age: Duration::ZERO,
+            pause: Duration::ZERO,
+            tolerance: None,
+            began: tokio::time::Instant::now(),
+        }
+    }
 }
 
 impl Source for List {

@@ -1,6 +1,6 @@
 //! Outbox queues: adding, replacing and removing entries.
 
-use super::{Effect, writer::CommandContext};
+use super::{Effect, shared_bodies, writer::CommandContext};
 use crate::{
     Path, Timestamp, TreeView,
     key::Key,
@@ -29,15 +29,17 @@ pub(super) fn enqueue<V: TreeView>(
         None => first_sequence(writer.at),
     };
     let entry = OutboxEntry { queue: queue.clone(), sequence, at: writer.at, trace: writer.trace, message };
-    append(writer, entry);
+    append(writer, entry)?;
     writer.effect(Effect::Deliver { queue: queue.clone(), by });
     Ok(())
 }
 
 /// Writes an entry under the next sequence number, which has never been used.
-fn append<V: TreeView>(writer: &mut CommandContext<'_, V>, entry: OutboxEntry) {
+fn append<V: TreeView>(writer: &mut CommandContext<'_, V>, mut entry: OutboxEntry) -> Result<(), V::Error> {
+    shared_bodies::share(writer, &mut entry)?;
     writer.staged.put(Key::outbox_next(&entry.queue), Record::Pointer(entry.sequence + 1));
     writer.staged.put_new(Key::outbox(&entry.queue, entry.sequence), Record::Outbox(entry));
+    Ok(())
 }
 
 /// Replaces the message of the newest entry and keeps the entry's age. If the newest entry is also the head, it may be
@@ -51,11 +53,13 @@ pub(super) fn replace<V: TreeView>(
     let is_head = !waiting::has(&writer.staged, &last.queue, 2)?;
     writer.effect(Effect::Deliver { queue: last.queue.clone(), by });
     let key = Key::outbox(&last.queue, last.sequence);
-    let entry = OutboxEntry { trace: writer.trace, message, ..last };
+    shared_bodies::release(writer, &last.queue, last.sequence..last.sequence + 1)?;
+    let mut entry = OutboxEntry { trace: writer.trace, message, ..last };
     if is_head {
         writer.staged.delete(key);
-        append(writer, OutboxEntry { sequence: entry.sequence + 1, ..entry });
+        append(writer, OutboxEntry { sequence: entry.sequence + 1, ..entry })?;
     } else {
+        shared_bodies::share(writer, &mut entry)?;
         writer.staged.put(key, Record::Outbox(entry));
     }
     Ok(())
@@ -69,6 +73,7 @@ pub(super) fn remove_until<V: TreeView>(
 ) -> Result<bool, V::Error> {
     let sequences = waiting::sequences(&writer.staged, queue)?;
     let first_left = up_to.saturating_add(1).clamp(sequences.start, sequences.end);
+    shared_bodies::release(writer, queue, sequences.start..first_left)?;
     for sequence in sequences.start..first_left {
         writer.staged.delete(Key::outbox(queue, sequence));
     }

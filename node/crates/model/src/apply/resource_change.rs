@@ -13,6 +13,7 @@ use crate::{
     represent,
     tree::Tree,
 };
+use std::collections::{BTreeMap, btree_map::Entry};
 
 /// A change of the subscribed-to resource.
 #[derive(Clone, Copy)]
@@ -34,12 +35,21 @@ pub(super) enum NotifyDecision {
     Over(StatusCode),
 }
 
+/// The instances that accessors have selected before and after one change, by sequence. Each subscription would otherwise
+/// read and decompress them again.
+#[derive(Default)]
+pub(super) struct SelectedInstances {
+    before: BTreeMap<u64, Option<Instance>>,
+    after: BTreeMap<u64, Option<Instance>>,
+}
+
 /// Returns the effect of a change on a subscription. The tree must already include the change.
 pub(super) fn notify_decision<V: TreeView>(
     writer: &CommandContext<'_, V>,
     watched: &SubscriptionTarget,
     subscription: &Resource,
     news: ResourceChange<'_>,
+    selected: &mut SelectedInstances,
 ) -> Result<NotifyDecision, V::Error> {
     let criteria = FilterCriteria::of_subscription(&subscription.representation);
     let excluded = matches!(news, ResourceChange::Instance(instance) if !criteria.selects(instance));
@@ -58,14 +68,14 @@ pub(super) fn notify_decision<V: TreeView>(
         ResourceChange::First | ResourceChange::Changed => None,
     };
     let tree = writer.tree();
-    let Some(part) = part(&tree, watched, &criteria, &accessor, new_instance)? else {
+    let Some(part) = part(&tree, watched, &criteria, &accessor, new_instance, &mut selected.after)? else {
         return Ok(NotifyDecision::Over(StatusCode::NotFound));
     };
     let is_member_list = is_listed(watched, first);
     if !is_member_list && !matches!(news, ResourceChange::First) {
         let before = writer.before();
         let before = match SubscriptionTarget::at(&before, &watched.path())? {
-            Some(watched) => self::part(&before, &watched, &criteria, &accessor, None)?,
+            Some(watched) => self::part(&before, &watched, &criteria, &accessor, None, &mut selected.before)?,
             None => None,
         };
         if before.as_ref() == Some(&part) {
@@ -111,6 +121,7 @@ fn part<V: TreeView>(
     criteria: &FilterCriteria,
     accessor: &[String],
     new_instance: Option<&Instance>,
+    selected: &mut BTreeMap<u64, Option<Instance>>,
 ) -> Result<Option<Body>, V::Error> {
     let whole = match (watched, accessor) {
         (SubscriptionTarget::Resource(resource), _) => {
@@ -120,12 +131,15 @@ fn part<V: TreeView>(
             if end == "latest" || end == "oldest" =>
         {
             let sequence = if end == "latest" { state.latest } else { state.oldest };
-            let instance = if state.count > 0 { tree.instance(container, sequence)? } else { None };
+            let instance = match selected.entry(sequence) {
+                _ if state.count == 0 => None,
+                Entry::Occupied(entry) => entry.into_mut().as_ref(),
+                Entry::Vacant(entry) => entry.insert(tree.instance(container, sequence)?).as_ref(),
+            };
             let Some(instance) = instance.filter(|instance| criteria.selects(instance)) else {
                 return Ok(Some(Body::None));
             };
-            let representation =
-                represent::instance(tree.scl, container, &instance, !criteria.meta_data_only);
+            let representation = represent::instance(tree.scl, container, instance, !criteria.meta_data_only);
             return Ok(represent::part(representation, represent::accessor(rest)).ok());
         }
         _ => represent_target(tree.scl, watched, new_instance),

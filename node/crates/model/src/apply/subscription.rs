@@ -16,7 +16,7 @@ pub(super) mod monitor;
 
 use super::{
     Answer, Effect, queue,
-    resource_change::{NotifyDecision, notify_decision},
+    resource_change::{NotifyDecision, SelectedInstances, notify_decision},
     writer::{CommandContext, EXEC_INSTANCES, INSTANCES, SUBSCRIPTIONS, SubscriptionTarget},
 };
 use crate::{
@@ -46,8 +46,9 @@ pub(super) fn notify<V: TreeView>(
     if count == 0 {
         return Ok(());
     }
+    let mut selected = SelectedInstances::default();
     for subscription in writer.tree().children(&path.child(SUBSCRIPTIONS))? {
-        notify_one(writer, &watched, &subscription, news)?;
+        notify_one(writer, &watched, &subscription, news, &mut selected)?;
     }
     Ok(())
 }
@@ -62,7 +63,13 @@ pub(super) fn begin<V: TreeView>(
     register(writer, subscription)?;
     event::earlier(writer, subscription)?;
     match writer.subscription_target(&path)? {
-        Some(watched) => notify_one(writer, &watched, subscription, ResourceChange::First),
+        Some(watched) => notify_one(
+            writer,
+            &watched,
+            subscription,
+            ResourceChange::First,
+            &mut SelectedInstances::default(),
+        ),
         None => Ok(()),
     }
 }
@@ -220,11 +227,12 @@ fn notify_one<V: TreeView>(
     watched: &SubscriptionTarget,
     subscription: &Resource,
     news: ResourceChange<'_>,
+    selected: &mut SelectedInstances,
 ) -> Result<(), V::Error> {
     if is_subscription(&subscription.representation) {
         return Ok(());
     }
-    match notify_decision(writer, watched, subscription, news)? {
+    match notify_decision(writer, watched, subscription, news, selected)? {
         NotifyDecision::Nothing => Ok(()),
         NotifyDecision::Over(status) => end(writer, subscription, Some(status)),
         NotifyDecision::This(notification) => enqueue_or_coalesce(writer, subscription, notification),

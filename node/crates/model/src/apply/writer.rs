@@ -31,6 +31,10 @@ pub(super) struct CommandContext<'a, V> {
     pub(super) staged: WriteSet<'a, V>,
     /// The command's part of the journal.
     pub(super) journal: Journal,
+    /// The size of the large bodies that the command has copied into outbox entries.
+    pub(super) copied_bytes: usize,
+    /// The IDs of the shared bodies that the command has stored.
+    pub(super) shared_bodies: Vec<u64>,
     effects: BTreeSet<Effect>,
 }
 
@@ -96,6 +100,8 @@ impl<'a, V: TreeView> CommandContext<'a, V> {
             names_members: false,
             staged: WriteSet::new(view),
             journal: journal.next_part(),
+            copied_bytes: 0,
+            shared_bodies: Vec::new(),
             effects: BTreeSet::new(),
         }
     }

@@ -81,6 +81,10 @@ const LINK: u8 = b'j';
 const BROKER: u8 = b'y';
 const NAME_INDEX: u8 = b'N';
 
+const BODY_REFERENCE: u8 = b'O';
+const BODY_COUNT: u8 = b'P';
+const SHARED_BODY: u8 = b'Q';
+const LAST_BODY: u8 = b'R';
 const CLAIM: u8 = b'u';
 const DUE: u8 = b'd';
 const LISTED: u8 = b'l';
@@ -253,6 +257,29 @@ impl Key {
         Key { space: Space::Shard, bytes: queue_bytes(OUTBOX_NEXT, queue) }
     }
 
+    /// `Record::Reply`: the reference from an outbox entry to its shared body (`outbox_body`).
+    pub(crate) fn body_reference(queue: &Path, sequence: u64) -> Key {
+        let mut bytes = path_bytes(BODY_REFERENCE, queue);
+        bytes.push(CHILD);
+        bytes.extend_from_slice(&sequence.to_be_bytes());
+        of_subtree(queue, bytes)
+    }
+
+    /// `Record::Pointer`: the last ID of a shared body. It exists only while the slot has any.
+    pub(crate) fn last_body(slot: Slot) -> Key {
+        Key { space: Space::Slot(slot), bytes: vec![LAST_BODY] }
+    }
+
+    /// `Record::Pointer`: the number of references to a shared body.
+    pub(crate) fn body_count(slot: Slot, id: u64) -> Key {
+        Key { space: Space::Slot(slot), bytes: [&[BODY_COUNT], &id.to_be_bytes()[..]].concat() }
+    }
+
+    /// `Record::Outbox`: a complete copy of the first entry that had a shared body.
+    pub(crate) fn shared_body(slot: Slot, id: u64) -> Key {
+        Key { space: Space::Slot(slot), bytes: [&[SHARED_BODY], &id.to_be_bytes()[..]].concat() }
+    }
+
     /// `Record::Reply`: the stored response to a request.
     pub fn reply(session: u64, sequence: u64) -> Key {
         let mut bytes = Vec::with_capacity(1 + 2 * size_of::<u64>());
@@ -371,7 +398,8 @@ impl Key {
     }
 
     /// Returns true for keys of `Record::Resource` and `Record::Instances`, which every request looks up on its way
-    /// down the tree, and for name indexes and records of the MQTT broker, which every new instance looks up.
+    /// down the tree, and for name indexes and records of the MQTT broker, which every new instance looks up. Also true for
+    /// the record from which every delivery learns whether its slot has shared bodies.
     pub fn is_node(&self) -> bool {
         is_node(&self.bytes)
     }
@@ -414,7 +442,7 @@ impl Key {
 
 /// Like [`Key::is_node`], for the bytes of a key.
 pub fn is_node(bytes: &[u8]) -> bool {
-    matches!(bytes.first(), Some(&(RESOURCE | INSTANCES | BROKER | NAME_INDEX)))
+    matches!(bytes.first(), Some(&(RESOURCE | INSTANCES | BROKER | NAME_INDEX | LAST_BODY)))
 }
 
 /// Like [`Key::is_instance`], for the bytes of a key.
@@ -652,6 +680,17 @@ impl Range {
     /// The undelivered entries of this shard, queue by queue.
     pub fn outboxes() -> Range {
         Range::prefix(Space::Shard, vec![OUTBOX])
+    }
+
+    /// The references from some entries of a queue to shared bodies.
+    pub(crate) fn body_references(queue: &Path, sequences: std::ops::Range<u64>) -> Range {
+        let Key { space, bytes: from } = Key::body_reference(queue, sequences.start);
+        Range { space, from, to: Key::body_reference(queue, sequences.end).bytes }
+    }
+
+    /// The counts of a slot's shared bodies, by ID.
+    pub(crate) fn body_counts(slot: Slot) -> Range {
+        Range::prefix(Space::Slot(slot), vec![BODY_COUNT])
     }
 
     /// The entries of the SCLs with this `link`, in its normal form.

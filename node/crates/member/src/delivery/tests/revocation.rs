@@ -7,15 +7,12 @@ use crate::delivery::{
     revocation::{self, Triggers},
 };
 use banyan_model::{
-    Path, Scl, Timestamp, dependent::Dependent, outbox::Message, outbox::OutboxEntry, placement::ShardId,
+    Path, Timestamp, dependent::Dependent, outbox::Message, outbox::OutboxEntry, placement::ShardId,
 };
 use banyan_raft::Leadership;
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::{broadcast, watch},
-    time::Instant,
-};
+use tokio::sync::{broadcast, watch};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -39,20 +36,7 @@ impl Scene {
             forbidden: [subscription("s3"), subscription("s140")].into(),
             ..State::default()
         }));
-        let list = List {
-            state: state.clone(),
-            ring: watch::channel(0).0,
-            scl: Scl {
-                id: "nscl".into(),
-                base: "/m2m".into(),
-                authorities: Vec::new(),
-                founded_at: Timestamp(0),
-            },
-            age: Duration::ZERO,
-            pause: Duration::ZERO,
-            tolerance: None,
-            began: Instant::now(),
-        };
+        let list = List::new(state.clone());
         let (rights, subscriptions) = (broadcast::Sender::new(4), broadcast::Sender::new(4));
         Scene { state, list, rights, subscriptions, leadership: watch::Sender::default() }
     }

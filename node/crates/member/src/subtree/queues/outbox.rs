@@ -9,6 +9,7 @@ use banyan_model::{
     Path, ResourceType, Timestamp, TreeView,
     announce::{self, AnnouncementPlan},
     index::Term,
+    internal::{load_body, shared_body_size},
     key::{Key, Range},
     onem2m::{
         self,
@@ -175,6 +176,16 @@ impl ShardHandle {
     /// # Errors
     /// [`ShardError`], for example if this replica is not the leader.
     pub fn outbox(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, ShardError> {
+        Ok(self.outbox_within(queue, max, usize::MAX)?.unwrap_or_default())
+    }
+
+    /// Like [`ShardHandle::outbox`], but returns `None` instead of loading shared bodies of more than `shared_bytes_max`.
+    pub(crate) fn outbox_within(
+        &self,
+        queue: &Path,
+        max: usize,
+        shared_bytes_max: usize,
+    ) -> Result<Option<Vec<OutboxEntry>>, ShardError> {
         let bytes_max = self.inner.config.outbox_bytes_max;
         // A queue that moved to another shard is empty here; that shard's dispatcher handles it.
         self.inner.read(|view| {
@@ -198,6 +209,10 @@ impl ShardHandle {
             if let Some(corrupt) = corrupt {
                 return Err(corrupt);
             }
+            let shared_sizes = entries.iter().map(|entry| shared_body_size(view, entry));
+            if shared_sizes.sum::<Result<usize, _>>()? > shared_bytes_max {
+                return Ok(None);
+            }
             if let Some(OutboxEntry { message: Message::Notify { notification, .. }, .. }) =
                 entries.first_mut()
             {
@@ -206,24 +221,26 @@ impl ShardHandle {
             }
             let tree = Tree::new(view, &self.inner.scl);
             for (at, entry) in entries.iter_mut().enumerate() {
+                let mut added = load_body(view, entry)?;
                 if let Message::Event(Event { resource, .. }) = &mut entry.message
                     && let EventResource::Stored(instance) = resource
                 {
                     let instance = onem2m::view::at(&tree, instance)?;
                     let instance = instance.map(|view| onem2m::expiry::inherit(&tree, view)).transpose()?;
-                    total += instance
+                    added += instance
                         .as_ref()
                         .and_then(|view| view.long("contentSize"))
                         .unwrap_or(0)
                         .unsigned_abs() as usize;
                     *resource = instance.map_or(EventResource::None, EventResource::View);
-                    if total >= bytes_max {
-                        entries.truncate(at + 1);
-                        break;
-                    }
+                }
+                total += added;
+                if added > 0 && total >= bytes_max {
+                    entries.truncate(at + 1);
+                    break;
                 }
             }
-            Ok(entries)
+            Ok(Some(entries))
         })
     }
 }

@@ -19,6 +19,7 @@ use crate::{
         view,
     },
     outbox::{COPIES_MAX, ENTRIES_MAX, Message, OutboxEntry},
+    outbox_body,
     record::{Record, Resource},
     waiting,
 };
@@ -279,10 +280,12 @@ fn close_batches<V: TreeView>(
     for target in event::targets(representation, extra::TARGETS) {
         let queue = event::queue(path, representation, target);
         // A complete batch may be in flight, and would be sent again if it changed.
-        if !waiting::has(&writer.staged, &queue, size)?
-            && let Some(last) = waiting::last(&writer.staged, &queue)?
-            && let Message::Event(mut event) = last.message.clone()
-        {
+        if waiting::has(&writer.staged, &queue, size)? {
+            continue;
+        }
+        let Some(mut last) = waiting::last(&writer.staged, &queue)? else { continue };
+        outbox_body::load(&writer.staged, &mut last)?;
+        if let Message::Event(mut event) = last.message.clone() {
             event.subscription.set(extra::BATCH_DELAY, Value::Long(0));
             queue::replace(writer, last, Message::Event(event), None)?;
         }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod expiry;
+mod shared_bodies;
 
 use crate::subtree::{
     simulation::SimulatedReplica,
