@@ -7,8 +7,11 @@ use std::time::Duration;
 use banyan_client::observe::{Observation, Observer, Position};
 use banyan_client::{Client, RequestError};
 use banyan_model::{Body, Entity, Method, Path, RequestPrimitive, StatusCode};
+use banyan_testkit::wait::eventually;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
+use cluster_tests::metrics::Metrics;
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -49,6 +52,56 @@ async fn read(observer: &mut Observer, seen: &mut Seen, counts: &HashMap<Path, u
         let text = std::str::from_utf8(&arrival.instance.content.bytes).expect("a number");
         seen.entry(arrival.container).or_default().push(text.parse().expect("a number"));
     }
+}
+
+#[test]
+#[ignore = "gate"]
+fn unread_watches_share_the_memory_of_their_node_and_miss_nothing() {
+    const WATCHES: usize = 100;
+    const VALUE_BYTES: usize = 500_000;
+    busy(Duration::from_secs(240), || async {
+        let cluster = cluster(Config { storage: "memory_bytes = '64 MiB'", ..Config::single() }).await;
+        let client = client_of(&cluster);
+        let watch_and_store = async |name: &str, count: usize| {
+            let (device, collection) = application(&cluster, name).await;
+            let collection = collection.strip_prefix("/m2m").and_then(Path::parse).unwrap();
+            let entity = Entity(device.from().to_owned());
+            let mut watches = Vec::new();
+            for _ in 0..count {
+                let observation =
+                    Observation { scope: collection.parent().unwrap(), entity: entity.clone(), since: None };
+                watches.push(client.observe(observation, Instant::now() + TIMEOUT).await.unwrap());
+            }
+            for size in [VALUE_BYTES, 1] {
+                let mut request = RequestPrimitive::new(Method::Create, collection.clone(), entity.clone());
+                request.body =
+                    Body::Raw { content_type: "text/plain".to_owned(), bytes: vec![b'a'; size].into() };
+                let response = client.submit(request, Instant::now() + TIMEOUT).await.unwrap();
+                assert_eq!(response.status, StatusCode::Created, "{}", response.info);
+            }
+            watches
+        };
+        let read_all = async |watches: &mut [Observer]| {
+            join_all(watches.iter_mut().map(async |watch| {
+                for size in [VALUE_BYTES, 1] {
+                    assert_eq!(watch.next().await.unwrap().instance.content.bytes.len(), size);
+                }
+            }))
+            .await
+        };
+        let used = async || {
+            let metrics = Metrics::read(&cluster.node_admins()[0]).await.unwrap();
+            metrics.by_label("banyan_memory_used_bytes", "part")["watches"]
+        };
+
+        let mut unread = watch_and_store("bob", WATCHES).await;
+        read_all(&mut watch_and_store("alice", 1).await).await;
+        let bytes = used().await;
+        assert!((1e6..4e6).contains(&bytes), "the watches use {bytes} bytes");
+        read_all(&mut unread).await;
+        eventually(TIMEOUT, async || (used().await < 1.0).then_some(()).ok_or("idle watches keep memory"))
+            .await;
+    });
 }
 
 #[test]

@@ -315,6 +315,10 @@ impl Node {
         let rights = Arc::new(RightsCache::new(&config.request));
         let shards = Shards::new(config.subtree, groups.clone(), store.clone(), rights.clone());
         shards.cache_budget().set_bytes_max(crate::config::memory::read_cache_bytes(config.memory_bytes));
+        banyan_net::resize_budget(
+            shards.watch_budget(),
+            crate::config::memory::watch_bytes(config.memory_bytes),
+        );
         if let Some(bytes) = log_index_bytes {
             banyan_raft::internal::limit_log_index(&groups, bytes);
         }

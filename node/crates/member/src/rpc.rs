@@ -154,7 +154,7 @@ pub(crate) async fn serve_all(
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .add_service(SubmitServer::new(submit).max_decoding_message_size(MESSAGE_BYTES_MAX))
-        .add_service(ObserveServer::new(observe))
+        .add_service(observe::Server(ObserveServer::new(observe)))
         .add_service(BrokerServer::new(broker).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(RaftPeerServer::new(raft_peer).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(DirectoryServer::new(watched))

@@ -70,6 +70,16 @@ pub fn fair_budget(bytes_max: usize, request_bytes_max: usize) -> Budget {
     Budget(TenantMemory { ledger: Arc::new(Mutex::new(ledger)), tenant: TenantId::ANONYMOUS })
 }
 
+/// Changes the capacity of a budget. Shares beyond it stay valid.
+pub fn resize_budget(budget: &Budget, bytes_max: usize) {
+    budget.0.ledger.lock().capacity = bytes_max;
+}
+
+/// Returns the bytes of output that all tenants have charged to a budget.
+pub fn budget_output(budget: &Budget) -> usize {
+    budget.0.ledger.lock().total.output
+}
+
 impl TenantMemory {
     /// Size up to which a buffer need not be charged, because it counts as a part of its connection.
     pub const UNCHARGED_BYTES_MAX: usize = 16 * KIB;

@@ -28,7 +28,7 @@ pub mod tls;
 pub mod websocket;
 
 pub use acceptor::{Acceptor, HalfOpen, NewConnection};
-pub use budget::{Budget, Share, TenantMemory, fair_budget};
+pub use budget::{Budget, Share, TenantMemory, budget_output, fair_budget, resize_budget};
 pub use channel::{AcceptFuture, Channel, Plain, Stream};
 pub use peer::Peer;
 pub use pool::{FairPermit, FairPool};

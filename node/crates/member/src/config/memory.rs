@@ -35,6 +35,11 @@ pub(crate) fn read_cache_bytes(budget: u64) -> usize {
     usize::try_from(budget / 32).unwrap_or(usize::MAX)
 }
 
+/// Returns the size of the unsent messages of all watches.
+pub(crate) fn watch_bytes(budget: u64) -> usize {
+    usize::try_from(budget / 16).unwrap_or(usize::MAX)
+}
+
 /// Returns the size of the index of all Raft logs, unless the operator has chosen longer logs.
 pub(crate) fn log_index_bytes(budget: u64, raft: &banyan_raft::Config) -> Option<u64> {
     (raft.log_keep_entries <= banyan_raft::Config::default().log_keep_entries).then_some(budget / 16)

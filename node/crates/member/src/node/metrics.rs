@@ -184,6 +184,7 @@ impl NodeMonitor {
             ("page_table", state.page_table_bytes),
             ("read_cache", self.shards.cache_budget().bytes() as u64),
             ("state_cache", state.cache_bytes),
+            ("watches", banyan_net::budget_output(self.shards.watch_budget()) as u64),
         ];
         page.gauges("memory_used_bytes", "Estimated memory in use, by part.", by("part", parts))?;
         page.gauge("overlay_bytes", "Bytes of applied changes in memory.", stats.overlay_bytes)?;

@@ -7,7 +7,7 @@ use banyan_model::{
     path::Slot,
     placement::{NodeId, ShardId},
 };
-use banyan_net::{FairPermit, FairPool, tenant};
+use banyan_net::{FairPermit, FairPool, TenantId, TenantMemory};
 use banyan_proto::v1;
 use futures_util::{Stream, future::Either, stream};
 
@@ -88,13 +88,17 @@ impl RequestRouter {
     /// Acquires one unit of a pool for an entity's tenant. The edges also limit each tenant, but a tenant can use many
     /// edges.
     pub(super) fn take_share(&self, pool: &FairPool, entity: &Entity) -> Option<FairPermit> {
-        let owner = self
-            .inner
-            .views
-            .borrow()
-            .as_ref()
-            .map_or(entity.0.as_str(), |view| tenant(&view.map.scl, entity));
-        pool.take(owner, 1)
+        pool.take_for(self.tenant_of(entity), 1)
+    }
+
+    /// Returns the memory for the unsent messages of an entity's watches.
+    pub(crate) fn watch_memory(&self, entity: &Entity) -> TenantMemory {
+        TenantMemory::new(self.inner.shards.watch_budget(), self.tenant_of(entity))
+    }
+
+    fn tenant_of(&self, entity: &Entity) -> TenantId {
+        let view = self.inner.views.borrow();
+        view.as_ref().map_or_else(|| TenantId::named(&entity.0), |view| TenantId::of(&view.map.scl, entity))
     }
 
     /// Returns this node's replica of the shard with the watched containers.

@@ -23,7 +23,7 @@ use banyan_model::{
     Path, Scl,
     placement::{Shard, ShardId, SlotHistogram},
 };
-use banyan_net::FairPool;
+use banyan_net::{Budget, FairPool, fair_budget};
 use banyan_raft::{Group, Groups, NotLeader, ReadProof};
 use banyan_storage::{GroupId, GroupState, KeyRange, Store};
 use parking_lot::RwLock;
@@ -45,6 +45,8 @@ use tokio::{
 
 /// Polling interval for newly started shards.
 const NEW_SHARD_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The memory of the watches until the node sets its share of `storage.memory_bytes`.
+const WATCH_BYTES_DEFAULT: usize = 64 << 20;
 
 /// All shards of this node; cheap to clone.
 #[derive(Clone)]
@@ -70,6 +72,7 @@ struct Node {
     limit_usage: Arc<LimitUsage>,
     expiry_turns: Arc<super::queues::expiry::Turns>,
     cache_budget: Arc<CacheBudget>,
+    watch_budget: Budget,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
     /// Notified when a shard on this node has lost or gained slots.
     parted: Arc<watch::Sender<u64>>,
@@ -94,6 +97,7 @@ impl Shards {
                 limit_usage: Arc::default(),
                 expiry_turns: Arc::default(),
                 cache_budget: Arc::default(),
+                watch_budget: fair_budget(WATCH_BYTES_DEFAULT, 0),
                 shards: RwLock::default(),
                 parted: Arc::default(),
                 supervisor: OnceCell::new(),
@@ -156,6 +160,7 @@ impl Shards {
             metrics: node.metrics.clone(),
             limit_usage: node.limit_usage.clone(),
             expiry_turns: node.expiry_turns.clone(),
+            watch_budget: node.watch_budget.clone(),
             limits: node.limits.clone(),
             quotas: QuotaLedger::default(),
             failed: OnceLock::new(),
@@ -264,6 +269,11 @@ impl Shards {
     /// Returns the memory of the shards' read caches.
     pub(crate) fn cache_budget(&self) -> &CacheBudget {
         &self.node.cache_budget
+    }
+
+    /// Returns the memory for the unsent messages of all watches.
+    pub(crate) fn watch_budget(&self) -> &Budget {
+        &self.node.watch_budget
     }
 
     /// Returns the estimated memory of the subtrees' actors.

@@ -7,6 +7,8 @@
 //! Invariants: a watch stores one position per container, however many instances are new; without watches, an instance
 //! costs nothing here; a watch that is reported complete up to a time was sent every earlier instance that it may read.
 
+mod memory;
+
 use crate::subtree::{ShardError, ShardHandle, TopicFilter, state::view::View};
 use banyan_model::{
     Entity, Path, Timestamp,
@@ -14,6 +16,7 @@ use banyan_model::{
     readings::MeasuredInstance,
     tree::Tree,
 };
+use banyan_net::{TenantId, TenantMemory};
 use parking_lot::Mutex;
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
@@ -50,6 +53,7 @@ pub(crate) struct WatchRegistry {
     state: Mutex<State>,
     /// Time of the newest log entry whose instances were all announced to the watches.
     announced: AtomicI64,
+    page_sizes: memory::PageSizes,
 }
 
 #[derive(Default)]
@@ -112,6 +116,8 @@ pub struct Observer {
     shard: ShardHandle,
     scope: Path,
     entity: Entity,
+    /// The caller charges the pages to it until they have been sent.
+    memory: TenantMemory,
     news: Arc<UnreadInstances>,
     /// Time of the newest applied log entry when the watch was registered.
     registered_at: Timestamp,
@@ -135,6 +141,7 @@ impl Default for WatchRegistry {
             count: AtomicUsize::new(0),
             state: Mutex::default(),
             announced: AtomicI64::new(i64::MIN),
+            page_sizes: memory::PageSizes::default(),
         }
     }
 }
@@ -268,6 +275,7 @@ impl ShardHandle {
         let mut observer = Observer {
             shard: self.clone(),
             scope,
+            memory: TenantMemory::new(&self.inner.watch_budget, TenantId::of(&self.inner.scl, &entity)),
             entity,
             news,
             registered_at: Timestamp(i64::MIN),
@@ -443,7 +451,7 @@ impl Observer {
     }
 
     /// Returns the next instances of a container; `None` if the container is gone or deferred, or the entity may not read it.
-    async fn read(&mut self, container: &Path, sequence: u64) -> Result<Option<ArrivalsPage>, ShardError> {
+    async fn peek(&mut self, container: &Path, sequence: u64) -> Result<Option<ArrivalsPage>, ShardError> {
         let deadline = Instant::now() + RIGHTS_TIMEOUT;
         let may_read = if *container == self.scope {
             Some(self.shard.may_read(&self.entity, &container.child("contentInstances"), deadline).await?)
@@ -461,8 +469,12 @@ impl Observer {
             return Ok(None);
         }
         let inner = &self.shard.inner;
-        let page = inner.read_at(container, |view| query::arrivals(view, &inner.scl, container, sequence))?;
-        let Some(mut page) = page else { return Ok(None) };
+        inner.read_at(container, |view| query::arrivals(view, &inner.scl, container, sequence))
+    }
+
+    /// Returns the next instances of a container, and marks them as read.
+    async fn read(&mut self, container: &Path, sequence: u64) -> Result<Option<ArrivalsPage>, ShardError> {
+        let Some(mut page) = self.peek_within_budget(container, sequence).await? else { return Ok(None) };
         let instances = &mut page.instances;
         if let Some(last) = instances.last() {
             self.news.read_before(container, last.sequence + 1);
