@@ -8,6 +8,7 @@ use cluster_tests::mqtt::QoS;
 use cluster_tests::reference::{Installation, TIMEOUT};
 use cluster_tests::subscriber::Subscriber;
 use futures_util::future::try_join_all;
+use rand::distr::{Alphanumeric, SampleString};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -24,12 +25,15 @@ const WEBHOOKS: usize = 1_000;
 const READINGS: usize = 190_000;
 const QUERIES: usize = 8;
 const WEBSOCKETS: usize = 600;
-const WEBSOCKET_MESSAGE_BYTES: usize = 900_000;
+const LARGE_VALUE_BYTES: usize = 900_000;
+const UNREAD_STREAMS: usize = 1_000;
+const LARGE_VALUES: usize = 3;
 const PUBLISHERS: usize = 128;
 /// Enough applications to cover most shards, and the number of containers in each.
 const AGING_APPLICATIONS: usize = 32;
 const AGING_CONTAINERS: usize = 1_000;
 const RETENTION_S: i64 = 3_600;
+const INSTANCES: &str = "/containers/c/contentInstances";
 const DELETION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -40,10 +44,14 @@ pub(super) enum Scenario {
     Expiry,
     /// Notify a server that never responds.
     Webhooks,
+    /// The same with a large value.
+    LargeWebhooks,
     /// Fill the HTTP listener with idle connections.
     Connections,
     /// Fill the pool of live streams.
     Streams,
+    /// Store large values while many live streams do not read them.
+    LargeStreams,
     /// Fill the pool of long polls.
     Polls,
     /// Repeat queries that each buffer many rows.
@@ -74,7 +82,7 @@ impl Neighbor<'_> {
                 }
                 try_join_all(customers.iter().map(|customer| self.store_aging(customer))).await?;
             }
-            Scenario::Webhooks => {
+            Scenario::Webhooks | Scenario::LargeWebhooks => {
                 let server = Subscriber::start().await;
                 let subscriptions = (0..self.scaled(WEBHOOKS)).map(|number| {
                     body::subscription(&format!("s{number}"), &server.contact(&format!("/{number}")))
@@ -100,7 +108,7 @@ impl Neighbor<'_> {
                 let files = rows.chunks(10_000).map(|rows| format!("time,power\n{}", rows.concat()));
                 create(self.customer, "/containers/c/readings", "text/csv", files).await?;
             }
-            Scenario::Connections | Scenario::Streams | Scenario::Websockets => {}
+            Scenario::Connections | Scenario::Streams | Scenario::LargeStreams | Scenario::Websockets => {}
         }
         Ok(None)
     }
@@ -110,20 +118,20 @@ impl Neighbor<'_> {
         match scenario {
             Scenario::Deletion => self.delete().await,
             Scenario::Expiry => self.expire().await,
-            Scenario::Webhooks => {
-                create(self.customer, "/containers/c/contentInstances", "text/plain", ["1".to_owned()])
-                    .await?;
-                sleep(self.duration()).await;
-                Ok(format!("{} queues wait", self.sum("banyan_outbox_queues").await?))
-            }
+            Scenario::Webhooks => self.notify("1".to_owned()).await,
+            Scenario::LargeWebhooks => self.notify(large_value()).await,
             Scenario::Connections => {
                 self.hold(CONNECTIONS, Some(200), |customer, _| customer.get("/containers/c", "")).await
             }
-            Scenario::Streams => {
-                let stream = |customer: &Customer, _| {
-                    customer.get("/containers/c/readings", "Accept: text/event-stream\r\n")
-                };
-                self.hold(LONG_REQUESTS, Some(200), stream).await
+            Scenario::Streams => self.hold(LONG_REQUESTS, Some(200), stream).await,
+            Scenario::LargeStreams => {
+                let sockets = self.open(UNREAD_STREAMS, stream).await?;
+                sleep(Duration::from_secs(2)).await;
+                let held = sockets.iter().filter(|socket| is_held(socket, Some(200))).count();
+                let values = std::iter::repeat_with(large_value).take(LARGE_VALUES);
+                create(self.customer, INSTANCES, "text/plain", values).await?;
+                sleep(self.duration()).await;
+                Ok(format!("{held} streams"))
             }
             Scenario::Polls => {
                 let poll = |customer: &Customer, number| {
@@ -231,14 +239,18 @@ impl Neighbor<'_> {
         Ok(sum)
     }
 
-    /// Sends requests on connections that stay open, and checks that the measured customer can still do the same. `accepted`
-    /// is the status of an accepted request, if it has an immediate response.
-    async fn hold(
+    async fn notify(&self, value: String) -> Fallible<String> {
+        create(self.customer, INSTANCES, "text/plain", [value]).await?;
+        sleep(self.duration()).await;
+        Ok(format!("{} queues wait", self.sum("banyan_outbox_queues").await?))
+    }
+
+    /// Sends each request on a connection of its own.
+    async fn open(
         &self,
         count: usize,
-        accepted: Option<u16>,
         request: impl Fn(&Customer, usize) -> String,
-    ) -> Fallible<String> {
+    ) -> Fallible<Vec<TcpStream>> {
         let mut sockets = Vec::new();
         for number in 0..self.scaled(count) {
             let mut socket = timeout(TIMEOUT, self.customer.connect()).await??;
@@ -249,6 +261,18 @@ impl Neighbor<'_> {
                 sleep(Duration::from_millis(1)).await;
             }
         }
+        Ok(sockets)
+    }
+
+    /// Sends requests on connections that stay open, and checks that the measured customer can still do the same. `accepted`
+    /// is the status of an accepted request, if it has an immediate response.
+    async fn hold(
+        &self,
+        count: usize,
+        accepted: Option<u16>,
+        request: impl Fn(&Customer, usize) -> String,
+    ) -> Fallible<String> {
+        let sockets = self.open(count, &request).await?;
         let mut own = self.measured.connect().await?;
         own.write_all(request(self.measured, 0).as_bytes()).await?;
         sleep(Duration::from_secs(2)).await;
@@ -287,7 +311,7 @@ impl Neighbor<'_> {
         if !head.starts_with(b"HTTP/1.1 101") {
             return Err(String::from_utf8_lossy(&head).into());
         }
-        let content = json!({"m2m:cin": {"con": "a".repeat(WEBSOCKET_MESSAGE_BYTES)}});
+        let content = json!({"m2m:cin": {"con": "a".repeat(LARGE_VALUE_BYTES)}});
         let to = format!("cse-in/{name}/missing");
         let message = json!({"op": 1, "ty": 4, "to": to, "fr": name, "rqi": "1", "rvi": "3", "pc": content})
             .to_string();
@@ -296,6 +320,14 @@ impl Neighbor<'_> {
         socket.write_all(&[&[0x81, 0xff], &length[..], &[0; 4], message.as_bytes()].concat()).await?;
         if socket.read_u8().await? == 0x81 { Ok(socket) } else { Err("the edge closed a WebSocket".into()) }
     }
+}
+
+fn stream(customer: &Customer, _number: usize) -> String {
+    customer.get("/containers/c/readings", "Accept: text/event-stream\r\n")
+}
+
+fn large_value() -> String {
+    Alphanumeric.sample_string(&mut rand::rng(), LARGE_VALUE_BYTES)
 }
 
 async fn create(
