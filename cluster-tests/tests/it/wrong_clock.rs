@@ -98,22 +98,11 @@ fn a_member_whose_clock_is_a_day_ahead_is_reported() {
 fn an_mqtt_session_with_a_position_in_the_future_misses_nothing_after_a_repair() {
     beside(Duration::from_secs(180), || async {
         let cluster = cluster(Config { mqtt: true, disks: true, shards: 1, ..Config::default() }).await;
-        let set_clocks = async |seconds| {
-            (0..cluster.len()).for_each(|node| cluster.disk(node).set_clock_ahead(seconds));
-            for admin in &cluster.node_admins()[..cluster.len()] {
-                eventually(WITHIN, async || {
-                    let metrics = Metrics::read(admin).await.expect("the metrics");
-                    let offset = metrics.sum("banyan_system_clock_offset_seconds").expect("the metric");
-                    if offset.abs() < 1.0 { Ok(()) } else { Err(offset) }
-                })
-                .await;
-            }
-        };
-        set_clocks(30 * 86_400).await;
+        set_clocks(&cluster, 30 * 86_400).await;
         let mut publisher = Publisher::connect(cluster.mqtt(0), "publisher").await.expect("an edge");
         publisher.publish("door/state", "old").await.expect("an edge");
         drop(Peer::connect(cluster.mqtt(0), "reader", "door/state").await.expect("an edge"));
-        set_clocks(0).await;
+        set_clocks(&cluster, 0).await;
         publisher.publish("door/state", "before").await.expect("an edge");
         let report = cluster.ctl(&["shard", "repair-time", "1"], 0).await.expect("a repair");
         assert!(report.contains("was 29d") || report.contains("was 30d"), "{report}");
@@ -197,4 +186,17 @@ fn an_edge_reports_why_no_node_responds() {
         })
         .await;
     });
+}
+
+/// Sets the clocks of all nodes ahead, and waits until the nodes use that time.
+pub(crate) async fn set_clocks(cluster: &Cluster, seconds: i64) {
+    (0..cluster.len()).for_each(|node| cluster.disk(node).set_clock_ahead(seconds));
+    for admin in &cluster.node_admins()[..cluster.len()] {
+        eventually(WITHIN, async || {
+            let metrics = Metrics::read(admin).await.expect("the metrics");
+            let offset = metrics.sum("banyan_system_clock_offset_seconds").expect("the metric");
+            if offset.abs() < 1.0 { Ok(()) } else { Err(offset) }
+        })
+        .await;
+    }
 }

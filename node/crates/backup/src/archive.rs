@@ -14,6 +14,7 @@ mod inspect;
 mod point;
 mod prune;
 mod segment;
+mod setback;
 mod spans;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
-const START: i64 = 1_800_000_000_000;
+const START: i64 = 1_790_000_000_000;
 const MINUTE: i64 = 60_000;
 const KEYS: u64 = 9;
 const HALF: u64 = 1 << 63;
@@ -117,6 +117,49 @@ async fn after_a_split_a_restore_needs_the_snapshots_of_both_shards() {
 }
 
 #[tokio::test]
+async fn writes_after_the_time_was_set_back_are_restored() {
+    const CENTURY: i64 = 100 * 365 * 24 * 60;
+    // The second node stands for a restarted one, whose segments have correct names.
+    for (ahead, node) in [(20, 0), (20, 1), (CENTURY, 0), (CENTURY, 1)] {
+        let mut nodes = Nodes::new().await;
+        for at in [1, ahead, ahead + 1] {
+            nodes.ship(at, 0, &[(1, 1), (KEYS, 0)]).await;
+        }
+        for at in [4, 5] {
+            nodes.ship(at, node, &[(1, 1), (KEYS, 0)]).await;
+        }
+        assert_eq!(nodes.restore(Some(1)).await.unwrap(), "1@0+1 9@0");
+        assert_eq!(nodes.restore(Some(4)).await.unwrap(), "1@0+1+2+3+4 9@0");
+        assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2+3+4+5 9@0");
+        let point = nodes.archive.point(Some(minute(4)), None).await.unwrap();
+        let runs: Vec<_> = point.log(1, 0).try_collect().await.unwrap();
+        assert!(runs.iter().all(|run| run.until.is_none()), "the replay would end at a misdated entry");
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_from_the_future_does_not_hide_its_successor() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(1, 0, &[(1, 1), (KEYS, 0)]).await;
+    for at in [20, 4] {
+        nodes.snapshot(at, 1, Some((0, u64::MAX))).await;
+        nodes.ship(at + 1, 0, &[(1, 1), (KEYS, 0)]).await;
+    }
+    assert_eq!(nodes.verify().await, (vec![(0, 1), (4, 5)], vec![]));
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@2+3 9@0");
+}
+
+#[tokio::test]
+async fn a_longer_history_that_was_abandoned_is_not_restored() {
+    let mut nodes = Nodes::new().await;
+    let survivor = nodes.cursors.clone();
+    nodes.ship(1, 0, &[(1, 3), (KEYS, 0)]).await;
+    nodes.cursors = survivor;
+    nodes.ship(2, 1, &[(1, 1), (KEYS, 0)]).await;
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1 9@0");
+}
+
+#[tokio::test]
 async fn any_damage_to_a_segment_names_it_and_the_latest_intact_time() {
     let mut nodes = Nodes::new().await;
     for at in 1..=3 {
@@ -182,7 +225,7 @@ async fn a_location_with_several_archives_needs_the_cluster() {
         writer.write(Vec::new(), START, START).await.unwrap();
     }
     let error = Archive::find(&root, None).await.unwrap_err().to_string();
-    assert!(error.contains("/0000000000000002 (last written 2027-"), "{error}");
+    assert!(error.contains("/0000000000000002 (last written 2026-"), "{error}");
     let found = Archive::find(&root, Some(2)).await.unwrap().unwrap();
     assert!(found.place.to_string().ends_with("/0000000000000002"));
 }
