@@ -3299,6 +3299,10 @@ pub struct BrokerBatch {
     /// does not hold back the batch. That message and the client's later operations get BROKER_STATUS_WAIT instead.
     #[prost(fixed64, repeated, tag = "12")]
     pub senders: ::prost::alloc::vec::Vec<u64>,
+    /// Allows the leader to execute only the first operations, and at least one; it is not logged. The response then has fewer
+    /// results, and the sender puts the other operations into its next batch.
+    #[prost(bool, tag = "13")]
+    pub may_truncate: bool,
 }
 /// The copies that one permission check of a container has used.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -171,6 +171,42 @@ fn a_block_pauses_the_subscriptions_of_the_applications_at_a_gateway() {
 
 #[test]
 #[ignore = "extended: gateways"]
+fn messages_with_many_subscribers_are_stored_in_order_and_in_small_log_entries() {
+    const SUBSCRIBERS: usize = 100;
+    const MESSAGES: usize = 60;
+    alone(LIMIT, || async {
+        let site = start().await;
+        let alice = customer(&site, "alice", &["news"]).await;
+        let paths: Vec<String> = (0..SUBSCRIBERS).map(|number| format!("/s{number}")).collect();
+        for path in &paths {
+            subscribe(&alice, "news", &site.contact.uri(path)).await;
+        }
+        let password = std::fs::read_to_string(site.path("alice.password")).unwrap();
+        let values: Vec<String> = (0..MESSAGES).map(|number| number.to_string()).collect();
+        let mut packets = connect_packet(&[4, 0xc2, 0, 0], &["sender", "alice", password.trim()]);
+        packets.extend(values.iter().flat_map(|value| publish_packet(0, "news", &[], value.as_bytes())));
+        let mut socket = TcpStream::connect(mqtt_address(&site)).await.unwrap();
+        socket.write_all(&packets).await.unwrap();
+        for path in &paths {
+            wait_for(&site, path, &values[MESSAGES - 1]).await;
+        }
+
+        let stored = alice.get(&format!("{ALICE}/containers/news/contentInstances")).await.expect(200).json();
+        let stored =
+            stored["contentInstances"]["contentInstanceCollection"]["contentInstance"].as_array().unwrap();
+        let contents = stored.iter().map(|instance| instance["content"]["textContent"].as_str().unwrap());
+        assert_eq!(contents.collect::<Vec<_>>(), values);
+        // The messages of one log entry get consecutive milliseconds, and an unoptimized node takes far longer to apply them.
+        let time = |instance: &serde_json::Value| {
+            banyan_model::Timestamp::parse(instance["creationTime"].as_str().unwrap()).unwrap().0
+        };
+        let longest = stored.chunk_by(|one, next| time(one) + 1 == time(next)).map(<[_]>::len).max();
+        assert_eq!(longest, Some(1_024 / SUBSCRIBERS));
+    });
+}
+
+#[test]
+#[ignore = "extended: gateways"]
 fn a_message_to_a_deleted_tree_delays_only_its_own_client() {
     beside(LIMIT, || async {
         let site = start().await;

@@ -26,7 +26,8 @@ pub async fn observe_with_budget(
     client.begin(observation, false, Some(reserve), deadline).await
 }
 
-/// Like [`Client::write_batch`], for a batch that the caller has built and keeps.
+/// Like [`Client::write_batch`], for a batch that the caller has built and keeps. With `may_truncate`, the operations
+/// that have no result were not executed.
 ///
 /// # Errors
 /// [`RequestError`].

@@ -50,6 +50,7 @@ impl Client {
         mut on_failure: impl FnMut(&str),
     ) -> Result<Vec<v1::BrokerResult>, RequestError> {
         let count = batch.operations.len();
+        let count_min = if batch.may_truncate { count.min(1) } else { count };
         let batch = Bytes::from(batch.encode_to_vec());
         if batch.len() > REQUEST_BYTES_MAX {
             return Err(RequestError::Refused(format!("the message exceeds {REQUEST_BYTES_MAX} bytes")));
@@ -69,7 +70,7 @@ impl Client {
             match attempt.await {
                 Ok(ResponsePrimitive { body: Body::Raw { bytes, .. }, .. }) => {
                     let results = v1::BrokerResults::decode(bytes).map_err(ConversionError::from)?.results;
-                    return if results.len() == count {
+                    return if (count_min..=count).contains(&results.len()) {
                         Ok(results)
                     } else {
                         Err(ConversionError::Limit("results").into())

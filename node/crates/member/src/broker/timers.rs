@@ -6,12 +6,12 @@
 use super::Broker;
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_broker::{OPERATIONS_MAX, address};
-use banyan_client::Client;
+use banyan_client::{Client, internal::submit_batch};
 use banyan_model::{Path, Timestamp};
 use banyan_proto::v1::{self, BrokerStatus, broker_operation::Kind};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{HashMap, HashSet, VecDeque},
     time::{Duration, Instant},
 };
 use tokio::time::sleep;
@@ -185,27 +185,38 @@ async fn end_connections(broker: Broker, shard: ShardHandle, edge: u64) {
 
 /// Writes operations to their subtrees, and logs those that are rejected.
 async fn write(client: &Client, operations: Vec<(Path, Kind)>) {
-    let mut by_subtree: HashMap<Path, std::collections::VecDeque<Kind>> = HashMap::new();
+    let mut by_subtree: HashMap<Path, VecDeque<Kind>> = HashMap::new();
     for (subtree, operation) in operations {
         by_subtree.entry(subtree).or_default().push_back(operation);
     }
-    let mut writes = FuturesUnordered::new();
-    for (subtree, mut operations) in by_subtree {
-        writes.push(async move {
-            while !operations.is_empty() {
-                let count = banyan_broker::batch_length(operations.iter());
-                let reasons = match client.write_batch(&subtree, operations.drain(..count).collect(), |_| ()).await {
-                    Ok(results) => {
-                        let rejected = results.into_iter().filter(|result| result.status() == BrokerStatus::Rejected);
-                        rejected.map(|result| format!("status {}: {}", result.status_code, result.reason)).collect()
-                    }
-                    Err(error) => vec![error.to_string()],
-                };
-                if let Some(reason) = reasons.first() {
-                    tracing::warn!(%subtree, count = reasons.len(), reason, "MQTT will or timer was rejected");
-                }
-            }
-        });
-    }
+    let mut writes: FuturesUnordered<_> = by_subtree
+        .into_iter()
+        .map(|(subtree, operations)| write_subtree(client, subtree, operations))
+        .collect();
     while writes.next().await.is_some() {}
+}
+
+async fn write_subtree(client: &Client, subtree: Path, mut queue: VecDeque<Kind>) {
+    while !queue.is_empty() {
+        let count = banyan_broker::batch_length(queue.iter());
+        let operations = queue.range(..count).map(|kind| v1::BrokerOperation { kind: Some(kind.clone()) });
+        let batch = v1::BrokerBatch {
+            subtree: Some((&subtree).into()),
+            operations: operations.collect(),
+            may_truncate: true,
+            ..Default::default()
+        };
+        let outcome = submit_batch(client, &subtree, &batch, |_| ()).await;
+        queue.drain(..outcome.as_ref().map_or(count, Vec::len));
+        let reasons = match outcome {
+            Ok(results) => {
+                let rejected = results.into_iter().filter(|result| result.status() == BrokerStatus::Rejected);
+                rejected.map(|result| format!("status {}: {}", result.status_code, result.reason)).collect()
+            }
+            Err(error) => vec![error.to_string()],
+        };
+        if let Some(reason) = reasons.first() {
+            tracing::warn!(%subtree, count = reasons.len(), reason, "MQTT will or timer was rejected");
+        }
+    }
 }

@@ -13,6 +13,7 @@ pub(super) mod write;
 
 mod actor;
 mod aggregation;
+mod batch_limit;
 mod device_records;
 mod discover;
 mod explain;

@@ -136,7 +136,11 @@ impl Batcher {
         // Lets the other connections that are ready add their messages.
         tokio::task::yield_now().await;
         while let Some(queued) = self.take(&subtree, kind) {
-            let mut batch = v1::BrokerBatch { subtree: Some((&subtree).into()), ..Default::default() };
+            let mut batch = v1::BrokerBatch {
+                subtree: Some((&subtree).into()),
+                may_truncate: true,
+                ..Default::default()
+            };
             batch.operations.reserve_exact(queued.len());
             let mut waiting = Vec::with_capacity(queued.len());
             for Queued { operation, origin, result } in queued {
@@ -147,8 +151,13 @@ impl Batcher {
             let Some((first, _)) = waiting.first() else { continue };
             let results = self.submit(&subtree, &batch, first).await;
             let operations = batch.operations.into_iter().flat_map(|operation| operation.kind);
+            let mut sent = operations.zip(waiting).map(|(operation, (origin, result))| Queued {
+                operation,
+                origin,
+                result,
+            });
             let mut deferred = Vec::new();
-            for ((operation, (origin, sender)), result) in operations.zip(waiting).zip(results) {
+            for (result, Queued { operation, origin, result: sender }) in results.into_iter().zip(&mut sent) {
                 if result.status() == BrokerStatus::Wait && !matches!(operation, Kind::Connect(_)) {
                     deferred.push(Queued { operation, origin, result: sender });
                 } else if let (Err(result), Kind::Connect(connect)) = (sender.send(result), operation)
@@ -159,6 +168,10 @@ impl Batcher {
                         v1::MqttDisconnect { session: connect.session, id: connect.id, ..Default::default() };
                     drop(self.write(&subtree, Kind::Disconnect(end), &origin));
                 }
+            }
+            let truncated: Vec<Queued> = sent.collect();
+            if !truncated.is_empty() {
+                self.requeue(&subtree, kind, truncated);
             }
             if !deferred.is_empty() {
                 self.defer(&subtree, deferred);
@@ -176,6 +189,16 @@ impl Batcher {
         };
         let results = submit_batch(&self.client, subtree, batch, report).await;
         results.unwrap_or_else(|error| vec![failure(&error.to_string()); batch.operations.len()])
+    }
+
+    /// Returns the operations that the leader has not executed to the front of their queue.
+    fn requeue(&self, subtree: &Path, kind: QueueKind, operations: Vec<Queued>) {
+        let mut queues = self.queues.lock();
+        let queue = queues.get_mut(subtree).and_then(|all| all.queues[kind as usize].as_mut());
+        let queue = queue.expect("a queue exists while its task runs");
+        for queued in operations.into_iter().rev() {
+            queue.operations.push_front(queued);
+        }
     }
 
     /// Moves operations of the main queue's last batch to the deferred queue, with all later ones of their clients.

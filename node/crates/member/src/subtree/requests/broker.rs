@@ -2,7 +2,7 @@
 
 use super::{
     authorise::{self, Leases, Verdict},
-    reading_names,
+    batch_limit, reading_names,
     write::{Decision, Work},
 };
 use crate::subtree::{
@@ -149,6 +149,9 @@ pub(super) fn decide(
 ) -> Result<Decision, ViewError> {
     if let Some(recorded) = apply::recorded(view, id)? {
         return Ok(Decision::Known(recorded));
+    }
+    if std::mem::take(&mut batch.may_truncate) {
+        batch.operations.truncate(batch_limit::length(view, &batch.operations)?);
     }
     let at = shard.signals.stamp();
     let mut decided = Vec::new();
