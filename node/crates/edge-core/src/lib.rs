@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod config;
 pub mod guard;
 pub mod inbound;
+pub mod large_message;
 pub mod metrics;
 pub mod outbound;
 pub mod presence;

@@ -5,7 +5,10 @@ use super::{
     polled_contact::{DirectAuthorities, may_be_polled},
     post,
 };
-use crate::config::{SharedConfig, millis};
+use crate::{
+    config::{SharedConfig, millis},
+    large_message,
+};
 use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
@@ -15,6 +18,7 @@ use banyan_proto::{
     convert,
     v1::{DeliveryJob, DeliveryResult, delivery_job::What},
 };
+use prost::Message;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 use tracing::debug;
@@ -137,7 +141,7 @@ impl Sender {
         // The response to an asynchronous request has its own correlationID, which a channel cannot carry.
         let may_be_polled =
             self.uplink.is_none() && job.correlation.is_empty() && may_be_polled(&job.contact);
-        let request = match self.request(job) {
+        let request = match large_message::process(job.encoded_len(), || self.request(job)).await {
             Ok(request) => request,
             Err(failure) => {
                 debug!(job = number, %failure, "failed to send a notification");

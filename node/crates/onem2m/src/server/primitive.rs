@@ -9,6 +9,7 @@ use super::{
     timing::{self, Timing},
 };
 use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
+use banyan_edge_core::large_message;
 use banyan_model::Entity;
 use banyan_net::TenantMemory;
 use bytes::Bytes;
@@ -51,7 +52,8 @@ impl Cse {
         of: Serialization,
         message: Bytes,
     ) -> Result<Primitive, OneM2mResponse> {
-        Ok(Primitive::parse(&self.to_json(of, message).await?)?)
+        let json = self.to_json(of, message).await?;
+        Ok(large_message::process(json.len(), || Primitive::parse(&json)).await?)
     }
 
     /// Executes a request that arrived on a connection.

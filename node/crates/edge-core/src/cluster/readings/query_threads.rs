@@ -2,18 +2,16 @@
 //!
 //! A page takes milliseconds of CPU time. On the edge's main runtime, a few queries would delay every other request.
 
+use crate::large_message::spare_cores;
 use banyan_model::{Refusal, ResponsePrimitive, StatusCode};
-use std::{future::poll_fn, io, sync::LazyLock, thread::available_parallelism};
+use std::{future::poll_fn, io, sync::LazyLock};
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     task::JoinSet,
 };
 
-/// One core remains for the other requests.
-static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
-    let threads = available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
-    Builder::new_multi_thread().worker_threads(threads).thread_name("query").build()
-});
+static RUNTIME: LazyLock<io::Result<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(spare_cores()).thread_name("query").build());
 
 /// Polls a step of a query on the query threads. Dropping the future cancels the step.
 pub(super) async fn run<T: Send + 'static>(
