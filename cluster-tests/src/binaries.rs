@@ -38,9 +38,11 @@ pub fn released(version: &str) -> Option<Binaries> {
 /// Makes [`build`] return the binaries in the given directory instead of building them.
 ///
 /// # Panics
-/// The binaries have already been built.
+/// The binaries have already been built, or the working directory is gone.
 pub fn use_directory(dir: &Path) {
-    BUILT.set(Binaries::in_directory(dir)).expect("the binaries are chosen before their first use");
+    // The processes have other working directories.
+    let dir = std::path::absolute(dir).expect("the working directory exists");
+    BUILT.set(Binaries::in_directory(&dir)).expect("the binaries are chosen before their first use");
 }
 
 /// Builds both binaries on the first call, and returns their paths. If `BANYAN_PROGRAMS` names a directory, the

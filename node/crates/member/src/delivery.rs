@@ -46,6 +46,7 @@ mod local_contact;
 mod members;
 mod outage;
 mod outbound;
+mod pacing;
 mod revocation;
 mod roots;
 mod shard;

@@ -19,6 +19,7 @@ mod devices;
 pub mod directory;
 pub mod handover;
 pub mod node;
+mod pacer;
 mod renamed;
 pub mod request;
 pub mod rpc;

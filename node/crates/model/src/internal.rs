@@ -2,7 +2,7 @@
 
 pub use crate::access::remote::qualify_holders;
 pub use crate::apply::redate::{is_being_redated, needs_redating, redate, start_request};
-pub use crate::outbox_body::{load as load_body, shared_size as shared_body_size, size as body_size};
+pub use crate::outbox_body::{load as load_body, payload_size, shared_size as shared_body_size};
 pub use crate::percent::percent_decode;
 pub use crate::reason::{Reason, named_attribute, relay_response, relayed_status, stored_note};
 pub use crate::remote_entity::{entity_path, is_ambiguous, normalized_entity, possible_link};

@@ -1,5 +1,6 @@
 //! The loads of the disturbing customer.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use cluster_tests::body;
@@ -27,7 +28,6 @@ const QUERIES: usize = 8;
 const WEBSOCKETS: usize = 600;
 const LARGE_VALUE_BYTES: usize = 900_000;
 const UNREAD_STREAMS: usize = 1_000;
-const LARGE_VALUES: usize = 3;
 const PUBLISHERS: usize = 128;
 /// Enough applications to cover most shards, and the number of containers in each.
 const AGING_APPLICATIONS: usize = 32;
@@ -35,6 +35,11 @@ const AGING_CONTAINERS: usize = 1_000;
 const RETENTION_S: i64 = 3_600;
 const INSTANCES: &str = "/containers/c/contentInstances";
 const DELETION_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Values that do not compress. They are generated before the measurement, which would otherwise lose a core.
+static LARGE_VALUES: LazyLock<[String; 3]> = LazyLock::new(|| {
+    std::array::from_fn(|_| Alphanumeric.sample_string(&mut rand::rng(), LARGE_VALUE_BYTES))
+});
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(super) enum Scenario {
@@ -70,6 +75,7 @@ pub(super) struct Neighbor<'a> {
 impl Neighbor<'_> {
     /// Stores what a scenario needs. For webhooks, returns their server.
     pub(super) async fn prepare(&self, scenario: Scenario) -> Fallible<Option<Subscriber>> {
+        LazyLock::force(&LARGE_VALUES);
         match scenario {
             Scenario::Deletion => {
                 try_join_all((0..PUBLISHERS).map(|first| self.publish(first))).await?;
@@ -119,7 +125,7 @@ impl Neighbor<'_> {
             Scenario::Deletion => self.delete().await,
             Scenario::Expiry => self.expire().await,
             Scenario::Webhooks => self.notify("1".to_owned()).await,
-            Scenario::LargeWebhooks => self.notify(large_value()).await,
+            Scenario::LargeWebhooks => self.notify(LARGE_VALUES[0].clone()).await,
             Scenario::Connections => {
                 self.hold(CONNECTIONS, Some(200), |customer, _| customer.get("/containers/c", "")).await
             }
@@ -128,8 +134,10 @@ impl Neighbor<'_> {
                 let sockets = self.open(UNREAD_STREAMS, stream).await?;
                 sleep(Duration::from_secs(2)).await;
                 let held = sockets.iter().filter(|socket| is_held(socket, Some(200))).count();
-                let values = std::iter::repeat_with(large_value).take(LARGE_VALUES);
-                create(self.customer, INSTANCES, "text/plain", values).await?;
+                if held < sockets.len() {
+                    return Err(format!("only {held} of {} streams have opened", sockets.len()).into());
+                }
+                create(self.customer, INSTANCES, "text/plain", LARGE_VALUES.clone()).await?;
                 sleep(self.duration()).await;
                 Ok(format!("{held} streams"))
             }
@@ -324,10 +332,6 @@ impl Neighbor<'_> {
 
 fn stream(customer: &Customer, _number: usize) -> String {
     customer.get("/containers/c/readings", "Accept: text/event-stream\r\n")
-}
-
-fn large_value() -> String {
-    Alphanumeric.sample_string(&mut rand::rng(), LARGE_VALUE_BYTES)
 }
 
 async fn create(

@@ -14,7 +14,7 @@ use super::{
 use crate::request::SlotClaim;
 use banyan_model::{
     Body, Operation, Path, StatusCode,
-    internal::{body_size, is_container_contact},
+    internal::{is_container_contact, payload_size},
     onem2m::event,
     outbox::{self, Message, Notification, OutboxEntry, next_notify},
 };
@@ -118,7 +118,7 @@ async fn deliver<S: Source>(
         source.entries_within(queue, ENTRIES_MAX, bytes_max)?
     };
     let size =
-        |entries: &[OutboxEntry]| -> usize { entries.iter().map(|entry| body_size(&entry.message)).sum() };
+        |entries: &[OutboxEntry]| -> usize { entries.iter().map(|entry| payload_size(&entry.message)).sum() };
     let Some(entries) = entries.filter(|entries| size(entries) <= bytes_max) else {
         return Ok(QueueAction::Large);
     };
@@ -334,6 +334,7 @@ async fn send_to_contact<S: Source>(
 pub(super) async fn run_on_edge(context: &DispatcherContext, claim: SlotClaim, job: DeliveryJob) -> Verdict {
     let timeout = context.config.timeout;
     let job = DeliveryJob { timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX), ..job };
+    context.pacing.wait_for_bandwidth(&claim, prost::Message::encoded_len(&job)).await;
     let permit = context.edges.slots().acquire(claim).await;
     let verdict = context.edges.deliver(&job, timeout + EDGE_SLACK).await.map_or_else(unanswered, judge);
     permit.release(matches!(verdict, Verdict::Taken));

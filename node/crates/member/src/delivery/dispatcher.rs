@@ -5,6 +5,7 @@ use super::{
     attempt::{QueueAction, attempt},
     claim,
     counters::Queues,
+    pacing::DeliveryPacing,
     source::{LeaderState, Source},
     tries::FailedAttempts,
 };
@@ -37,8 +38,8 @@ const MESSAGES_MAX: usize = 64;
 /// notifications use at this node and at the edges.
 const SMALL_BYTES_MAX: usize = 128 << 10;
 const LARGE_MAX: usize = 32;
-/// Number of attempts after whose start the dispatcher yields, so that requests run between the deliveries of a burst.
-const BURST_MAX: usize = 8;
+/// Number of events after which the dispatcher yields, so that requests run between the deliveries of a burst.
+const BURST_MAX: usize = 24;
 /// Delay before checking again whether the leader lease is confirmed.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum delay before a queue is checked again.
@@ -52,6 +53,7 @@ pub(super) struct DispatcherContext {
     pub(super) edges: Edges,
     pub(super) counters: Arc<Counters>,
     pub(super) failures: Arc<DeliveryFailures>,
+    pub(super) pacing: DeliveryPacing,
     notifies: SlotPool,
     large: SlotPool,
     messages: SlotPool,
@@ -69,8 +71,24 @@ impl DispatcherContext {
             failures: edges.failures(),
             edges,
             counters: Arc::default(),
+            pacing: DeliveryPacing::default(),
             config,
         }
+    }
+
+    /// Waits until an attempt may start.
+    async fn acquire(&self, kind: QueueKind, claim: SlotClaim, is_large: bool) -> Permits {
+        // In the other order, waiting large deliveries would hold the slots of the small ones.
+        let large = OptionFuture::from(is_large.then(|| self.large.acquire(claim.clone()))).await;
+        let pool = match kind {
+            QueueKind::Notification => {
+                self.pacing.slow_start(&claim, is_large).await;
+                &self.notifies
+            }
+            QueueKind::Message => &self.messages,
+            QueueKind::Request => &self.requests,
+        };
+        Permits { large, own: pool.acquire(claim).await }
     }
 
     /// Returns the backoff after `failures` consecutive failures, with a jitter factor between 0.75 and 1.25.
@@ -182,11 +200,16 @@ impl<S: Source> Dispatcher<S> {
         let mut edges = self.context.edges.count();
         let mut returns = self.context.failures.returns();
         let mut counted = Queues::new(self.context.counters.clone());
-        let mut started = 0;
+        let mut events = 0;
         self.wake();
         loop {
+            events = (events + 1) % BURST_MAX;
+            if events == 0 {
+                yield_now().await;
+            }
             counted.set(self.queues.len());
-            let stop = *stopping.borrow_and_update();
+            // A dropped sender counts as a stop, too.
+            let stop = stopping.has_changed().is_err() || *stopping.borrow_and_update();
             if stop && self.running.is_empty() {
                 return;
             }
@@ -211,16 +234,9 @@ impl<S: Source> Dispatcher<S> {
                 () = consume_budget(), if message => self.claim_slot(QueueKind::Message),
                 () = consume_budget(), if request => self.claim_slot(QueueKind::Request),
                 () = consume_budget(), if notify => self.claim_slot(QueueKind::Notification),
-                Some((path, permits)) = self.claiming.next(), if !stop => {
-                    self.start(path, permits, has_edge);
-                    started = (started + 1) % BURST_MAX;
-                    if started == 0 {
-                        yield_now().await;
-                    }
-                }
+                Some((path, permits)) = self.claiming.next(), if !stop => self.start(path, permits, has_edge),
                 Ok(queues) = returns.recv() => self.try_again(&queues),
                 _ = edges.changed() => {}
-                // A dropped sender counts as a stop, too.
                 _ = stopping.changed(), if !stop => {}
                 () = wait_until(next_due) => if self.look.is_some_and(|look| look <= Instant::now()) {
                     self.wake();
@@ -347,17 +363,9 @@ impl<S: Source> Dispatcher<S> {
         }
         let claim = queue.claim.clone().unwrap_or_else(|| claim::of_subtree(&*self.source, &path));
         let claim = claim.after_failures(queue.tries.failed);
-        let pool = match kind {
-            QueueKind::Notification => self.context.notifies.clone(),
-            QueueKind::Message => self.context.messages.clone(),
-            QueueKind::Request => self.context.requests.clone(),
-        };
-        let large = queue.is_large.then(|| self.context.large.clone());
-        self.claiming.push(Box::pin(async move {
-            // In the other order, waiting large deliveries would hold the slots of the small ones.
-            let large = OptionFuture::from(large.as_ref().map(|pool| pool.acquire(claim.clone()))).await;
-            (path, Permits { large, own: pool.acquire(claim).await })
-        }));
+        let context = self.context.clone();
+        let is_large = queue.is_large;
+        self.claiming.push(Box::pin(async move { (path, context.acquire(kind, claim, is_large).await) }));
     }
 
     fn start(&mut self, path: Path, permits: Permits, has_edge: bool) {
@@ -374,6 +382,7 @@ impl<S: Source> Dispatcher<S> {
         let task = crate::task::spawn_in(&mut self.running, async move {
             let bytes_max = if permits.large.is_some() { usize::MAX } else { SMALL_BYTES_MAX };
             let next = attempt(&*source, &context, &queue, tries, bytes_max).await;
+            context.pacing.record(permits.own.claim(), permits.large.is_some(), &next);
             match next {
                 QueueAction::Again(_) => permits.own.release(true),
                 QueueAction::Tried(_) | QueueAction::Failed { .. } | QueueAction::Refused { .. } => {

@@ -18,7 +18,7 @@ pub(super) async fn end<S: Source>(
     source.operate(Operation::EndSubscription { path: queue.clone(), final_status: why }).await?;
     // If the subscription had already ended, for example because its resource was deleted, the operation changed
     // nothing, and its notifications are still queued ahead of the final one.
-    let Some(head) = source.entries(queue, 1)?.into_iter().next() else { return Ok(()) };
+    let Some(head) = source.head(queue)? else { return Ok(()) };
     let before_last = match (source.final_notify(queue)?, why) {
         (Some(last), Some(_)) => last.saturating_sub(1),
         (Some(last), None) => last,

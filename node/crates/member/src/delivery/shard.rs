@@ -60,10 +60,6 @@ impl Source for ShardSource {
         self.handle.take_queues()
     }
 
-    fn entries(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, SourceError> {
-        self.handle.outbox(queue, max).map_err(from_shard)
-    }
-
     fn entries_within(
         &self,
         queue: &Path,

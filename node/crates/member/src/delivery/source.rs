@@ -41,22 +41,17 @@ pub(super) trait Source: Send + Sync + 'static {
     /// leader. While the state is not [`LeaderState::Ready`], returns nothing and keeps the queues pending.
     fn take_queues(&self) -> Vec<(Path, Due)>;
 
-    /// Returns the oldest entries of a queue, at most `max`.
-    fn entries(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, SourceError>;
-
-    /// Like `entries`, but may return `None` instead of reading more than `bytes_max`.
+    /// Returns the oldest entries of a queue, at most `max`. May return `None` instead of reading more than `bytes_max`.
     fn entries_within(
         &self,
         queue: &Path,
         max: usize,
-        _bytes_max: usize,
-    ) -> Result<Option<Vec<OutboxEntry>>, SourceError> {
-        self.entries(queue, max).map(Some)
-    }
+        bytes_max: usize,
+    ) -> Result<Option<Vec<OutboxEntry>>, SourceError>;
 
     /// Returns the oldest entry of a queue, which may lack the resource that it refers to.
     fn head(&self, queue: &Path) -> Result<Option<OutboxEntry>, SourceError> {
-        Ok(self.entries(queue, 1)?.pop())
+        Ok(self.entries_within(queue, 1, usize::MAX)?.and_then(|mut entries| entries.pop()))
     }
 
     /// Returns the sequence of a queue's newest entry if that is a final notification, which means that the

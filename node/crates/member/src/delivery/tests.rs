@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod large;
+mod bursts;
 mod returned_replica;
 mod revocation;
 
@@ -122,9 +122,14 @@ impl Source for List {
         std::mem::take(&mut self.state.lock().told)
     }
 
-    fn entries(&self, queue: &Path, max: usize) -> Result<Vec<OutboxEntry>, SourceError> {
+    fn entries_within(
+        &self,
+        queue: &Path,
+        max: usize,
+        _bytes_max: usize,
+    ) -> Result<Option<Vec<OutboxEntry>>, SourceError> {
         let state = self.state.lock();
-        Ok(state.queues.get(queue).into_iter().flatten().take(max).cloned().collect())
+        Ok(Some(state.queues.get(queue).into_iter().flatten().take(max).cloned().collect()))
     }
 
     fn final_notify(&self, queue: &Path) -> Result<Option<u64>, SourceError> {
@@ -484,21 +489,13 @@ impl Scene {
             ..State::default()
         }));
         let context = Arc::new(DispatcherContext::new(self.config));
-        let scl = Scl {
-            id: "nscl".to_owned(),
-            base: "/m2m".to_owned(),
-            authorities: Vec::new(),
-            founded_at: Timestamp(0),
-        };
         let (ring, deliveries) = watch::channel(0);
         let list = List {
-            state: state.clone(),
             ring: ring.clone(),
-            scl,
             age: self.age,
             pause: self.pause,
             tolerance: self.tolerance.map(Timestamp),
-            began: tokio::time::Instant::now(),
+            ..List::new(state.clone())
         };
         let mut later = self.later;
         let mut responses: HashMap<String, VecDeque<String>> = responses

@@ -10,7 +10,7 @@
 //! Invariants: every lane is at exactly one owner; an owner has an account only while it holds a slot or has a lane.
 
 use banyan_model::{Entity, Scl, StatusCode, Uri};
-use banyan_net::tenant;
+use banyan_net::{TenantId, tenant};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -96,6 +96,10 @@ impl SlotClaim {
         SlotClaim { is_retry: failures > 0, ..self }
     }
 
+    pub(crate) fn tenant(&self) -> TenantId {
+        TenantId::named(&self.tenant)
+    }
+
     fn owners(&self) -> impl Iterator<Item = Owner> + use<> {
         let SlotClaim { tenant, host, is_retry } = self.clone();
         [Owner::TenantAtHost(tenant.clone(), host.clone()), Owner::Host(host), Owner::Tenant(tenant)]
@@ -158,6 +162,10 @@ impl SlotPool {
 }
 
 impl SlotPermit {
+    pub(crate) fn claim(&self) -> &SlotClaim {
+        &self.claim
+    }
+
     /// Returns the slot, with the outcome of its job.
     pub(crate) fn release(mut self, has_succeeded: bool) {
         self.has_succeeded = Some(has_succeeded);

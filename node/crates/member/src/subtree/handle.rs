@@ -62,6 +62,7 @@ pub(super) struct Inner {
     pub(super) limit_usage: Arc<LimitUsage>,
     pub(super) expiry_turns: Arc<super::queues::expiry::Turns>,
     pub(super) watch_budget: banyan_net::Budget,
+    pub(super) watch_pacer: Arc<crate::pacer::Pacer<banyan_net::TenantId>>,
     pub(super) limits: Arc<super::storage::StorageLimits>,
     pub(super) quotas: super::storage::QuotaLedger,
     /// Set when this replica cannot read its own state.

@@ -73,6 +73,7 @@ struct Node {
     expiry_turns: Arc<super::queues::expiry::Turns>,
     cache_budget: Arc<CacheBudget>,
     watch_budget: Budget,
+    watch_pacer: Arc<crate::pacer::Pacer<banyan_net::TenantId>>,
     shards: RwLock<BTreeMap<ShardId, ShardHandle>>,
     /// Notified when a shard on this node has lost or gained slots.
     parted: Arc<watch::Sender<u64>>,
@@ -98,6 +99,7 @@ impl Shards {
                 expiry_turns: Arc::default(),
                 cache_budget: Arc::default(),
                 watch_budget: fair_budget(WATCH_BYTES_DEFAULT, 0),
+                watch_pacer: Arc::default(),
                 shards: RwLock::default(),
                 parted: Arc::default(),
                 supervisor: OnceCell::new(),
@@ -161,6 +163,7 @@ impl Shards {
             limit_usage: node.limit_usage.clone(),
             expiry_turns: node.expiry_turns.clone(),
             watch_budget: node.watch_budget.clone(),
+            watch_pacer: node.watch_pacer.clone(),
             limits: node.limits.clone(),
             quotas: QuotaLedger::default(),
             failed: OnceLock::new(),

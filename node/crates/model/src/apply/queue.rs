@@ -42,21 +42,31 @@ fn append<V: TreeView>(writer: &mut CommandContext<'_, V>, mut entry: OutboxEntr
     Ok(())
 }
 
-/// Replaces the message of the newest entry and keeps the entry's age. If the newest entry is also the head, it may be
-/// in flight, so the message gets a new sequence number that the acknowledgment of the old message does not cover.
+/// Replaces the message of the newest entry and keeps the entry's age.
 pub(super) fn replace<V: TreeView>(
     writer: &mut CommandContext<'_, V>,
     last: OutboxEntry,
     message: Message,
     by: Option<Timestamp>,
 ) -> Result<(), V::Error> {
+    shared_bodies::release(writer, &last.queue, last.sequence..last.sequence + 1)?;
+    amend(writer, OutboxEntry { message, ..last }, by)
+}
+
+/// Stores a change of the newest entry, which keeps its shared body. If that entry is also the head, it may be in flight, so it
+/// gets a new sequence number that the acknowledgment of the old message does not cover.
+pub(super) fn amend<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    last: OutboxEntry,
+    by: Option<Timestamp>,
+) -> Result<(), V::Error> {
     let is_head = !waiting::has(&writer.staged, &last.queue, 2)?;
     writer.effect(Effect::Deliver { queue: last.queue.clone(), by });
     let key = Key::outbox(&last.queue, last.sequence);
-    shared_bodies::release(writer, &last.queue, last.sequence..last.sequence + 1)?;
-    let mut entry = OutboxEntry { trace: writer.trace, message, ..last };
+    let mut entry = OutboxEntry { trace: writer.trace, ..last };
     if is_head {
         writer.staged.delete(key);
+        shared_bodies::renumber(writer, &entry, entry.sequence + 1)?;
         append(writer, OutboxEntry { sequence: entry.sequence + 1, ..entry })?;
     } else {
         shared_bodies::share(writer, &mut entry)?;

@@ -44,6 +44,19 @@ pub(super) fn share<V: TreeView>(
     Ok(())
 }
 
+/// Moves the reference of an entry that gets another sequence number.
+pub(super) fn renumber<V: TreeView>(
+    writer: &mut CommandContext<'_, V>,
+    entry: &OutboxEntry,
+    sequence: u64,
+) -> Result<(), V::Error> {
+    if let Some(reference) = BodyReference::of(&writer.staged, entry)? {
+        writer.staged.delete(Key::body_reference(&entry.queue, entry.sequence));
+        writer.staged.put(Key::body_reference(&entry.queue, sequence), reference.to_record());
+    }
+    Ok(())
+}
+
 /// Drops the references of entries that are removed or replaced.
 pub(super) fn release<V: TreeView>(
     writer: &mut CommandContext<'_, V>,

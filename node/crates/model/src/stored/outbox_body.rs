@@ -46,7 +46,7 @@ impl BodyReference {
         Some(BodyReference { id: u64::from_be_bytes(*id), size: u64::from_be_bytes(*size).try_into().ok()? })
     }
 
-    fn of<V: TreeView>(view: &V, entry: &OutboxEntry) -> Result<Option<BodyReference>, V::Error> {
+    pub(crate) fn of<V: TreeView>(view: &V, entry: &OutboxEntry) -> Result<Option<BodyReference>, V::Error> {
         if body(&entry.message).is_none() || size(&entry.message) > 0 {
             return Ok(None);
         }
@@ -81,8 +81,19 @@ pub fn load<V: TreeView>(view: &V, entry: &mut OutboxEntry) -> Result<usize, V::
     Ok(size)
 }
 
+/// Returns the approximate number of bytes that a message delivers. That includes the notification of a group's member, which
+/// is never shared.
+pub fn payload_size(message: &Message) -> usize {
+    match message {
+        Message::Notify { notification: Notification::Member { notify, .. }, .. } => {
+            fields_size(&notify.fields)
+        }
+        _ => size(message),
+    }
+}
+
 /// Returns the approximate size of a message's body in bytes.
-pub fn size(message: &Message) -> usize {
+pub(crate) fn size(message: &Message) -> usize {
     match body(message) {
         Some(Body::Instance(instance)) => {
             instance.content.bytes.len()

@@ -57,7 +57,7 @@ pub struct NamedReference {
 }
 
 /// The decoded content of a contentInstance.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Eq, Debug)]
 pub struct Content {
     /// xmime:contentType.
     pub content_type: Option<String>,
@@ -65,6 +65,16 @@ pub struct Content {
     pub bytes: Bytes,
     /// The element in which the content was sent.
     pub form: ContentForm,
+}
+
+impl PartialEq for Content {
+    /// Does not read the bytes of clones, which the outbox compares once for each subscriber.
+    fn eq(&self, other: &Content) -> bool {
+        let Content { content_type, bytes, form } = self;
+        *form == other.form
+            && *content_type == other.content_type
+            && (std::ptr::eq(&raw const **bytes, &raw const *other.bytes) || *bytes == other.bytes)
+    }
 }
 
 /// The alternatives of the schema's choice inside `content`.

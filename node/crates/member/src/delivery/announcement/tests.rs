@@ -135,8 +135,13 @@ impl Source for Shard {
         told.into_iter().map(|queue| (queue, Due::default())).collect()
     }
 
-    fn entries(&self, queue: &Path, _max: usize) -> Result<Vec<OutboxEntry>, SourceError> {
-        Ok(self.queue(queue))
+    fn entries_within(
+        &self,
+        queue: &Path,
+        _max: usize,
+        _bytes_max: usize,
+    ) -> Result<Option<Vec<OutboxEntry>>, SourceError> {
+        Ok(Some(self.queue(queue)))
     }
 
     fn final_notify(&self, queue: &Path) -> Result<Option<u64>, SourceError> {

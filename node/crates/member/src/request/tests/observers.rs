@@ -242,3 +242,36 @@ async fn a_watch_reports_its_position_during_continuous_writes() {
     let (times, ..) = tokio::join!(read, write("a"), write("b"), write("c"));
     assert!(times > 20, "only {times} times");
 }
+
+/// Returns a watch that waits for the memory for a large second instance, and the share that occupies the memory.
+async fn waiting_watch(node: &Node) -> (Seen, banyan_net::Share) {
+    node.create_container("a").await;
+    node.store("a", &["old"]).await;
+    let mut observer = node.observe("/containers/a", None).await;
+    observer.receive(0).await;
+    let share = node.router.watch_memory(&Entity("/m2m".to_owned())).charge_output(1 << 30);
+    node.store("a", &["a".repeat(100_000).leak()]).await;
+    assert!(observer.arrivals.next().now_or_never().is_none());
+    (observer, share)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_watch_misses_nothing_of_a_recreated_container() {
+    let node = Node::leading(1, |_, _| {}).await;
+    let (mut observer, share) = waiting_watch(&node).await;
+    let deleted = node.ask(&RequestPrimitive { method: Method::Delete, ..retrieve("/containers/a") }).await;
+    assert_eq!(deleted.status, StatusCode::Ok, "{}", deleted.info);
+    node.create_container("a").await;
+    node.store("a", &["1", "2"]).await;
+    drop(share);
+    assert_eq!(observer.receive(2).await, seen(&[("a", &["1", "2"])]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_watch_ends_with_the_leadership() {
+    let node = Node::leading(1, |_, _| {}).await;
+    let (mut observer, _share) = waiting_watch(&node).await;
+    node.groups.stop(GroupId(node.shard_of("/containers/a").id().0)).await;
+    let last = tokio::time::timeout(PATIENCE, observer.arrivals.next()).await.unwrap().unwrap();
+    assert!(last.not_leader.is_some() && last.instances.is_empty());
+}

@@ -7,7 +7,7 @@
 //! Invariants: a watch stores one position per container, however many instances are new; without watches, an instance
 //! costs nothing here; a watch that is reported complete up to a time was sent every earlier instance that it may read.
 
-mod memory;
+mod budget;
 
 use crate::subtree::{ShardError, ShardHandle, TopicFilter, state::view::View};
 use banyan_model::{
@@ -53,7 +53,7 @@ pub(crate) struct WatchRegistry {
     state: Mutex<State>,
     /// Time of the newest log entry whose instances were all announced to the watches.
     announced: AtomicI64,
-    page_sizes: memory::PageSizes,
+    page_sizes: budget::PageSizes,
 }
 
 #[derive(Default)]
@@ -116,6 +116,7 @@ pub struct Observer {
     shard: ShardHandle,
     scope: Path,
     entity: Entity,
+    tenant: TenantId,
     /// The caller charges the pages to it until they have been sent.
     memory: TenantMemory,
     news: Arc<UnreadInstances>,
@@ -141,7 +142,7 @@ impl Default for WatchRegistry {
             count: AtomicUsize::new(0),
             state: Mutex::default(),
             announced: AtomicI64::new(i64::MIN),
-            page_sizes: memory::PageSizes::default(),
+            page_sizes: budget::PageSizes::default(),
         }
     }
 }
@@ -272,10 +273,12 @@ impl ShardHandle {
     ) -> Result<Observer, ShardError> {
         let registered = self.inner.signals.observers().add(&scope);
         let news = registered.ok_or(ShardError::NotLeader { leader: None })?;
+        let tenant = TenantId::of(&self.inner.scl, &entity);
         let mut observer = Observer {
             shard: self.clone(),
             scope,
-            memory: TenantMemory::new(&self.inner.watch_budget, TenantId::of(&self.inner.scl, &entity)),
+            tenant,
+            memory: TenantMemory::new(&self.inner.watch_budget, tenant),
             entity,
             news,
             registered_at: Timestamp(i64::MIN),

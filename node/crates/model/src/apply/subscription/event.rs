@@ -19,7 +19,6 @@ use crate::{
         view,
     },
     outbox::{COPIES_MAX, ENTRIES_MAX, Message, OutboxEntry},
-    outbox_body,
     record::{Record, Resource},
     waiting,
 };
@@ -284,10 +283,9 @@ fn close_batches<V: TreeView>(
             continue;
         }
         let Some(mut last) = waiting::last(&writer.staged, &queue)? else { continue };
-        outbox_body::load(&writer.staged, &mut last)?;
-        if let Message::Event(mut event) = last.message.clone() {
+        if let Message::Event(event) = &mut last.message {
             event.subscription.set(extra::BATCH_DELAY, Value::Long(0));
-            queue::replace(writer, last, Message::Event(event), None)?;
+            queue::amend(writer, last, None)?;
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::*;
 use banyan_model::{
-    internal::{body_size, load_body},
+    internal::{load_body, payload_size},
     outbox::OutboxEntry,
 };
 
@@ -67,7 +67,7 @@ fn stored_copies(mut shard: TestShard) -> usize {
         .apply([create(&application, ResourceType::Application, Vec::new()), create_container(&application)]);
     shard.apply((0..10 * KINDS).map(|number| subscribe(&container, number)));
     shard.apply([instance(&container, None, LARGE_BYTES, Vec::new())]);
-    let is_large = |entry: &OutboxEntry| body_size(&entry.message) >= LARGE_BYTES;
+    let is_large = |entry: &OutboxEntry| payload_size(&entry.message) >= LARGE_BYTES;
     assert_eq!(loaded(&shard).into_iter().filter(is_large).count(), 10 * KINDS);
     let records = shard.records(*b"oQ", false);
     records.iter().filter(|(_, record)| matches!(record, Record::Outbox(entry) if is_large(entry))).count()
@@ -77,6 +77,30 @@ fn stored_copies(mut shard: TestShard) -> usize {
 fn a_large_value_is_stored_once_for_each_form_of_notification() {
     with_store(|store| assert_eq!(stored_copies(TestShard::with_steps(store)), 4));
     with_store(|store| assert_eq!(stored_copies(TestShard::start(store, OLD, Timestamp(1_000))), 10 * KINDS));
+}
+
+#[test]
+fn closing_a_batch_keeps_its_shared_body() {
+    with_store(|store| {
+        let mut shard = TestShard::with_steps(store);
+        let [application, _] = applications();
+        let container = container(&application);
+        let batching = [KINDS - 1, 2 * KINDS - 1];
+        shard.apply([
+            create(&application, ResourceType::Application, Vec::new()),
+            create_container(&application),
+        ]);
+        shard.apply(batching.map(|number| subscribe(&container, number)));
+        shard.apply([instance(&container, None, LARGE_BYTES, Vec::new())]);
+        let bodies = shard.records(*b"Q", false);
+        assert_eq!(bodies.len(), 1);
+        shard.apply([delete(&container)]);
+        assert!(shard.records(*b"Q", false) == bodies, "the body was stored again");
+        assert_eq!(
+            loaded(&shard).iter().filter(|entry| payload_size(&entry.message) >= LARGE_BYTES).count(),
+            2
+        );
+    });
 }
 
 #[test]
