@@ -76,7 +76,7 @@ const EDGES: usize = 2;
 /// maxNrOfInstances of the small container.
 const FEW: u64 = 10;
 /// Timeout, after the last fault of a round, for all shard moves to finish and all replicas to apply the same entry.
-const RESTS_WITHIN: Duration = Duration::from_secs(60);
+const RESTS_WITHIN: Duration = Duration::from_secs(120);
 /// Number of lines that a violation shows.
 const LINES_SHOWN: usize = 10;
 
@@ -345,13 +345,13 @@ async fn wait_for_placement(cluster: &Cluster) {
 }
 
 /// Returns every replica of every group, once all replicas of a group have applied the same entry, or their current
-/// state if that takes too long.
+/// state if that takes too long. Timers of earlier rounds keep writing, so the groups need not be at rest at the same time.
 pub async fn replicas_at_rest(cluster: &Cluster) -> Vec<Replica> {
     let until = Instant::now() + RESTS_WITHIN;
     let mut previous = Vec::new();
     loop {
         let is_late = Instant::now() > until;
-        match cluster.replicas().await {
+        match cluster.replicas().await.map(|current| replicas::keep_identical(&previous, &current)) {
             Ok(replicas) if is_late || replicas::are_comparable(&replicas, &previous) => return replicas,
             Ok(replicas) => previous = replicas,
             Err(error) => assert!(!is_late, "replicas cannot be compared: {error:?}"),

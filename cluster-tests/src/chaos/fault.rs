@@ -18,6 +18,7 @@ use crate::disk;
 use crate::fault::Signal;
 use crate::lan::Lan;
 use crate::small_disk::SmallDisk;
+use crate::subscriber::Subscriber;
 
 /// Timeout for a graceful shutdown, in which a node transfers its leaderships and an edge drains its requests.
 const LEAVES_WITHIN: Duration = Duration::from_secs(20);
@@ -352,7 +353,7 @@ impl Faults {
     async fn set_wrong_date(&mut self, cluster: &mut Cluster) {
         let (mut probe, leader) = self.probe(cluster).await;
         let days = WRONG_DAYS.choose(&mut self.rng).expect("the list is not empty");
-        cluster.disk(leader).set_clock_ahead(days * 86_400);
+        set_only_wrong_clock(cluster, leader, days * 86_400);
         probe.write().await;
         if self.rng.random() {
             cluster.kill_node(leader);
@@ -382,6 +383,9 @@ impl Faults {
     async fn delete_tree(&mut self, cluster: &mut Cluster) {
         let (mut probe, leader) = self.probe(cluster).await;
         probe.grow(cluster).await;
+        let host = self.lan.as_ref().map_or("127.0.0.1".to_owned(), |lan| lan.host());
+        let subscriber = Subscriber::start_at(&host).await;
+        probe.queue_large_value(&subscriber).await;
         let change = [None, Some("split"), Some("merge")][self.rng.random_range(0..3)];
         if let Some(change) = change {
             self.reshape(cluster, change).await;
@@ -389,6 +393,7 @@ impl Faults {
         probe.delete().await;
         cluster.kill_node(leader);
         probe.register_again().await;
+        probe.receive_large_value(&subscriber).await;
         probe.delete().await;
     }
 
@@ -449,7 +454,7 @@ impl Faults {
     }
 
     fn set_clock(&mut self, cluster: &Cluster, node: usize) {
-        cluster.disk(node).set_clock_ahead(self.rng.random_range(-CLOCK_WRONG_S..=CLOCK_WRONG_S));
+        set_only_wrong_clock(cluster, node, self.rng.random_range(-CLOCK_WRONG_S..=CLOCK_WRONG_S));
     }
 
     async fn pause(&mut self, ms: Range<u64>) {
@@ -510,4 +515,11 @@ async fn run_ctl(cluster: &Cluster, words: &[&str]) {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     panic!("{words:?}: {refusals:?}");
+}
+
+/// Sets a node's clock ahead, and corrects the others. Nodes that restart with several wrong clocks may adopt a wrong time
+/// (docs/clocks.md), and a restore by the true time then omits the writes that are dated later.
+fn set_only_wrong_clock(cluster: &Cluster, wrong: usize, ahead_s: i64) {
+    (0..cluster.len()).filter(|node| *node != wrong).for_each(|node| cluster.disk(node).set_clock_ahead(0));
+    cluster.disk(wrong).set_clock_ahead(ahead_s);
 }

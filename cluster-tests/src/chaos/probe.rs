@@ -1,5 +1,7 @@
 //! An application with which a fault checks its own consequences. Every method panics on a violation.
 
+use std::time::Duration;
+
 use banyan_model::Timestamp;
 use banyan_program::clock::now_ms;
 use futures_util::future::join_all;
@@ -8,12 +10,18 @@ use super::round_context::{RESPONSE_TIMEOUT, create, until_success};
 use crate::body;
 use crate::cluster::Cluster;
 use crate::device::{Device, Reply};
+use crate::subscriber::{Notification, Subscriber};
 
 /// Exceeds the skew that remains from ordinary clock jumps, but not that of a wrong date.
 const CLOCK_ERROR_MAX_MS: i64 = 3 * 3_600_000;
 /// A tree of this many containers for each writer needs several log entries to be deleted.
 const CONTAINERS_PER_WRITER: usize = 50;
 const WRITERS: usize = 16;
+/// The outbox stores a value of this size once for all of these subscribers.
+const LARGE_BYTES: usize = 70_000;
+const SUBSCRIBERS: [&str; 3] = ["/a", "/b", "/c"];
+/// Twice the longest delay between two attempts of a delivery.
+const NOTIFIED_WITHIN: Duration = Duration::from_secs(75);
 
 pub(super) struct Probe {
     pub(super) path: String,
@@ -78,6 +86,34 @@ impl Probe {
             }
         }))
         .await;
+    }
+
+    /// Stores a large value whose notifications stay queued, because their subscribers fail.
+    pub(super) async fn queue_large_value(&mut self, subscriber: &Subscriber) {
+        subscriber.respond_with(503);
+        let instances = self.instances();
+        for path in SUBSCRIBERS {
+            let subscription = body::subscription(&path[1..], &subscriber.contact(path));
+            create(&mut self.device, &format!("{instances}/subscriptions"), &subscription).await;
+        }
+        let instance = body::content_instance(None, &self.large_value());
+        create(&mut self.device, &instances, &instance).await;
+    }
+
+    /// Lets the subscribers recover, and checks that each of them receives the large value.
+    pub(super) async fn receive_large_value(&self, subscriber: &Subscriber) {
+        subscriber.take();
+        subscriber.respond_with(204);
+        let value = self.large_value();
+        let has_value = |all: &[Notification]| all.iter().any(|one| one.contents().contains(&value));
+        for path in SUBSCRIBERS {
+            let received = subscriber.wait(path, NOTIFIED_WITHIN, has_value).await;
+            assert!(received.is_ok(), "the subscriber {path} of {} has missed the large value", self.path);
+        }
+    }
+
+    fn large_value(&self) -> String {
+        self.id.repeat(LARGE_BYTES / self.id.len())
     }
 
     /// Deletes the application, and checks that it has disappeared.

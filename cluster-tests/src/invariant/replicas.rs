@@ -22,6 +22,16 @@ pub fn are_comparable(replicas: &[Replica], previous: &[Replica]) -> bool {
     are_at_rest(replicas) && (check(replicas).is_ok() || replicas == previous)
 }
 
+/// Returns the current replicas, but the previous ones of each group that was identical then and is being written now.
+pub fn keep_identical(previous: &[Replica], current: &[Replica]) -> Vec<Replica> {
+    let choose = |group: u64| -> Vec<Replica> {
+        let [before, now]: [Vec<Replica>; 2] = [previous, current]
+            .map(|all| all.iter().filter(|replica| replica.group == group).copied().collect());
+        if !are_at_rest(&now) && before.len() == now.len() && check(&before).is_ok() { before } else { now }
+    };
+    by_group(current).into_keys().flat_map(choose).collect()
+}
+
 /// Returns true if all replicas of each group have applied the same entry.
 fn are_at_rest(replicas: &[Replica]) -> bool {
     by_group(replicas)
@@ -61,6 +71,24 @@ fn by_group(replicas: &[Replica]) -> BTreeMap<u64, Vec<&Replica>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_earlier_match_replaces_a_moving_group_but_hides_no_difference() {
+        let group = |states: [(u64, u32); 2]| {
+            [0, 1].map(|node| Replica {
+                group: 1,
+                node,
+                last_applied: (1, states[node].0),
+                bytes: 1,
+                checksum: states[node].1,
+            })
+        };
+        let [identical, moving, different] =
+            [[(5, 1), (5, 1)], [(6, 2), (7, 3)], [(7, 3), (7, 4)]].map(group);
+        assert_eq!(keep_identical(&identical, &moving), identical);
+        assert_eq!(keep_identical(&identical, &different), different);
+        assert_eq!(keep_identical(&[], &moving), moving);
+    }
 
     #[test]
     fn each_violation_is_detected() {
