@@ -185,8 +185,6 @@ const RESTRICTED_PATHS: &[(&str, &[&str])] = &[
 /// Files that read the wall clock directly, because their library takes a `SystemTime`, or because their crate has no
 /// workspace dependencies. All others use `banyan_program::clock`.
 const CLOCKS: &[&str] = &[
-    // A restore has no confirmed time yet. The clock only decides whether it reads the headers of all segments.
-    "node/crates/backup/src/archive/setback.rs",
     "node/crates/metrics/src/program.rs",
     "node/crates/net/src/plain_answer.rs",
     "node/crates/program/src/clock.rs",

@@ -13,7 +13,6 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use super::{LIMIT, QUICK, values, write};
 use crate::support::{application, beside, cluster};
-use crate::wrong_clock::set_clocks;
 
 /// Returns the objects in a directory of the only archive, the oldest first.
 fn objects(root: &Path, directory: &str) -> Vec<PathBuf> {
@@ -188,46 +187,5 @@ fn a_node_that_takes_over_a_shard_continues_its_archived_log() {
         drop(old);
         let new = cluster(archive.restoring(None, Config::single())).await;
         assert_eq!(values(&mut new.device(device.from()), &collection).await, stored);
-    });
-}
-
-#[test]
-#[ignore = "extended: backup"]
-fn a_restore_has_the_writes_from_after_the_repair_of_a_wrong_time() {
-    beside(4 * LIMIT, || async {
-        let dir = tempfile::tempdir().unwrap();
-        let archive = Archive::in_directory(dir.path());
-        let mut old =
-            cluster(archive.shipping(QUICK, Config { disks: true, shards: 1, ..Config::default() })).await;
-        let (mut device, collection) = application(&old, "meter").await;
-        write(&mut device, &collection, "before").await;
-        let start = archive.shipped().await;
-        set_clocks(&old, 86_400).await;
-        write(&mut device, &collection, "misdated").await;
-        eventually(LIMIT, async || {
-            let spans = archive.verify().await.spans;
-            spans
-                .iter()
-                .any(|(_, until)| until.0 > start.0 + 86_000_000)
-                .then_some(())
-                .ok_or("no segment is misdated")
-        })
-        .await;
-        set_clocks(&old, 0).await;
-        old.ctl(&["shard", "repair-time", "1"], 0).await.unwrap();
-        write(&mut device, &collection, "after").await;
-        // The archive's times cannot show what was shipped. Each node uploads once in 300 ms.
-        let count = objects(dir.path(), "log").len();
-        eventually(LIMIT, async || {
-            (objects(dir.path(), "log").len() > count + 30).then_some(()).ok_or("too few uploads")
-        })
-        .await;
-        old.kill_all();
-
-        let new = cluster(archive.restoring(None, Config::single())).await;
-        assert_eq!(
-            values(&mut new.device(device.from()), &collection).await,
-            ["before", "misdated", "after"]
-        );
     });
 }

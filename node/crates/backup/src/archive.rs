@@ -3,6 +3,7 @@
 //! ```text
 //! CLUSTER/log/TIME-NODE.segment               the new entries of the groups that a node leads; see `segment`
 //! CLUSTER/snapshots/TIME-GROUP-INDEX.snapshot as in a full backup
+//! CLUSTER/setbacks/TIME-NODE.segment          the segments that were dated in the future at that time; see `setback`
 //! CLUSTER/horizon                             the time before which the archive was pruned
 //! ```
 //!
@@ -18,6 +19,7 @@ mod setback;
 mod spans;
 #[cfg(test)]
 mod tests;
+mod timeline;
 
 pub use inspect::Inspection;
 pub use point::{LogRun, RestorePoint};
@@ -30,6 +32,7 @@ use std::collections::BTreeSet;
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
+const SETBACKS: &str = "setbacks";
 const HORIZON: &str = "horizon";
 
 /// The archive of one cluster. With a directory, all methods block.
@@ -92,8 +95,8 @@ impl Archive {
         }
         let mut choices = Vec::new();
         for archive in ids.into_iter().map(|id| Archive::of_cluster(place, id)) {
-            if let Some((written_ms, _)) = archive.segments().await?.last() {
-                choices.push(format!("{} (last written {})", archive.place, Timestamp(*written_ms)));
+            if let Some((written_ms, _)) = archive.timeline().await?.last() {
+                choices.push(format!("{} (last written {})", archive.place, Timestamp(written_ms)));
             }
         }
         if choices.is_empty() {
@@ -135,12 +138,9 @@ impl Archive {
         self.place.child(directory).list().await.map_err(store_error(&self.place, directory))
     }
 
-    /// Lists the segments. A listing can miss one that is stored meanwhile and yet include its successor, so the second of two
-    /// listings counts, up to the end of the first.
-    async fn segments(&self) -> Result<BTreeSet<segment::Id>, ArchiveError> {
-        let last = self.list(LOG).await?.iter().filter_map(|name| segment::parse_name(name)).max();
-        let names = self.list(LOG).await?;
-        Ok(names.iter().filter_map(|name| segment::parse_name(name)).filter(|id| Some(*id) <= last).collect())
+    async fn set_horizon(&self, time_ms: i64) -> Result<(), ArchiveError> {
+        let text = format!("{}\n", Timestamp(time_ms));
+        self.place.put(HORIZON, text.into()).await.map_err(store_error(&self.place, HORIZON))
     }
 
     /// Returns the time before which nothing can be restored because of pruning.

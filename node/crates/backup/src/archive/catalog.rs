@@ -2,15 +2,15 @@
 
 use super::{
     Archive, ArchiveError,
-    segment::{self, Depth, Id, RunLocation},
-    setback::{self, Position},
+    segment::{self, CHECKPOINT_MS, Depth, Id, RunLocation},
     snapshot_name,
+    timeline::Timeline,
 };
 use crate::{Fault, Part, Slots};
 use banyan_proto::v1::{SegmentHeader, Settings, ShippingCursor};
 use futures_util::{StreamExt, stream};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     ops::RangeInclusive,
 };
 
@@ -27,8 +27,6 @@ pub(super) struct Chain {
     pub(super) marks: Vec<Mark>,
     /// No earlier segment has entries of the chain.
     pub(super) log_since_ms: i64,
-    /// The furthest position of its marks.
-    pub(super) position: Position,
 }
 
 /// The log up to `index`, which ends in the segment `tail`, has every write that was acknowledged up to `complete_ms`.
@@ -37,9 +35,6 @@ pub(super) struct Mark {
     pub(super) complete_ms: i64,
     pub(super) index: u64,
     tail: Id,
-    position: Position,
-    /// The earliest `complete_ms` of a segment that has this mark.
-    archived_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,11 +53,10 @@ pub(super) struct Catalog {
     /// Segments that are damaged, or missing although the next segment of their node refers to them.
     pub(super) faults: BTreeMap<Id, Fault>,
     runs: HashMap<(u64, Id), Run>,
-    /// The last segment of each node, and the node's cursors after it.
-    writers: HashMap<u64, (Option<Id>, HashMap<u64, ShippingCursor>)>,
+    /// The cursors after each segment that another one may continue. After a setback, a node can have two such segments.
+    writers: BTreeMap<Id, HashMap<u64, ShippingCursor>>,
     /// Omits marks and runs, so that the size does not depend on the length of the logs.
     is_outline: bool,
-    has_setback: bool,
 }
 
 impl Catalog {
@@ -75,11 +69,12 @@ impl Catalog {
     pub(super) async fn read(
         mut self,
         archive: &Archive,
-        listed: &BTreeSet<Id>,
+        timeline: &Timeline,
         written: RangeInclusive<i64>,
         depth: Depth,
         mut progress: impl FnMut(),
     ) -> Result<Catalog, ArchiveError> {
+        let listed = &timeline.listed;
         let ids: Vec<Id> =
             listed.range((*written.start(), 0)..=(*written.end(), u64::MAX)).copied().collect();
         let mut headers = stream::iter(ids)
@@ -87,7 +82,10 @@ impl Catalog {
             .buffered(if depth == Depth::Whole { SEGMENT_READS } else { HEADER_READS });
         while let Some((id, header)) = headers.next().await {
             match header {
-                Ok((header, offset)) => {
+                Ok((mut header, offset)) => {
+                    if !timeline.is_dated(id) {
+                        header.complete.clear();
+                    }
                     let missing = header.previous.map(segment::id).filter(|id| !listed.contains(id));
                     self.faults.extend(missing.map(|id| (id, segment::fault(id, "is missing"))));
                     self.add(id, header, offset);
@@ -104,7 +102,6 @@ impl Catalog {
     }
 
     fn add(&mut self, id: Id, header: SegmentHeader, mut offset: u64) {
-        self.has_setback |= setback::is_shown_by(&header);
         self.cluster = header.cluster;
         self.settings = header.settings.unwrap_or_default();
         for run in header.runs.iter().filter(|_| !self.is_outline) {
@@ -113,15 +110,14 @@ impl Catalog {
             self.runs.insert((run.group, id), Run { location, after: run.after, previous });
             offset += u64::from(run.bytes);
         }
-        let (last, cursors) = self.writers.entry(id.1).or_default();
-        if last.replace(id) != header.previous.map(segment::id) || header.checkpoint_ms == id.0 {
-            cursors.clear();
-        }
+        self.writers.retain(|last, _| id.0 - last.0 < CHECKPOINT_MS);
+        let continued = header.previous.and_then(|previous| self.writers.remove(&segment::id(previous)));
+        let continued = continued.filter(|_| header.checkpoint_ms != id.0).unwrap_or_default();
+        let cursors = self.writers.entry(id).or_insert(continued);
         cursors.extend(header.cursors.into_iter().map(|cursor| (cursor.group, cursor)));
         for cursor in header.complete.iter().filter_map(|group| cursors.get(group)) {
             let Some(snapshot) = &cursor.snapshot else { continue };
             let key = (cursor.group, snapshot.taken_ms, snapshot.index);
-            let position = setback::position(cursor);
             let chain = self.chains.entry(key).or_insert_with(|| Chain {
                 snapshot: Part {
                     group: cursor.group,
@@ -137,9 +133,7 @@ impl Catalog {
                 times: snapshot.taken_ms..=header.complete_ms,
                 marks: Vec::new(),
                 log_since_ms: i64::MAX,
-                position,
             });
-            chain.position = chain.position.max(position);
             chain.times = snapshot.taken_ms..=header.complete_ms.max(*chain.times.end());
             if cursor.log_since_ms != 0 {
                 chain.log_since_ms = chain.log_since_ms.min(cursor.log_since_ms);
@@ -148,32 +142,19 @@ impl Catalog {
             match chain.marks.last_mut() {
                 _ if self.is_outline => {}
                 Some(mark) if mark.tail == tail => {
-                    mark.complete_ms = mark.complete_ms.max(header.complete_ms);
-                    mark.archived_ms = mark.archived_ms.min(header.complete_ms);
+                    mark.complete_ms = mark.complete_ms.max(header.complete_ms)
                 }
-                _ => chain.marks.push(Mark {
-                    complete_ms: header.complete_ms,
-                    index: cursor.index,
-                    tail,
-                    position,
-                    archived_ms: header.complete_ms,
-                }),
+                _ => chain.marks.push(Mark { complete_ms: header.complete_ms, index: cursor.index, tail }),
             }
         }
     }
 
     /// Ends each chain where its successor starts, so that a time depends on one snapshot of the group, not on either of two.
     fn finish(&mut self) {
-        if self.has_setback {
-            setback::end_overtaken(self.chains.values_mut());
-        }
         let mut successor = None;
         for chain in self.chains.values_mut().rev() {
             chain.marks.sort_by_key(|mark| mark.complete_ms);
             let (start, end) = chain.times.clone().into_inner();
-            if end < start {
-                continue;
-            }
             let identity = (chain.snapshot.group, chain.snapshot.slots);
             if let Some((next, next_start, next_end)) = successor.replace((identity, start, end))
                 && next == identity
@@ -181,16 +162,6 @@ impl Catalog {
             {
                 chain.times = start..=end.min(next_start - 1);
             }
-        }
-    }
-
-    /// Returns the mark for one of a chain's times, and the index up to which entries precede that time whatever their dates.
-    pub(super) fn mark_at(&self, chain: &Chain, time: i64) -> (Mark, u64) {
-        let mut complete = chain.marks.iter().filter(|mark| mark.complete_ms >= time);
-        let archived = chain.marks.iter().filter(|mark| self.has_setback && mark.archived_ms <= time);
-        match archived.max_by_key(|mark| mark.position) {
-            Some(last) => (*complete.find(|mark| mark.position >= last.position).unwrap_or(last), last.index),
-            None => (*complete.next().expect("a chain ends with a mark"), 0),
         }
     }
 

@@ -30,16 +30,17 @@ impl Archive {
         depth: Depth,
         mut progress: impl FnMut(usize),
     ) -> Result<Inspection, ArchiveError> {
-        let listed = self.segments().await?;
-        let mut remaining = listed.len() + self.list(SNAPSHOTS).await?.len();
+        let timeline = self.timeline().await?;
+        let mut remaining = timeline.listed.len() + self.list(SNAPSHOTS).await?.len();
         let mut advance = || {
             remaining = remaining.saturating_sub(1);
             progress(remaining);
         };
-        let mut catalog = Catalog::default().read(self, &listed, 0..=i64::MAX, depth, &mut advance).await?;
+        let mut catalog = Catalog::default().read(self, &timeline, 0..=i64::MAX, depth, &mut advance).await?;
         let mut chains = std::mem::take(&mut catalog.chains);
         // Each fault with the last time that it affects.
-        let mut faults: Vec<_> = catalog.faults.iter().map(|(id, fault)| (id.0, fault.clone())).collect();
+        let mut faults: Vec<_> =
+            catalog.faults.iter().map(|(id, fault)| (timeline.written_by(*id), fault.clone())).collect();
         for chain in chains.values_mut() {
             let (mut until, fault) = catalog.intact_until(chain);
             faults.extend(fault.map(|fault| (*chain.times.end(), fault)));

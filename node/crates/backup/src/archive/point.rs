@@ -4,8 +4,8 @@ use super::{
     Archive, ArchiveError, SNAPSHOTS,
     catalog::{Catalog, Run, SEGMENT_READS},
     segment::{CHECKPOINT_MS, Depth, Id},
-    setback,
     spans::{cover, spans},
+    timeline::Timeline,
 };
 use crate::{About, Backup, Manifest, Place, Settings, digest::sha256};
 use banyan_model::Timestamp;
@@ -32,16 +32,9 @@ struct Logs {
     archive: Archive,
     slot: Option<u64>,
     until_ms: i64,
-    groups: BTreeMap<u64, GroupLog>,
-}
-
-#[derive(Debug)]
-struct GroupLog {
-    last_index: u64,
-    /// The entries up to this index were archived before the chosen time, even if their segments have later dates.
-    archived_index: u64,
-    /// In the order of the log.
-    runs: Vec<Run>,
+    timeline: Timeline,
+    /// For each group, the last index and the runs in order.
+    groups: BTreeMap<u64, (u64, Vec<Run>)>,
 }
 
 /// Consecutive log entries to replay.
@@ -90,20 +83,18 @@ impl RestorePoint {
 
     /// Returns the last index that [`RestorePoint::log`] yields; `None` for a full backup.
     pub fn last_index(&self, group: u64) -> Option<u64> {
-        Some(self.logs.as_ref()?.groups.get(&group)?.last_index)
+        Some(self.logs.as_ref()?.groups.get(&group)?.0)
     }
 
     /// Streams the log of a group, starting with the run that follows the entry `after`.
     pub fn log(&self, group: u64, after: u64) -> BoxStream<'_, Result<LogRun, ArchiveError>> {
         let Some(logs) = &self.logs else { return stream::empty().boxed() };
-        let Some(GroupLog { archived_index, runs, .. }) = logs.groups.get(&group) else {
-            return stream::empty().boxed();
-        };
+        let runs = logs.groups.get(&group).map_or(&[][..], |(_, runs)| runs);
         let runs = runs[runs.partition_point(|run| run.after <= after).saturating_sub(1)..].to_vec();
         let largest = runs.iter().map(|run| run.location.bytes as usize).fold(1, usize::max);
         let read = move |run: Run| async move {
-            let is_later = run.location.segment.0 > logs.until_ms && run.after >= *archived_index;
-            let until = is_later.then_some(Timestamp(logs.until_ms));
+            let until = (logs.timeline.written_by(run.location.segment) > logs.until_ms)
+                .then_some(Timestamp(logs.until_ms));
             Ok(LogRun { entries: logs.archive.read_run(run.location).await?, until })
         };
         stream::iter(runs).map(read).buffered((READ_AHEAD_BYTES / largest).clamp(1, READ_AHEAD_RUNS)).boxed()
@@ -114,7 +105,7 @@ impl RestorePoint {
     /// # Errors
     /// [`ArchiveError`], which names the damaged objects and, for an archive, the nearest times that can be restored.
     pub async fn check(&self) -> Result<(), ArchiveError> {
-        let Some(Logs { archive, slot, until_ms, groups }) = &self.logs else {
+        let Some(Logs { archive, slot, until_ms, groups, .. }) = &self.logs else {
             let faults = self.snapshots.faults().await;
             return if faults.is_empty() { Ok(()) } else { Err(ArchiveError::Damaged(faults)) };
         };
@@ -123,7 +114,7 @@ impl RestorePoint {
             faults.extend(archive.check_snapshot(part).await);
         }
         let segments: BTreeSet<Id> =
-            groups.values().flat_map(|log| &log.runs).map(|run| run.location.segment).collect();
+            groups.values().flat_map(|(_, runs)| runs).map(|run| run.location.segment).collect();
         let mut reads =
             stream::iter(segments).map(|id| archive.read_header(id, Depth::Whole)).buffered(SEGMENT_READS);
         while let Some(read) = reads.next().await {
@@ -151,27 +142,24 @@ impl Archive {
         until: Option<Timestamp>,
         slot: Option<u64>,
     ) -> Result<RestorePoint, ArchiveError> {
-        let listed = self.segments().await?;
+        let current = self.timeline().await?;
         let horizon = self.horizon().await?;
-        let time = match until {
-            Some(until) => until.0,
-            None => self.latest(&listed, slot, horizon).await?,
+        let (time, timeline) = match until {
+            Some(until) => (until.0, current.at(until.0)),
+            None => (self.latest(&current, slot, horizon).await?, current),
         };
         let mut faults = Vec::new();
-        for window in windows(&listed, time).into_iter().filter(|_| time >= horizon) {
-            let catalog = Catalog::default().read(self, &listed, window, Depth::Header, || {}).await?;
+        for window in windows(&timeline.listed, time).into_iter().filter(|_| time >= horizon) {
+            let catalog = Catalog::default().read(self, &timeline, window, Depth::Header, || {}).await?;
             let Some(chains) = cover(catalog.chains.values(), slot, time) else { continue };
             faults.clear();
             let mut groups = BTreeMap::new();
             for chain in &chains {
-                let (mark, archived_index) = catalog.mark_at(chain, time);
+                let mark = chain.marks[chain.marks.partition_point(|mark| mark.complete_ms < time)];
                 match catalog.runs(chain, mark, &HashSet::new()) {
                     Ok(mut runs) => {
                         runs.reverse();
-                        groups.insert(
-                            chain.snapshot.group,
-                            GroupLog { last_index: mark.index, archived_index, runs },
-                        );
+                        groups.insert(chain.snapshot.group, (mark.index, runs));
                     }
                     Err(fault) if faults.contains(&fault) => {}
                     Err(fault) => faults.push(fault),
@@ -187,10 +175,10 @@ impl Archive {
                 let manifest =
                     Manifest { about, parts: chains.iter().map(|chain| chain.snapshot.clone()).collect() };
                 let mut identity = manifest.encode();
-                identity.extend(groups.values().flat_map(|log| log.last_index.to_be_bytes()));
+                identity.extend(groups.values().flat_map(|(last, _)| last.to_be_bytes()));
                 let snapshots =
                     Backup { place: self.place.child(SNAPSHOTS), manifest, digest: sha256(&identity) };
-                let logs = Logs { archive: self.clone(), slot, until_ms: time, groups };
+                let logs = Logs { archive: self.clone(), slot, until_ms: time, timeline, groups };
                 return Ok(RestorePoint { snapshots, logs: Some(logs) });
             }
         }
@@ -200,15 +188,15 @@ impl Archive {
     /// Returns the latest time that the headers cover. Fails if a damaged segment may have covered a later one.
     async fn latest(
         &self,
-        listed: &BTreeSet<Id>,
+        timeline: &Timeline,
         slot: Option<u64>,
         horizon: i64,
     ) -> Result<i64, ArchiveError> {
-        for window in windows(listed, listed.last().map_or(0, |id| id.0)) {
-            let catalog = Catalog::outline().read(self, listed, window, Depth::Header, || {}).await?;
+        for window in windows(&timeline.listed, timeline.last().map_or(0, |id| id.0)) {
+            let catalog = Catalog::outline().read(self, timeline, window, Depth::Header, || {}).await?;
             let Some(last) = spans(catalog.chains.values(), slot, horizon).pop() else { continue };
-            let faults: Vec<_> =
-                catalog.faults.range((*last.end(), 0)..).map(|(_, fault)| fault.clone()).collect();
+            let later = catalog.faults.range((*last.end(), 0)..).filter(|(id, _)| timeline.is_dated(**id));
+            let faults: Vec<_> = later.map(|(_, fault)| fault.clone()).collect();
             return if faults.is_empty() {
                 Ok(*last.end())
             } else {
@@ -223,10 +211,6 @@ impl Archive {
 /// the last snapshots, and the next one of each node.
 fn windows(listed: &BTreeSet<Id>, time: i64) -> Vec<RangeInclusive<i64>> {
     let Some((first, last)) = listed.first().zip(listed.last()) else { return Vec::new() };
-    // The newest segments may then have any date.
-    if setback::is_in_future(last.0) {
-        return vec![0..=i64::MAX];
-    }
     let lengths = [3, 30, 160].map(|checkpoints| checkpoints * CHECKPOINT_MS);
     let windows = lengths.map(|length| time.saturating_sub(length)..=time.saturating_add(length / 16));
     let partial =

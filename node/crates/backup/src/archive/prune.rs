@@ -1,13 +1,13 @@
 //! Deletes the objects that no time within the retention period needs.
 
 use super::{
-    Archive, ArchiveError, HORIZON, LOG, SNAPSHOTS,
-    catalog::Catalog,
+    Archive, ArchiveError, LOG, SNAPSHOTS,
+    catalog::{Catalog, Chain},
     segment::{CHECKPOINT_MS, Depth},
     spans::spans,
     store_error,
+    timeline::Timeline,
 };
-use banyan_model::Timestamp;
 use std::collections::BTreeSet;
 
 impl Archive {
@@ -17,16 +17,18 @@ impl Archive {
     /// # Errors
     /// [`ArchiveError`]. The archive stays valid, and the next call deletes the rest.
     pub async fn prune(&self, retention_ms: i64, now_ms: i64) -> Result<usize, ArchiveError> {
-        let listed = self.segments().await?;
+        let timeline = self.timeline().await?;
         let earlier = self.horizon().await?;
-        let catalog = Catalog::outline().read(self, &listed, 0..=i64::MAX, Depth::Header, || {}).await?;
-        let Some(last) = spans(catalog.chains.values(), None, earlier).pop() else { return Ok(0) };
+        let mut chains = self.chains(&timeline).await?;
+        let Some(last) = spans(chains.iter(), None, earlier).pop() else { return Ok(0) };
         let horizon = now_ms.min(*last.end()).saturating_sub(retention_ms).max(earlier);
         // Written first, so that no reader takes a deleted object for a lost one.
-        let text = format!("{}\n", Timestamp(horizon));
-        self.place.put(HORIZON, text.into()).await.map_err(store_error(&self.place, HORIZON))?;
+        self.set_horizon(horizon).await?;
 
-        let kept = || catalog.chains.values().filter(|chain| *chain.times.end() >= horizon);
+        for ended in timeline.earlier(horizon, now_ms) {
+            chains.extend(self.chains(&ended).await?);
+        }
+        let kept = || chains.iter().filter(|chain| *chain.times.end() >= horizon);
         let snapshots: BTreeSet<&String> = kept().map(|chain| &chain.snapshot.file).collect();
         // The cursors of an idle group are in its node's last checkpoint.
         let log_since = kept().map(|chain| chain.log_since_ms).fold(horizon, i64::min) - CHECKPOINT_MS;
@@ -37,7 +39,12 @@ impl Archive {
             deleted += names.len();
             self.place.child(directory).delete(names).await.map_err(store_error(&self.place, directory))?;
         }
-        Ok(deleted)
+        Ok(deleted + self.prune_setbacks(log_since).await?)
+    }
+
+    async fn chains(&self, timeline: &Timeline) -> Result<Vec<Chain>, ArchiveError> {
+        let catalog = Catalog::outline().read(self, timeline, 0..=i64::MAX, Depth::Header, || {}).await?;
+        Ok(catalog.chains.into_values().collect())
     }
 }
 

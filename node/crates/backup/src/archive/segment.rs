@@ -7,12 +7,15 @@
 //!
 //! Numbers are big-endian. The header has the size and the checksum of each run, so a run can be read alone.
 
-use super::{Archive, ArchiveError, LOG, store_error};
+use super::{Archive, ArchiveError, LOG, setback::TOLERANCE_MS, store_error};
 use crate::Fault;
 use banyan_proto::v1::{RunEntries, SegmentHeader, SegmentId, SegmentRun, Settings, ShippingCursor};
 use bytes::{Buf, Bytes};
 use prost::Message;
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 const MAGIC: &[u8; 8] = b"BANYANlg";
 const FORMAT: u32 = 1;
@@ -75,6 +78,8 @@ pub struct SegmentWriter {
     checkpoint_ms: i64,
     /// The cursors that a reader knows after the last stored segment.
     cursors: BTreeMap<u64, ShippingCursor>,
+    /// The times of this node's segments from before a setback, which must not be overwritten.
+    taken: BTreeSet<i64>,
 }
 
 impl SegmentWriter {
@@ -82,7 +87,17 @@ impl SegmentWriter {
     pub fn new(archive: Archive, cluster: u64, node: u64, settings: Settings) -> SegmentWriter {
         let attempted = SegmentId { written_ms: 0, node };
         let cursors = BTreeMap::new();
-        SegmentWriter { archive, cluster, settings, attempted, stored: None, checkpoint_ms: 0, cursors }
+        let taken = BTreeSet::new();
+        SegmentWriter {
+            archive,
+            cluster,
+            settings,
+            attempted,
+            stored: None,
+            checkpoint_ms: 0,
+            cursors,
+            taken,
+        }
     }
 
     /// Uploads a segment, and returns the advanced cursors. The future may be dropped at any time.
@@ -95,12 +110,9 @@ impl SegmentWriter {
         complete_ms: i64,
         now_ms: i64,
     ) -> Result<Vec<ShippingCursor>, ArchiveError> {
-        let own = SegmentId { written_ms: now_ms.max(self.attempted.written_ms + 1), ..self.attempted };
-        if self.stored != Some(self.attempted) || own.written_ms - self.checkpoint_ms >= CHECKPOINT_MS {
-            self.cursors.clear();
-            self.checkpoint_ms = own.written_ms;
-        }
-        self.attempted = own;
+        let own = self.start_segment(now_ms).await?;
+        // The time may have been set back since the caller read it.
+        let complete_ms = complete_ms.min(now_ms);
         let mut header = SegmentHeader {
             id: Some(own),
             cluster: self.cluster,
@@ -145,6 +157,29 @@ impl SegmentWriter {
         log.put(&name, bytes).await.map_err(store_error(&log, &name))?;
         self.stored = Some(own);
         Ok(advanced)
+    }
+
+    /// Names the next segment, and starts a checkpoint if one is due.
+    async fn start_segment(&mut self, now_ms: i64) -> Result<SegmentId, ArchiveError> {
+        let SegmentId { written_ms: last_ms, node } = self.attempted;
+        let is_set_back = last_ms > now_ms + TOLERANCE_MS;
+        let earliest_ms = if is_set_back { now_ms } else { now_ms.max(last_ms + 1) };
+        let is_due = self.unused_time(earliest_ms) - self.checkpoint_ms >= CHECKPOINT_MS;
+        if is_due || is_set_back || self.stored != Some(self.attempted) {
+            let later = self.archive.supersede_after((earliest_ms, node)).await?;
+            self.taken = later.into_iter().filter(|id| id.1 == node).map(|id| id.0).collect();
+            self.cursors.clear();
+            self.checkpoint_ms = self.unused_time(earliest_ms);
+        }
+        self.attempted.written_ms = self.unused_time(earliest_ms);
+        Ok(self.attempted)
+    }
+
+    fn unused_time(&self, mut time_ms: i64) -> i64 {
+        while self.taken.contains(&time_ms) {
+            time_ms += 1;
+        }
+        time_ms
     }
 }
 

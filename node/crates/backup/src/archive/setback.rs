@@ -1,46 +1,83 @@
-//! Reads an archive whose cluster's time was ahead and has been set back (docs/clocks.md).
+//! Records that the cluster's time was set back (docs/decisions/0127).
 //!
-//! The segments from before the correction claim to be complete up to times at which later writes were acknowledged. The
-//! positions in the log then decide what is newer. They must not decide otherwise, because a history that was abandoned after a
-//! quorum loss can have higher positions than the current one.
+//! The segments from before a setback claim to be complete up to times at which later writes are acknowledged. A record lists
+//! the names of these *superseded* segments, one on each line. Its own name is that of the writer's next segment.
 
-use super::catalog::Chain;
-use banyan_proto::v1::{SegmentHeader, ShippingCursor};
-use std::time::{SystemTime, UNIX_EPOCH};
+use super::{
+    Archive, ArchiveError, LOG, SETBACKS,
+    segment::{self, Id},
+    store_error,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 /// The difference between the times of two nodes that is no setback.
-const TOLERANCE_MS: i64 = 5_000;
+pub(super) const TOLERANCE_MS: i64 = 5_000;
 
-/// How far a group's log was shipped: the generation, the term and the index.
-pub(super) type Position = (i64, u64, u64);
+/// The superseded segments, each with the time to which the clock was set back.
+pub(super) type Superseded = BTreeMap<Id, i64>;
 
-pub(super) fn position(cursor: &ShippingCursor) -> Position {
-    (cursor.generation, cursor.term, cursor.index)
-}
-
-/// Returns true if a segment refers to something that has a later date than its own.
-pub(super) fn is_shown_by(header: &SegmentHeader) -> bool {
-    let segments = header.runs.iter().filter_map(|run| run.previous).chain(header.previous);
-    let generations = header.cursors.iter().map(|cursor| cursor.generation);
-    segments.map(|id| id.written_ms).chain(generations).any(|time| time > header.complete_ms + TOLERANCE_MS)
-}
-
-/// Returns true if this machine's clock has not reached a time yet.
-pub(super) fn is_in_future(time_ms: i64) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u128::try_from(time_ms - TOLERANCE_MS).is_ok_and(|time| time > now.as_millis())
-}
-
-/// Ends each chain where a chain of its group starts that has got further in the log.
-pub(super) fn end_overtaken<'a>(chains: impl Iterator<Item = &'a mut Chain>) {
-    let mut chains: Vec<&mut Chain> = chains.collect();
-    chains.sort_by_key(|chain| (chain.snapshot.group, chain.position, chain.snapshot.index));
-    for group in chains.chunk_by_mut(|one, next| one.snapshot.group == next.snapshot.group) {
-        let mut end_max = i64::MAX;
-        for chain in group.iter_mut().rev() {
-            let (start, end) = chain.times.clone().into_inner();
-            chain.times = start..=end.min(end_max);
-            end_max = end_max.min(start - 1);
+impl Archive {
+    /// Returns the segments that are not dated before the one that a node is about to write, and supersedes those in the future.
+    pub(super) async fn supersede_after(&self, next: Id) -> Result<BTreeSet<Id>, ArchiveError> {
+        let started = Instant::now();
+        let names = self.place.child(LOG).list_after(&segment::name((next.0 - 1, u64::MAX))).await;
+        let names = names.map_err(store_error(&self.place, LOG))?;
+        let later: BTreeSet<Id> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
+        // The other nodes have continued to write during the listing.
+        let present = next.0 + TOLERANCE_MS + started.elapsed().as_secs().cast_signed() * 1_000;
+        if later.last().is_some_and(|last| last.0 > present) {
+            let known = self.superseded().await?;
+            let new = later.iter().filter(|id| id.0 > present && !known.contains_key(id));
+            let lines: String = new.map(|id| segment::name(*id) + "\n").collect();
+            if !lines.is_empty() {
+                self.record_setback(next, lines).await?;
+            }
         }
+        Ok(later)
+    }
+
+    async fn record_setback(&self, at: Id, lines: String) -> Result<(), ArchiveError> {
+        // If the archive was pruned at the wrong time, its horizon would hide everything that is written from now on.
+        if self.horizon().await? > at.0 {
+            self.set_horizon(at.0).await?;
+        }
+        let place = self.place.child(SETBACKS);
+        let name = segment::name(at);
+        place.put(&name, lines.into()).await.map_err(store_error(&place, &name))?;
+        tracing::warn!(record = place.name(&name), "the archive has segments that are dated in the future");
+        Ok(())
+    }
+
+    /// Reads all records. If several nodes have listed a segment, the first one counts.
+    pub(super) async fn superseded(&self) -> Result<Superseded, ArchiveError> {
+        let records = self.setbacks().await?.into_iter().rev();
+        Ok(records.flat_map(|(at, segments)| segments.into_iter().map(move |id| (id, at.0))).collect())
+    }
+
+    /// Deletes the records whose segments are all dated before a time, and returns their number.
+    pub(super) async fn prune_setbacks(&self, since_ms: i64) -> Result<usize, ArchiveError> {
+        let mut records = self.setbacks().await?;
+        records.retain(|_, segments| segments.iter().all(|id| id.0 < since_ms));
+        let names = records.keys().copied().map(segment::name).collect();
+        self.place.child(SETBACKS).delete(names).await.map_err(store_error(&self.place, SETBACKS))?;
+        Ok(records.len())
+    }
+
+    async fn setbacks(&self) -> Result<BTreeMap<Id, Vec<Id>>, ArchiveError> {
+        let place = self.place.child(SETBACKS);
+        let mut records = BTreeMap::new();
+        for name in self.list(SETBACKS).await? {
+            let Some(at) = segment::parse_name(&name) else { continue };
+            let Some(bytes) = place.get(&name).await.map_err(store_error(&place, &name))? else { continue };
+            let segments: Option<_> =
+                String::from_utf8_lossy(&bytes).lines().map(segment::parse_name).collect();
+            let why =
+                || format!("{} has a line that is not the name of a segment; correct it", place.name(&name));
+            records.insert(at, segments.ok_or_else(|| ArchiveError::Rejected(why()))?);
+        }
+        Ok(records)
     }
 }

@@ -1,3 +1,5 @@
+mod setback;
+
 use super::*;
 use banyan_proto::v1::{Settings, ShardExtent, ShippingCursor};
 use bytes::Bytes;
@@ -114,39 +116,6 @@ async fn after_a_split_a_restore_needs_the_snapshots_of_both_shards() {
     assert_eq!(nodes.restore(None).await.unwrap(), "1@1+2 2@0+1 9@0");
     let error = nodes.restore(Some(3)).await.unwrap_err();
     assert!(error.contains(&minute(1).to_string()) && error.ends_with(&minute(4).to_string()), "{error}");
-}
-
-#[tokio::test]
-async fn writes_after_the_time_was_set_back_are_restored() {
-    const CENTURY: i64 = 100 * 365 * 24 * 60;
-    // The second node stands for a restarted one, whose segments have correct names.
-    for (ahead, node) in [(20, 0), (20, 1), (CENTURY, 0), (CENTURY, 1)] {
-        let mut nodes = Nodes::new().await;
-        for at in [1, ahead, ahead + 1] {
-            nodes.ship(at, 0, &[(1, 1), (KEYS, 0)]).await;
-        }
-        for at in [4, 5] {
-            nodes.ship(at, node, &[(1, 1), (KEYS, 0)]).await;
-        }
-        assert_eq!(nodes.restore(Some(1)).await.unwrap(), "1@0+1 9@0");
-        assert_eq!(nodes.restore(Some(4)).await.unwrap(), "1@0+1+2+3+4 9@0");
-        assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2+3+4+5 9@0");
-        let point = nodes.archive.point(Some(minute(4)), None).await.unwrap();
-        let runs: Vec<_> = point.log(1, 0).try_collect().await.unwrap();
-        assert!(runs.iter().all(|run| run.until.is_none()), "the replay would end at a misdated entry");
-    }
-}
-
-#[tokio::test]
-async fn a_snapshot_from_the_future_does_not_hide_its_successor() {
-    let mut nodes = Nodes::new().await;
-    nodes.ship(1, 0, &[(1, 1), (KEYS, 0)]).await;
-    for at in [20, 4] {
-        nodes.snapshot(at, 1, Some((0, u64::MAX))).await;
-        nodes.ship(at + 1, 0, &[(1, 1), (KEYS, 0)]).await;
-    }
-    assert_eq!(nodes.verify().await, (vec![(0, 1), (4, 5)], vec![]));
-    assert_eq!(nodes.restore(None).await.unwrap(), "1@2+3 9@0");
 }
 
 #[tokio::test]

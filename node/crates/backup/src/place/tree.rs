@@ -2,7 +2,7 @@
 
 use super::{Bucket, Cause, Place, RANGE_TRIES, is_permanent};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::{GetOptions, ObjectStore, aws::AmazonS3, path::Path};
 use std::{
     collections::BTreeSet,
@@ -39,6 +39,16 @@ impl Place {
                 Ok(paths.filter_map(|path| path.filename()).map(str::to_owned).collect())
             }
         }
+    }
+
+    /// Returns the names of the files that sort after a name. A bucket does not transfer the others.
+    pub(crate) async fn list_after(&self, name: &str) -> Result<BTreeSet<String>, Cause> {
+        let Place::Bucket(bucket) = self else {
+            return Ok(self.list().await?.into_iter().filter(|other| other.as_str() > name).collect());
+        };
+        let listed = bucket.store.list_with_offset(Some(&bucket.prefix), &bucket.prefix.clone().join(name));
+        let names = listed.map_ok(|object| object.location.filename().unwrap_or_default().to_owned());
+        Ok(names.try_collect().await?)
     }
 
     /// Returns the part of a range that a file has, and the size of the file; `None` if it does not exist.

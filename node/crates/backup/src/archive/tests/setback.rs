@@ -1,0 +1,118 @@
+//! Archives of a cluster whose time was set back.
+
+use super::*;
+
+const DAY: i64 = 24 * 60;
+const ALL_SLOTS: Option<(u64, u64)> = Some((0, u64::MAX));
+const ONE_WRITE: &[(u64, u64)] = &[(1, 1), (KEYS, 0)];
+const NO_WRITE: &[(u64, u64)] = &[(1, 0), (KEYS, 0)];
+
+#[tokio::test]
+async fn writes_after_the_time_was_set_back_are_restored() {
+    // The second node stands for a restarted one.
+    for (ahead, node) in [(20, 0), (20, 1), (DAY, 0), (DAY, 1), (36_500 * DAY, 1)] {
+        let mut nodes = Nodes::new().await;
+        for at in [1, ahead, ahead + 1] {
+            nodes.ship(at, 0, ONE_WRITE).await;
+        }
+        for at in [4, 5] {
+            nodes.ship(at, node, ONE_WRITE).await;
+        }
+        assert_eq!(nodes.restore(Some(1)).await.unwrap(), "1@0+1 9@0");
+        assert_eq!(nodes.restore(Some(4)).await.unwrap(), "1@0+1+2+3+4 9@0");
+        assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2+3+4+5 9@0");
+        assert_eq!(nodes.restore(Some(ahead)).await.unwrap(), "1@0+1+2 9@0");
+        assert_eq!(nodes.verify().await, (vec![(0, 5)], vec![]));
+        let point = nodes.archive.point(Some(minute(4)), None).await.unwrap();
+        let runs: Vec<_> = point.log(1, 0).try_collect().await.unwrap();
+        assert!(runs.iter().all(|run| run.until.is_none()), "the replay would end at a misdated entry");
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_from_the_future_does_not_hide_its_successor() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(1, 0, ONE_WRITE).await;
+    for at in [20, 4] {
+        nodes.snapshot(at, 1, ALL_SLOTS).await;
+        nodes.ship(at + 1, 0, ONE_WRITE).await;
+    }
+    assert_eq!(nodes.verify().await, (vec![(0, 1), (4, 5)], vec![]));
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@2+3 9@0");
+}
+
+#[tokio::test]
+async fn a_shard_that_was_idle_at_the_wrong_time_keeps_its_later_writes() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(20, 0, NO_WRITE).await;
+    nodes.ship(4, 1, ONE_WRITE).await;
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1 9@0");
+}
+
+#[tokio::test]
+async fn a_merged_shard_does_not_hide_the_one_that_has_its_slots() {
+    let mut nodes = Nodes::new().await;
+    nodes.snapshot(1, 1, Some((0, HALF - 1))).await;
+    nodes.snapshot(1, 2, Some((HALF, u64::MAX))).await;
+    nodes.ship(20, 0, &[(1, 1), (2, 1), (KEYS, 0)]).await;
+    nodes.snapshot(4, 1, ALL_SLOTS).await;
+    nodes.ship(5, 0, ONE_WRITE).await;
+    for until in [None, Some(minute(5))] {
+        let point = nodes.archive.point(until, Some(HALF)).await.unwrap();
+        assert_eq!([1, 2].map(|group| point.last_index(group)), [Some(2), None]);
+    }
+}
+
+#[tokio::test]
+async fn a_time_that_occurs_again_has_its_new_state_and_overwrites_nothing() {
+    let mut nodes = Nodes::new().await;
+    for at in [1, 3, 4, 2, 3, 4, 5] {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    assert_eq!(nodes.restore(Some(3)).await.unwrap(), "1@0+1+2+3+4+5 9@0");
+    assert_eq!(nodes.restore(Some(4)).await.unwrap(), "1@0+1+2+3+4+5+6 9@0");
+    assert_eq!(nodes.verify().await, (vec![(0, 5)], vec![]));
+}
+
+#[tokio::test]
+async fn a_clock_that_was_behind_loses_no_time_within_the_retention_period() {
+    let mut nodes = Nodes::new().await;
+    for at in [20, 40, 60] {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    nodes.snapshot(-DAY, 1, ALL_SLOTS).await;
+    nodes.snapshot(-DAY, KEYS, None).await;
+    nodes.ship(-DAY, 0, ONE_WRITE).await;
+    nodes.snapshot(70, 1, ALL_SLOTS).await;
+    nodes.ship(70, 0, ONE_WRITE).await;
+    nodes.archive.prune(35 * MINUTE, minute(70).0).await.unwrap();
+    assert_eq!(nodes.restore(Some(40)).await.unwrap(), "1@0+1+2 9@0");
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@4+5 9@0");
+
+    nodes.snapshot(DAY, 1, ALL_SLOTS).await;
+    nodes.ship(DAY, 0, NO_WRITE).await;
+    nodes.archive.prune(35 * MINUTE, minute(DAY).0).await.unwrap();
+    assert_eq!(nodes.archive.list(SETBACKS).await.unwrap().len(), 0);
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@5 9@0");
+}
+
+#[tokio::test]
+async fn pruning_at_a_wrong_time_does_not_hide_later_writes() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(DAY, 0, ONE_WRITE).await;
+    nodes.archive.prune(35 * MINUTE, minute(DAY).0).await.unwrap();
+    nodes.ship(4, 0, ONE_WRITE).await;
+    assert_eq!(nodes.restore(Some(4)).await.unwrap(), "1@0+1+2 9@0");
+}
+
+#[tokio::test]
+async fn a_damaged_record_fails_the_restore() {
+    let mut nodes = Nodes::new().await;
+    for at in [20, 4] {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    let name = format!("setbacks/{}", segment::name((minute(4).0, 0)));
+    fs::write(nodes.path(&name), "179").unwrap();
+    let error = nodes.restore(None).await.unwrap_err();
+    assert!(error.contains(&name), "{error}");
+}
