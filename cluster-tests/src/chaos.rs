@@ -75,7 +75,9 @@ const NODES: usize = 4;
 const EDGES: usize = 2;
 /// maxNrOfInstances of the small container.
 const FEW: u64 = 10;
-/// Timeout, after the last fault of a round, for all shard moves to finish and all replicas to apply the same entry.
+/// Timeout, after the last fault of a round, for all shard moves to finish.
+const PLACED_WITHIN: Duration = Duration::from_secs(60);
+/// Timeout for the replicas of each group to be seen at the same entry.
 const RESTS_WITHIN: Duration = Duration::from_secs(120);
 /// Number of lines that a violation shows.
 const LINES_SHOWN: usize = 10;
@@ -111,13 +113,12 @@ pub async fn run(binaries: &Binaries, options: Options, seed: &Seed) -> Report {
     let mut archive_dir = tempfile::tempdir().expect("a temporary directory");
     let archive = Archive::in_directory(archive_dir.path());
     let cluster = Cluster::start(binaries, archive.shipping(restores::SETTINGS, config)).await;
-    let faults = Faults::new(seed.rng(u64::MAX), kinds, lan.clone(), file_system.clone());
+    let faults = Faults::new(seed.rng(u64::MAX), kinds, lan, file_system.clone());
     let mut run = Run {
         binaries,
         cluster,
         archive,
         faults,
-        lan,
         seed,
         has_relays: planted == Some(CORRUPTING_RELAY),
         start: Instant::now(),
@@ -208,7 +209,6 @@ struct Run<'a> {
     cluster: Cluster,
     archive: Archive,
     faults: Faults,
-    lan: Option<Arc<Lan>>,
     seed: &'a Seed,
     /// True if the clients of the feeds connect through relays that corrupt values.
     has_relays: bool,
@@ -219,7 +219,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Starts all clients, injects faults for this duration, repairs them, and checks everything.
     async fn round(&mut self, duration: Duration) {
-        let host = self.lan.as_ref().map_or("127.0.0.1".to_owned(), |lan| lan.host());
+        let host = self.faults.host();
         let subscriber = Subscriber::start_at(&host).await;
         let round = self.report.rounds;
         let start = Instant::now();
@@ -337,7 +337,7 @@ async fn wait_for_placement(cluster: &Cluster) {
     let is_placed = |shard: &ShardInfo| {
         !shard.moving && shard.leaving.is_empty() && shard.split.is_none() && shard.replicas.len() == 3
     };
-    eventually(RESTS_WITHIN, async || match cluster.directory().await {
+    eventually(PLACED_WITHIN, async || match cluster.directory().await {
         Some(state) if state.merges.is_empty() && state.shards.iter().all(is_placed) => Ok(()),
         state => Err(format!("shards are still moving: {state:?}")),
     })

@@ -180,6 +180,11 @@ impl Faults {
         }
     }
 
+    /// Returns the address at which the cluster reaches this process.
+    pub(super) fn host(&self) -> String {
+        self.lan.as_ref().map_or("127.0.0.1".to_owned(), |lan| lan.host())
+    }
+
     /// Returns how often each fault was injected.
     pub(super) fn counts(&self) -> BTreeMap<String, u64> {
         self.counts.iter().map(|(fault, count)| (format!("{fault:?}"), *count)).collect()
@@ -383,8 +388,7 @@ impl Faults {
     async fn delete_tree(&mut self, cluster: &mut Cluster) {
         let (mut probe, leader) = self.probe(cluster).await;
         probe.grow(cluster).await;
-        let host = self.lan.as_ref().map_or("127.0.0.1".to_owned(), |lan| lan.host());
-        let subscriber = Subscriber::start_at(&host).await;
+        let subscriber = Subscriber::start_at(&self.host()).await;
         probe.queue_large_value(&subscriber).await;
         let change = [None, Some("split"), Some("merge")][self.rng.random_range(0..3)];
         if let Some(change) = change {
