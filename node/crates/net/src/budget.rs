@@ -91,6 +91,11 @@ impl TenantMemory {
         TenantMemory { ledger: Arc::clone(&budget.0.ledger), tenant }
     }
 
+    /// Returns the tenant.
+    pub fn tenant(&self) -> TenantId {
+        self.tenant
+    }
+
     /// Grows the share of a request to `length` bytes. A share stays with the tenant that has reserved it first.
     ///
     /// # Errors

@@ -116,7 +116,6 @@ pub struct Observer {
     shard: ShardHandle,
     scope: Path,
     entity: Entity,
-    tenant: TenantId,
     /// The caller charges the pages to it until they have been sent.
     memory: TenantMemory,
     news: Arc<UnreadInstances>,
@@ -277,7 +276,6 @@ impl ShardHandle {
         let mut observer = Observer {
             shard: self.clone(),
             scope,
-            tenant,
             memory: TenantMemory::new(&self.inner.watch_budget, tenant),
             entity,
             news,

@@ -77,16 +77,20 @@ impl Observer {
             return false;
         }
         if paid_bytes == 0 {
-            return pacer.try_start(&self.tenant, cost_of_bytes(bytes));
+            return pacer.try_start(&self.memory.tenant(), cost_of_bytes(bytes));
         }
-        pacer.add_cost(&self.tenant, cost_of_bytes(bytes.saturating_sub(paid_bytes)));
+        pacer.add_cost(&self.memory.tenant(), cost_of_bytes(bytes.saturating_sub(paid_bytes)));
         true
     }
 
     async fn wait_for_budget(&self, bytes: usize, paid_bytes: usize) -> Result<(), ShardError> {
         let admitted = async {
             if bytes > paid_bytes {
-                self.shard.inner.watch_pacer.start(&self.tenant, cost_of_bytes(bytes - paid_bytes)).await;
+                self.shard
+                    .inner
+                    .watch_pacer
+                    .start(&self.memory.tenant(), cost_of_bytes(bytes - paid_bytes))
+                    .await;
             }
             let mut backoff = Backoff::new(DELAY_MIN, DELAY_MAX);
             while !self.memory.fits_output(bytes) {
