@@ -11,7 +11,6 @@ pub mod cluster;
 pub mod config;
 pub mod guard;
 pub mod inbound;
-pub mod large_message;
 pub mod metrics;
 pub mod outbound;
 pub mod presence;

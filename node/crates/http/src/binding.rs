@@ -285,7 +285,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 }
                             }
                         }
-                        HandlerOutcome::Whole(readings::response(lines, document, &container, head, context))
+                        let response = readings::response(lines, document, &container, head, context);
+                        HandlerOutcome::Whole(response.await)
                     }
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }

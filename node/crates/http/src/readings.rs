@@ -8,15 +8,17 @@ use crate::{
     handler::{Lines, ListingError, NextLines, SelectedLines},
     response::{ResponseContext, absolute, set},
 };
+use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{FleetRows, FleetWriter, Totalizer, Writer};
 use banyan_model::{Path, Refusal, StatusCode, readings::READINGS};
 use banyan_net::percent;
+use banyan_program::internal::LargeWork;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header, request::Parts};
 use serde_json::json;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::{task::yield_now, time::sleep};
 
 /// Time for the connection to send the final error line before the response is aborted, which discards any buffered
 /// data.
@@ -86,12 +88,18 @@ impl Document {
 pub(super) trait ChunkWriter {
     type Part;
 
+    /// Returns the size of a part in memory, in bytes.
+    fn size(part: &Self::Part) -> usize;
     fn write(&mut self, part: Self::Part) -> Vec<u8>;
     fn end(self) -> Vec<u8>;
 }
 
 impl ChunkWriter for FleetWriter {
     type Part = Vec<FleetRows>;
+
+    fn size(part: &Vec<FleetRows>) -> usize {
+        part.footprint()
+    }
 
     fn write(&mut self, part: Vec<FleetRows>) -> Vec<u8> {
         FleetWriter::write(self, &part)
@@ -104,6 +112,10 @@ impl ChunkWriter for FleetWriter {
 
 impl ChunkWriter for Document {
     type Part = Lines;
+
+    fn size(lines: &Lines) -> usize {
+        lines.footprint()
+    }
 
     fn write(&mut self, lines: Lines) -> Vec<u8> {
         match (lines, &mut self.totalizer) {
@@ -123,8 +135,22 @@ impl ChunkWriter for Document {
     }
 }
 
+impl Footprint for Lines {
+    fn footprint(&self) -> usize {
+        match self {
+            Lines::Readings(readings) => readings.footprint(),
+            Lines::Summaries(summaries) => summaries.footprint(),
+        }
+    }
+}
+
+/// Writes a part. A large one does not delay other requests.
+async fn write_part<W: ChunkWriter>(writer: &mut W, part: W::Part) -> Vec<u8> {
+    LargeWork::Rows.process(W::size(&part), || writer.write(part)).await
+}
+
 /// Writes the readings that a client has selected.
-pub(super) fn response(
+pub(super) async fn response(
     lines: SelectedLines,
     mut document: Document,
     container: &Path,
@@ -135,7 +161,7 @@ pub(super) fn response(
     let format = document.writer.format();
     let mut beginning = document.writer.begin();
     for part in first {
-        beginning.extend(document.write(part));
+        beginning.extend(write_part(&mut document, part).await);
     }
     let body = match rest {
         None => {
@@ -196,8 +222,12 @@ pub(super) fn chunks<W: ChunkWriter, S: Stream<Item = Result<W::Part, ListingErr
                 return Some((Err(error), None));
             }
         };
+        // The parts may be ready immediately. The runtime would then not poll the other connections for many of them.
+        yield_now().await;
         Some(match parts.next().await {
-            Some(Ok(part)) => (Ok(writer.write(part).into()), Some(Rest::Parts(parts, writer))),
+            Some(Ok(part)) => {
+                (Ok(write_part(&mut *writer, part).await.into()), Some(Rest::Parts(parts, writer)))
+            }
             Some(Err(error)) => {
                 let line_end = if matches!(format, Format::Json | Format::SenMl) { "\n" } else { "" };
                 let line = format!("{line_end}{}\n", json!({ "error": error.0 }));

@@ -42,7 +42,9 @@ pub mod clock;
 mod confirmed_clock;
 #[doc(hidden)]
 pub mod internal;
+mod large_work;
 pub mod machine;
+mod query_threads;
 #[doc(hidden)]
 pub mod rarely;
 

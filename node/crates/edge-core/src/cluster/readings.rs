@@ -7,7 +7,6 @@
 pub(super) mod fleet;
 mod memory;
 mod merge;
-mod query_threads;
 mod selected;
 
 use super::Forwarder;
@@ -18,11 +17,12 @@ use banyan_http::{
     handler::{LineStream, Lines, ListingError, SelectedLines, Selection},
 };
 use banyan_model::{
-    Body, Path, RequestPrimitive, ResponsePrimitive, StatusCode,
+    Body, Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode,
     name_index::NameHash,
     readings::{ReadingsPage, ReadingsRequest},
 };
 use banyan_net::FairPermit;
+use banyan_program::internal::on_query_threads;
 use futures_util::stream;
 use memory::QueryMemory;
 use selected::Selected;
@@ -65,7 +65,7 @@ pub(super) async fn read(
     }
     // A response header links to the following lines, so all lines must be fetched before it is sent.
     while has_limit && !source.selected.is_complete() {
-        first_bytes += first.last().map_or(0, footprint);
+        first_bytes += first.last().map_or(0, Lines::footprint);
         memory.charge(first_bytes + source.selected.footprint())?;
         let page = source.next_page().await?;
         (lines, source) = source.decode(page, &mut memory, first_bytes).await?;
@@ -102,11 +102,11 @@ fn listing_error(path: &Path, ResponsePrimitive { status, info, .. }: ResponsePr
     ListingError(if info.is_empty() { format!("{status:?}") } else { format!("{status:?}: {info}") })
 }
 
-fn footprint(lines: &Lines) -> usize {
-    match lines {
-        Lines::Readings(readings) => readings.footprint(),
-        Lines::Summaries(summaries) => summaries.footprint(),
-    }
+/// Runs a step of a query on the query threads.
+async fn run_step<T: Send + 'static>(
+    step: impl Future<Output = Result<T, ResponsePrimitive>> + Send + 'static,
+) -> Result<T, ResponsePrimitive> {
+    on_query_threads(step).await.map_err(|why| Refusal::new(StatusCode::InternalServerError, why))?
 }
 
 fn hashes(names: &[String]) -> Vec<NameHash> {
@@ -124,7 +124,7 @@ impl Source {
         let bytes: usize = page.instances.iter().map(|instance| instance.content.bytes.len()).sum();
         memory.charge(lines_bytes + self.selected.footprint() + bytes)?;
         let step = Box::pin(async move { Ok((self.selected.add(page), self)) });
-        if bytes <= SMALL_PAGE_BYTES { step.await } else { query_threads::run(step).await }
+        if bytes <= SMALL_PAGE_BYTES { step.await } else { run_step(step).await }
     }
 
     /// Continues at the newest reading that may have one of these names. The first page has shown that the requester may

@@ -5,14 +5,12 @@ use super::{
     polled_contact::{DirectAuthorities, may_be_polled},
     post,
 };
-use crate::{
-    config::{SharedConfig, millis},
-    large_message,
-};
+use crate::config::{SharedConfig, millis};
 use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
 use banyan_net::tls;
+use banyan_program::internal::LargeWork;
 use banyan_program::rarely::rarely;
 use banyan_proto::{
     convert,
@@ -141,7 +139,7 @@ impl Sender {
         // The response to an asynchronous request has its own correlationID, which a channel cannot carry.
         let may_be_polled =
             self.uplink.is_none() && job.correlation.is_empty() && may_be_polled(&job.contact);
-        let request = match large_message::process(job.encoded_len(), || self.request(job)).await {
+        let request = match LargeWork::Message.process(job.encoded_len(), || self.request(job)).await {
             Ok(request) => request,
             Err(failure) => {
                 debug!(job = number, %failure, "failed to send a notification");

@@ -3,6 +3,7 @@
 use super::{Kind, RequestRouter, pending};
 use crate::subtree::{ShardError, ShardHandle};
 use banyan_model::{Path, path::Slot, placement::ShardId, query::Position};
+use banyan_program::internal::on_query_threads;
 use banyan_proto::{
     convert,
     v1::{self, answer::What},
@@ -20,7 +21,12 @@ impl RequestRouter {
     ) {
         let slot = Slot(query.from.as_ref().map_or(0, |from| from.slot));
         self.read_at(slot, claimed, deadline, respond, move |shard| async move {
-            Ok(What::Fleet(Box::new(shard.fleet_page(query, deadline).await?)))
+            let page = on_query_threads(async move { shard.fleet_page(query, deadline).await }).await;
+            let page = page.unwrap_or_else(|error| {
+                tracing::error!(error, "failed to read a page of a fleet query");
+                Err(ShardError::Defect)
+            });
+            Ok(What::Fleet(Box::new(page?)))
         });
     }
 

@@ -13,7 +13,7 @@ mod rows;
 mod scope;
 mod series;
 
-use super::{Forwarder, listing_error, memory::QueryMemory, query_threads};
+use super::{Forwarder, listing_error, memory::QueryMemory, run_step};
 use banyan_client::Client;
 use banyan_codec::internal::Footprint;
 use banyan_codec::readings::FleetRows;
@@ -134,7 +134,7 @@ impl Query {
         mut self: Box<Self>,
         rows_max: usize,
     ) -> Result<(Vec<FleetRows>, Box<Query>), ResponsePrimitive> {
-        query_threads::run(async move { Ok((self.read_part(rows_max).await?, self)) }).await
+        run_step(async move { Ok((self.read_part(rows_max).await?, self)) }).await
     }
 
     async fn read_part(&mut self, rows_max: usize) -> Result<Vec<FleetRows>, ResponsePrimitive> {
