@@ -2,6 +2,7 @@
 
 mod cluster;
 mod resource;
+mod setback;
 mod store;
 
 use std::time::Duration;

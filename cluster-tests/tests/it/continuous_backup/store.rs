@@ -12,7 +12,6 @@ use cluster_tests::{binaries, chaos};
 
 use super::{LIMIT, QUICK, values, write};
 use crate::support::{alone, application, beside, cluster};
-use crate::wrong_clock::set_clocks;
 
 fn disaster(name: &'static str, condition: Condition) {
     let seed = Seed::of(name);
@@ -129,39 +128,5 @@ fn a_pruned_archive_restores_its_oldest_time() {
         let position = acknowledged.partition_point(|time| *time < from);
         let new = cluster(archive.restoring(Some(acknowledged[position]), Config::single())).await;
         assert_eq!(values(&mut new.device(device.from()), &collection).await.len(), position + 1);
-    });
-}
-
-#[test]
-#[ignore = "extended: backup"]
-fn a_restore_has_the_writes_from_after_the_repair_of_a_wrong_time() {
-    beside(4 * LIMIT, || async {
-        let Some(s3) = S3::start().await else { return };
-        let archive = s3.archive();
-        let mut old =
-            cluster(archive.shipping(QUICK, Config { disks: true, shards: 1, ..Config::default() })).await;
-        let (mut device, collection) = application(&old, "meter").await;
-        write(&mut device, &collection, "before").await;
-        let start = archive.shipped().await;
-        set_clocks(&old, 86_400).await;
-        write(&mut device, &collection, "misdated").await;
-        let lists_future = async |is_expected: bool| {
-            let spans = archive.verify().await.spans;
-            let is_listed = spans.iter().any(|(_, until)| until.0 > start.0 + 86_000_000);
-            if is_listed == is_expected { Ok(()) } else { Err(format!("{spans:?}")) }
-        };
-        eventually(LIMIT, async || lists_future(true).await).await;
-        set_clocks(&old, 0).await;
-        old.ctl(&["shard", "repair-time", "1"], 0).await.unwrap();
-        write(&mut device, &collection, "after").await;
-        eventually(LIMIT, async || lists_future(false).await).await;
-        archive.shipped().await;
-        old.kill_all();
-
-        let new = cluster(archive.restoring(None, Config::single())).await;
-        assert_eq!(
-            values(&mut new.device(device.from()), &collection).await,
-            ["before", "misdated", "after"]
-        );
     });
 }
