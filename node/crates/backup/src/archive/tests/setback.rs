@@ -3,6 +3,7 @@
 use super::*;
 
 const DAY: i64 = 24 * 60;
+const CENTURY: i64 = 36_500 * DAY;
 const ALL_SLOTS: Option<(u64, u64)> = Some((0, u64::MAX));
 const ONE_WRITE: &[(u64, u64)] = &[(1, 1), (KEYS, 0)];
 const NO_WRITE: &[(u64, u64)] = &[(1, 0), (KEYS, 0)];
@@ -10,7 +11,7 @@ const NO_WRITE: &[(u64, u64)] = &[(1, 0), (KEYS, 0)];
 #[tokio::test]
 async fn writes_after_the_time_was_set_back_are_restored() {
     // The second node stands for a restarted one.
-    for (ahead, node) in [(20, 0), (20, 1), (DAY, 0), (DAY, 1), (36_500 * DAY, 1)] {
+    for (ahead, node) in [(20, 0), (20, 1), (DAY, 0), (DAY, 1), (CENTURY, 0), (CENTURY, 1)] {
         let mut nodes = Nodes::new().await;
         for at in [1, ahead, ahead + 1] {
             nodes.ship(at, 0, ONE_WRITE).await;
