@@ -20,6 +20,7 @@ mod spans;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod unrecorded;
 
 pub use inspect::Inspection;
 pub use point::{LogRun, RestorePoint};
@@ -34,11 +35,15 @@ const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 const SETBACKS: &str = "setbacks";
 const HORIZON: &str = "horizon";
+/// With the time of a setback, the last part of a location that selects the archive as it was before.
+const BEFORE_SETBACK: &str = "before-setback-";
 
 /// The archive of one cluster. With a directory, all methods block.
 #[derive(Clone, Debug)]
 pub struct Archive {
     place: Place,
+    /// The setback at which the history ends, if the location names one.
+    setback_ms: Option<i64>,
 }
 
 /// Failure to read or write an archive.
@@ -73,7 +78,7 @@ fn store_error(place: &Place, file: &str) -> impl FnOnce(Cause) -> ArchiveError 
 impl Archive {
     /// Returns the archive of a cluster below a location that several clusters may share.
     pub fn of_cluster(root: &Place, cluster: u64) -> Archive {
-        Archive { place: root.child(&format!("{cluster:016x}")) }
+        Archive { place: root.child(&format!("{cluster:016x}")), setback_ms: None }
     }
 
     /// Finds the archive at a location, or the only one below it. Among several, `cluster` selects one.
@@ -84,9 +89,14 @@ impl Archive {
         if place.size(crate::MANIFEST).await.map_err(store_error(place, crate::MANIFEST))?.is_some() {
             return Ok(None);
         }
+        if let Some((place, name)) = place.split_last()
+            && let Some(Ok(setback_ms)) = name.strip_prefix(BEFORE_SETBACK).map(str::parse)
+        {
+            return Ok(Some(Archive { place, setback_ms: Some(setback_ms) }));
+        }
         let names = place.list().await.map_err(store_error(place, ""))?;
         if names.iter().any(|name| name == LOG) {
-            return Ok(Some(Archive { place: place.clone() }));
+            return Ok(Some(Archive { place: place.clone(), setback_ms: None }));
         }
         let ids = names.iter().filter(|name| name.len() == 16);
         let ids: Vec<u64> = ids.filter_map(|name| u64::from_str_radix(name, 16).ok()).collect();

@@ -5,6 +5,7 @@ use super::{
     segment::{self, CHECKPOINT_MS, Depth, Id, RunLocation},
     snapshot_name,
     timeline::Timeline,
+    unrecorded::shows_setback,
 };
 use crate::{Fault, Part, Slots};
 use banyan_proto::v1::{SegmentHeader, Settings, ShippingCursor};
@@ -52,6 +53,8 @@ pub(super) struct Catalog {
     pub(super) chains: BTreeMap<(u64, i64, u64), Chain>,
     /// Segments that are damaged, or missing although the next segment of their node refers to them.
     pub(super) faults: BTreeMap<Id, Fault>,
+    /// True if a header shows a setback of the time that no record covers.
+    pub(super) has_unrecorded_setback: bool,
     runs: HashMap<(u64, Id), Run>,
     /// The cursors after each segment that another one may continue. After a setback, a node can have two such segments.
     writers: BTreeMap<Id, HashMap<u64, ShippingCursor>>,
@@ -83,7 +86,9 @@ impl Catalog {
         while let Some((id, header)) = headers.next().await {
             match header {
                 Ok((mut header, offset)) => {
-                    if !timeline.is_dated(id) {
+                    if timeline.is_dated(id) {
+                        self.has_unrecorded_setback |= shows_setback(&header, timeline);
+                    } else {
                         header.complete.clear();
                     }
                     let missing = header.previous.map(segment::id).filter(|id| !listed.contains(id));

@@ -142,11 +142,11 @@ impl Archive {
         until: Option<Timestamp>,
         slot: Option<u64>,
     ) -> Result<RestorePoint, ArchiveError> {
-        let current = self.timeline().await?;
+        let timeline = self.timeline().await?;
         let horizon = self.horizon().await?;
-        let (time, timeline) = match until {
-            Some(until) => (until.0, current.at(until.0)),
-            None => (self.latest(&current, slot, horizon).await?, current),
+        let time = match until {
+            Some(Timestamp(time)) => self.reject_ambiguous(&timeline, time).map(|()| time)?,
+            None => self.latest(&timeline, slot, horizon).await?,
         };
         let mut faults = Vec::new();
         for window in windows(&timeline.listed, time).into_iter().filter(|_| time >= horizon) {
@@ -166,6 +166,8 @@ impl Archive {
                 }
             }
             if faults.is_empty() {
+                let last_index = |group: u64| groups.get(&group).map(|(index, _)| *index);
+                self.reject_overtaken(&timeline, time, last_index).await?;
                 let about = About::new(
                     catalog.cluster,
                     "",

@@ -1,7 +1,8 @@
 //! Records that the cluster's time was set back (docs/decisions/0127).
 //!
 //! The segments from before a setback claim to be complete up to times at which later writes are acknowledged. A record lists
-//! the names of these *superseded* segments, one on each line. Its own name is that of the writer's next segment.
+//! the names of these *superseded* segments, one on each line, after a line with their CRC-32. Its own name is that of the
+//! writer's next segment.
 
 use super::{
     Archive, ArchiveError, LOG, SETBACKS,
@@ -33,20 +34,21 @@ impl Archive {
             let new = later.iter().filter(|id| id.0 > present && !known.contains_key(id));
             let lines: String = new.map(|id| segment::name(*id) + "\n").collect();
             if !lines.is_empty() {
-                self.record_setback(next, lines).await?;
+                self.record_setback(next, &lines).await?;
             }
         }
         Ok(later)
     }
 
-    async fn record_setback(&self, at: Id, lines: String) -> Result<(), ArchiveError> {
+    async fn record_setback(&self, at: Id, lines: &str) -> Result<(), ArchiveError> {
         // If the archive was pruned at the wrong time, its horizon would hide everything that is written from now on.
         if self.horizon().await? > at.0 {
             self.set_horizon(at.0).await?;
         }
         let place = self.place.child(SETBACKS);
         let name = segment::name(at);
-        place.put(&name, lines.into()).await.map_err(store_error(&place, &name))?;
+        let record = format!("{}\n{lines}", checksum(lines));
+        place.put(&name, record.into()).await.map_err(store_error(&place, &name))?;
         tracing::warn!(record = place.name(&name), "the archive has segments that are dated in the future");
         Ok(())
     }
@@ -72,12 +74,19 @@ impl Archive {
         for name in self.list(SETBACKS).await? {
             let Some(at) = segment::parse_name(&name) else { continue };
             let Some(bytes) = place.get(&name).await.map_err(store_error(&place, &name))? else { continue };
-            let segments: Option<_> =
-                String::from_utf8_lossy(&bytes).lines().map(segment::parse_name).collect();
-            let why =
-                || format!("{} has a line that is not the name of a segment; correct it", place.name(&name));
-            records.insert(at, segments.ok_or_else(|| ArchiveError::Rejected(why()))?);
+            let why = || format!("{} is corrupt; replace it with a copy, or delete it", place.name(&name));
+            records.insert(at, parse_record(&bytes).ok_or_else(|| ArchiveError::Rejected(why()))?);
         }
         Ok(records)
     }
+}
+
+fn checksum(lines: &str) -> String {
+    format!("{:08x}", crc32fast::hash(lines.as_bytes()))
+}
+
+fn parse_record(record: &[u8]) -> Option<Vec<Id>> {
+    let parts = str::from_utf8(record).ok()?.split_once('\n');
+    let (_, lines) = parts.filter(|(first, lines)| *first == checksum(lines))?;
+    lines.lines().map(segment::parse_name).collect()
 }

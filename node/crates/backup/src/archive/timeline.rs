@@ -1,11 +1,15 @@
 //! Lists an archive's segments, and decides which of them have valid dates (docs/decisions/0127).
 
 use super::{
-    Archive, ArchiveError, LOG,
+    Archive, ArchiveError, BEFORE_SETBACK, LOG,
     segment::{self, CHECKPOINT_MS, Id},
     setback::Superseded,
 };
+use banyan_model::Timestamp;
 use std::collections::BTreeSet;
+
+/// The delay of a segment from which the cluster is not assumed to have been running.
+const PAUSE_MS: i64 = 120_000;
 
 /// The segments of an archive, as seen from one side of each setback of the cluster's time.
 #[derive(Debug)]
@@ -16,14 +20,35 @@ pub(super) struct Timeline {
 }
 
 impl Archive {
-    /// Returns the current timeline. A listing can miss a segment that is stored meanwhile and yet include its successor, so the
+    /// Returns the selected timeline. A listing can miss a segment that is stored meanwhile and yet include its successor, so the
     /// second of two listings counts, up to the end of the first.
     pub(super) async fn timeline(&self) -> Result<Timeline, ArchiveError> {
         let first = Timeline { listed: self.segments().await?, superseded: self.superseded().await? };
         let last = first.last();
         let mut listed = self.segments().await?;
         listed.retain(|id| Some(*id) <= last || !first.is_dated(*id));
-        Ok(Timeline { listed, ..first })
+        let current = Timeline { listed, ..first };
+        let Some(setback_ms) = self.setback_ms else { return Ok(current) };
+        if current.superseded.values().any(|time| *time == setback_ms) {
+            return Ok(current.before(setback_ms));
+        }
+        let why =
+            format!("{} has no setback at {setback_ms}; omit the last part of the location", self.place);
+        Err(ArchiveError::Rejected(why))
+    }
+
+    /// Rejects a time that may mean a state on either side of a setback. Only the operator knows which clock was right.
+    pub(super) fn reject_ambiguous(&self, timeline: &Timeline, time: i64) -> Result<(), ArchiveError> {
+        let Some(setback_ms) = timeline.setback_after(time) else { return Ok(()) };
+        let previous = timeline.listed.range(..(time, 0)).rfind(|id| timeline.is_dated(**id));
+        Err(ArchiveError::Rejected(format!(
+            "{} is ambiguous: the archive has this time only from before the cluster's time was set back to {}. To include \
+             the writes since then, name a time up to {}. To omit them, use the location {}",
+            Timestamp(time),
+            Timestamp(setback_ms),
+            Timestamp(previous.map_or(setback_ms, |id| id.0)),
+            self.place.name(&format!("{BEFORE_SETBACK}{setback_ms}")),
+        )))
     }
 
     async fn segments(&self) -> Result<BTreeSet<Id>, ArchiveError> {
@@ -47,21 +72,18 @@ impl Timeline {
         self.listed.iter().copied().rfind(|id| self.is_dated(*id))
     }
 
-    /// Returns the timeline on which the cluster last ran at a time. A clock that was behind and then jumped forward has
-    /// skipped the dates that it superseded, so these keep their first meaning.
-    pub(super) fn at(self, time: i64) -> Timeline {
-        let around = |is_dated: bool| {
-            let is_selected = |id: &&Id| self.is_dated(**id) == is_dated;
-            let previous = self.listed.range(..=(time, u64::MAX)).rfind(is_selected)?;
-            let next = self.listed.range((time, 0)..).find(is_selected)?;
-            Some((next.0 - previous.0, *next))
-        };
-        match around(false) {
-            Some((gap, next)) if around(true).is_none_or(|(current, _)| current > gap + CHECKPOINT_MS) => {
-                self.before(self.written_by(next))
-            }
-            _ => self,
-        }
+    /// Returns the length of the pause between the selected segments around a time, and the segment that ends it.
+    fn pause_at(&self, time: i64, is_selected: impl Fn(Id) -> bool) -> Option<(i64, Id)> {
+        let previous = self.listed.range(..=(time, u64::MAX)).rfind(|id| is_selected(**id))?;
+        let next = self.listed.range((time, 0)..).find(|id| is_selected(**id))?;
+        Some((next.0 - previous.0, *next))
+    }
+
+    /// Returns a setback before which the cluster ran at a time that it has skipped or not reached since.
+    fn setback_after(&self, time: i64) -> Option<i64> {
+        let (earlier, next) = self.pause_at(time, |id| self.written_by(id) < time.min(id.0))?;
+        let current = self.pause_at(time, |id| self.is_dated(id));
+        current.is_none_or(|(current, _)| current > earlier + PAUSE_MS).then(|| self.written_by(next))
     }
 
     /// Returns the earlier timelines that have superseded segments in a period.

@@ -25,6 +25,18 @@ impl Place {
         }
     }
 
+    /// Returns the parent directory, and the name in it.
+    pub(crate) fn split_last(&self) -> Option<(Place, &str)> {
+        match self {
+            Place::Folder(dir) => Some((Place::Folder(dir.parent()?.to_owned()), dir.file_name()?.to_str()?)),
+            Place::Bucket(bucket) => {
+                let (address, name) = bucket.address.rsplit_once('/')?;
+                let prefix = bucket.prefix.parent()?;
+                Some((Place::Bucket(Bucket { prefix, address: address.to_owned(), ..bucket.clone() }), name))
+            }
+        }
+    }
+
     /// Returns the names of the files and subdirectories; none if the directory does not exist.
     pub(crate) async fn list(&self) -> Result<BTreeSet<String>, Cause> {
         match self {

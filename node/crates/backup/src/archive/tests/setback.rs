@@ -8,6 +8,21 @@ const ALL_SLOTS: Option<(u64, u64)> = Some((0, u64::MAX));
 const ONE_WRITE: &[(u64, u64)] = &[(1, 1), (KEYS, 0)];
 const NO_WRITE: &[(u64, u64)] = &[(1, 0), (KEYS, 0)];
 
+impl Nodes {
+    /// Restores an ambiguous time from the location that its rejection names.
+    async fn restore_before_setback(&mut self, at: i64) -> String {
+        let error = self.restore(Some(at)).await.unwrap_err();
+        let (_, location) = error.split_once("use the location ").expect(&error);
+        let earlier = Archive::find(&Place::Folder(location.into()), None).await.unwrap().unwrap();
+        let current = std::mem::replace(&mut self.archive, earlier);
+        let state = self.restore(Some(at)).await.unwrap();
+        let (spans, _) = self.verify().await;
+        assert!(spans.iter().any(|(from, until)| (*from..=*until).contains(&at)), "{spans:?}");
+        self.archive = current;
+        state
+    }
+}
+
 #[tokio::test]
 async fn writes_after_the_time_was_set_back_are_restored() {
     // The second node stands for a restarted one.
@@ -22,7 +37,7 @@ async fn writes_after_the_time_was_set_back_are_restored() {
         assert_eq!(nodes.restore(Some(1)).await.unwrap(), "1@0+1 9@0");
         assert_eq!(nodes.restore(Some(4)).await.unwrap(), "1@0+1+2+3+4 9@0");
         assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2+3+4+5 9@0");
-        assert_eq!(nodes.restore(Some(ahead)).await.unwrap(), "1@0+1+2 9@0");
+        assert_eq!(nodes.restore_before_setback(ahead).await, "1@0+1+2 9@0");
         assert_eq!(nodes.verify().await, (vec![(0, 5)], vec![]));
         let point = nodes.archive.point(Some(minute(4)), None).await.unwrap();
         let runs: Vec<_> = point.log(1, 0).try_collect().await.unwrap();
@@ -87,7 +102,7 @@ async fn a_clock_that_was_behind_loses_no_time_within_the_retention_period() {
     nodes.snapshot(70, 1, ALL_SLOTS).await;
     nodes.ship(70, 0, ONE_WRITE).await;
     nodes.archive.prune(35 * MINUTE, minute(70).0).await.unwrap();
-    assert_eq!(nodes.restore(Some(40)).await.unwrap(), "1@0+1+2 9@0");
+    assert_eq!(nodes.restore_before_setback(40).await, "1@0+1+2 9@0");
     assert_eq!(nodes.restore(None).await.unwrap(), "1@4+5 9@0");
 
     nodes.snapshot(DAY, 1, ALL_SLOTS).await;
@@ -113,7 +128,62 @@ async fn a_damaged_record_fails_the_restore() {
         nodes.ship(at, 0, ONE_WRITE).await;
     }
     let name = format!("setbacks/{}", segment::name((minute(4).0, 0)));
-    fs::write(nodes.path(&name), "179").unwrap();
-    let error = nodes.restore(None).await.unwrap_err();
-    assert!(error.contains(&name), "{error}");
+    let whole = fs::read(nodes.path(&name)).unwrap();
+    for at in 0..whole.len() {
+        for content in [whole[..at].to_vec(), [&whole[..at], &[whole[at] ^ 1], &whole[at + 1..]].concat()] {
+            fs::write(nodes.path(&name), content).unwrap();
+            let error = nodes.restore(None).await.unwrap_err();
+            assert!(error.contains(&name), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_superseded_time_within_an_outage_is_rejected_with_both_choices() {
+    for restart in [23, DAY] {
+        let mut nodes = Nodes::new().await;
+        for at in [20, 21, 22, 19, restart] {
+            nodes.ship(at, 0, ONE_WRITE).await;
+        }
+        let error = nodes.restore(Some(21)).await.unwrap_err();
+        assert!(error.contains(&format!("name a time up to {}", minute(19))), "{error}");
+        assert_eq!(nodes.restore(Some(19)).await.unwrap(), "1@0+1+2+3+4 9@0");
+        assert_eq!(nodes.restore_before_setback(21).await, "1@0+1+2 9@0");
+    }
+}
+
+#[tokio::test]
+async fn an_outage_between_two_setbacks_is_not_ambiguous() {
+    let mut nodes = Nodes::new().await;
+    for at in [20, 4, 50, 45] {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    assert_eq!(nodes.archive.point(Some(minute(40)), None).await.unwrap().last_index(1), Some(4));
+}
+
+#[tokio::test]
+async fn a_location_with_an_unknown_setback_is_rejected() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(1, 0, ONE_WRITE).await;
+    nodes.archive =
+        Archive::find(&nodes.archive.place.child("before-setback-5"), None).await.unwrap().unwrap();
+    assert!(nodes.restore(None).await.unwrap_err().contains("has no setback at 5"));
+}
+
+#[tokio::test]
+async fn without_a_record_a_state_that_lacks_later_writes_is_rejected() {
+    for (ahead, node) in [(8, 0), (20, 1), (CENTURY, 0), (CENTURY, 1)] {
+        let mut nodes = Nodes::new().await;
+        nodes.ship(1, 0, ONE_WRITE).await;
+        nodes.snapshot(ahead, 1, ALL_SLOTS).await;
+        nodes.ship(ahead, 0, ONE_WRITE).await;
+        nodes.snapshot(3, 1, ALL_SLOTS).await;
+        for at in [4, 5] {
+            nodes.ship(at, node, ONE_WRITE).await;
+        }
+        fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+        let error = nodes.restore(None).await.unwrap_err();
+        assert!(error.ends_with(&format!("name a time up to {}", minute(5))), "{error}");
+        assert_eq!(nodes.restore(Some(5)).await.unwrap(), "1@2+3+4 9@0");
+    }
 }
