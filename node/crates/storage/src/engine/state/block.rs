@@ -126,7 +126,12 @@ pub(crate) fn last_key(block: &[u8]) -> Vec<u8> {
 /// the last value from the bytes that repeat nothing, which is much cheaper than compressing the block.
 pub(super) fn may_fit(sample: &[&[u8]]) -> bool {
     let Some((last, earlier)) = sample.split_last() else { return false };
-    let mut known: Vec<u32> = earlier.iter().flat_map(|value| words(value)).collect();
+    // Only the words that may be in the last value are worth sorting.
+    let hash = |word: u32| (word.wrapping_mul(0x9e37_79b1) >> 20) as usize;
+    let mut is_wanted = [false; 1 << 12];
+    words(last).for_each(|word| is_wanted[hash(word)] = true);
+    let known = earlier.iter().flat_map(|value| words(value));
+    let mut known: Vec<u32> = known.filter(|word| is_wanted[hash(*word)]).collect();
     known.sort_unstable();
     let mut new_bytes = Vec::new();
     let mut repeated_until = 0;

@@ -11,7 +11,10 @@ use sled::IVec;
 use super::cursor::{self, Cursor, Entry};
 use super::recent_runs::RecentRuns;
 use super::run::{Lane, Row, Run};
-use super::{EngineError, SledState, head_key};
+use super::{EngineError, SledState, block, head_key};
+
+/// The most rows that are stored uncompressed before compression is tried again.
+const ROWS_PER_SAMPLE: usize = 32;
 
 /// New heads by their keys. `None` deletes one.
 pub(super) type HeadChanges = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -111,15 +114,39 @@ fn write_run(lane: Lane, stored_key: IVec, mut rows: &[Row<'_>], batch: &mut sle
         return batch.remove(stored_key);
     }
     let (mut bytes_max, part_bytes) = lane.sizes();
+    let mut incompressible = 0;
     loop {
-        let (run, count) = Run::encode(rows, bytes_max);
+        let (run, count) = match incompressible {
+            0 => Run::encode(rows, bytes_max),
+            count => Run::encode_uncompressed(&rows[..count], bytes_max),
+        };
         if count == rows.len() {
             return batch.insert(stored_key, run);
         }
         if bytes_max == part_bytes {
-            batch.insert(lane.key(rows[count - 1].0), run);
-            rows = &rows[count..];
+            let (part, rest) = rows.split_at(count);
+            incompressible = match incompressible {
+                0 => count_incompressible(part, run.len(), rest),
+                known => known - count,
+            };
+            batch.insert(lane.key(part[count - 1].0), run);
+            rows = rest;
         }
         bytes_max = part_bytes;
     }
+}
+
+/// Returns how many of the next rows are not worth compressing. If a run has shrunk by less than an eighth, as encrypted
+/// content does, it is a sample for the following instances of its container that have a similar size.
+fn count_incompressible(sample: &[Row<'_>], compressed_bytes: usize, next: &[Row<'_>]) -> usize {
+    let bytes = sample[0].0.len() + sample.iter().map(|(_, head)| head.len()).sum::<usize>();
+    let (last_key, last_head) = sample[sample.len() - 1];
+    if compressed_bytes < bytes - bytes / 8 || block::instance_key(last_key).is_none() {
+        return 0;
+    }
+    let is_similar = |(key, head): &&Row<'_>| {
+        key.starts_with(&last_key[..last_key.len() - size_of::<u64>()])
+            && head.len().abs_diff(last_head.len()) <= last_head.len() / 4
+    };
+    next.iter().take(ROWS_PER_SAMPLE).take_while(is_similar).count()
 }

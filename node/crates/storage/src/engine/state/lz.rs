@@ -37,6 +37,13 @@ pub(super) fn compress(rows: &[u8], ends: &[usize], bytes_max: usize) -> (Vec<u8
     COMPRESSOR.with_borrow_mut(|compressor| compressor.compress(rows, ends, bytes_max))
 }
 
+/// Returns a stream that contains the rows as literals.
+pub(super) fn uncompressed(rows: &[u8]) -> Vec<u8> {
+    let mut output = Vec::with_capacity(rows.len() + 4);
+    put_token(&mut output, rows, 0, None);
+    output
+}
+
 /// Returns `None` if the stream is malformed.
 pub(super) fn decompress(mut stream: &[u8]) -> Option<Vec<u8>> {
     let mut output = Vec::with_capacity((8 * stream.len()).min(8 << 10));

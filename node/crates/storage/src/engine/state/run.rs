@@ -117,26 +117,14 @@ impl Run {
 
     /// Encodes the first rows, up to the one with which the run reaches `bytes_max`. Returns the run and their number.
     pub(super) fn encode(rows: &[Row<'_>], bytes_max: usize) -> (Vec<u8>, usize) {
-        let mut bytes = Vec::with_capacity(EXPANSION_MAX * bytes_max);
-        let mut ends = Vec::with_capacity(32);
-        let mut previous = &rows[0].0[..PREFIX_BYTES];
-        for (key, head) in rows {
-            let common = lz::common_length(previous, key);
-            match (&previous[common..], &key[common..]) {
-                ([before], [after]) if before.checked_add(1) == Some(*after) => bytes.extend([0, 0]),
-                (removed, appended) => {
-                    varint::put(&mut bytes, removed.len() as u64);
-                    varint::put_bytes(&mut bytes, appended);
-                }
-            }
-            varint::put_bytes(&mut bytes, head);
-            ends.push(bytes.len());
-            previous = key;
-            if bytes.len() >= EXPANSION_MAX * bytes_max {
-                break;
-            }
-        }
+        let (bytes, ends) = serialize(rows, EXPANSION_MAX * bytes_max);
         lz::compress(&bytes, &ends, bytes_max)
+    }
+
+    /// Like [`Run::encode`], without searching for repetitions.
+    pub(super) fn encode_uncompressed(rows: &[Row<'_>], bytes_max: usize) -> (Vec<u8>, usize) {
+        let (bytes, ends) = serialize(rows, bytes_max);
+        (lz::uncompressed(&bytes), ends.len())
     }
 
     /// Returns the highest key that belongs in this run.
@@ -157,4 +145,28 @@ impl Run {
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         self.rows.binary_search_by(|(own, _)| self.keys[own.clone()].cmp(key))
     }
+}
+
+/// Serializes the first rows, up to the one that reaches `bytes_max`. Returns the bytes, and the end of each row.
+fn serialize(rows: &[Row<'_>], bytes_max: usize) -> (Vec<u8>, Vec<usize>) {
+    let mut bytes = Vec::with_capacity(bytes_max + rows[0].1.len());
+    let mut ends = Vec::with_capacity(32);
+    let mut previous = &rows[0].0[..PREFIX_BYTES];
+    for (key, head) in rows {
+        let common = lz::common_length(previous, key);
+        match (&previous[common..], &key[common..]) {
+            ([before], [after]) if before.checked_add(1) == Some(*after) => bytes.extend([0, 0]),
+            (removed, appended) => {
+                varint::put(&mut bytes, removed.len() as u64);
+                varint::put_bytes(&mut bytes, appended);
+            }
+        }
+        varint::put_bytes(&mut bytes, head);
+        ends.push(bytes.len());
+        previous = key;
+        if bytes.len() >= bytes_max {
+            break;
+        }
+    }
+    (bytes, ends)
 }

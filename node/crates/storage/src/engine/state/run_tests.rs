@@ -191,6 +191,29 @@ fn a_stored_run_keeps_its_meaning() {
     assert_eq!(crc32fast::hash(dictionary::DICTIONARY), 1_040_642_921);
 }
 
+#[test]
+fn random_content_reads_back_and_does_not_keep_later_content_from_being_compressed() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open(dir.path());
+    state.enable_runs();
+    let mut random = StdRng::seed_from_u64(120);
+    let mut model = Model::new();
+    // The constant content follows in the same container, with a similar size and with a different one.
+    for (slot, length, bytes_max) in [(1, 256, 30_000), (2, 100, 20_000)] {
+        let mut rows: Model =
+            (0..40).map(|index| instance(slot, index, &random.random::<[u8; 256]>())).collect();
+        // Without the first row of a block, the previous block is not packed.
+        let constant = (40..300).filter(|index| index % 64 > 0);
+        rows.extend(constant.map(|index| instance(slot, index, &vec![7; length])));
+        write(&state, &rows.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect());
+        let runs = state.db.scan_prefix(Lane::Values.key(&key(1, slot, b"")));
+        let bytes: usize = runs.values().map(|run| run.unwrap().len()).sum();
+        assert!((40 * 256..bytes_max).contains(&bytes), "{bytes}");
+        model.extend(rows);
+    }
+    assert!(scan(&state, &[], &[255], false, drop).into_iter().eq(model));
+}
+
 proptest! {
     #[test]
     fn compression_restores_the_rows_that_it_took(
