@@ -16,7 +16,11 @@ use banyan_net::{
     channel::{Channel, Plain, Stream},
     session::Session,
 };
-use futures_util::future::BoxFuture;
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, Either, select},
+    stream::FuturesUnordered,
+};
 use http::{HeaderValue, Request, Version, header};
 use hyper::body::Incoming;
 use hyper_util::{
@@ -27,7 +31,7 @@ use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     net::TcpListener,
     sync::watch,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -51,7 +55,8 @@ trait DynService: Send + Sync {
 
 impl<S: Service> DynService for S {
     fn call_boxed<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> BoxFuture<'a, Response> {
-        Box::pin(self.call(request, peer))
+        // Allocating first lets the future be built in place. Most of its kilobytes are uninitialized, and need no copy.
+        Box::into_pin(Box::write(Box::new_uninit(), self.call(request, peer)) as Box<_>)
     }
 }
 
@@ -304,50 +309,62 @@ async fn exchange(
         }
     });
     let mut connection = pin!(shared.builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let mut stop = pin!(stop_after_last_answers(shared));
-    let mut closed = pin!(closed(peer.session.as_deref()));
-    let mut displaced = pin!(slot.displaced());
-    // A live stream never ends by itself.
-    let mut overdue = pin!(async {
-        slot.displaced().await;
-        sleep(shared.server.config.drain_timeout).await;
-    });
-    let mut is_closing = false;
-    let mut next_check = Instant::now() + shared.server.config.idle_timeout;
-    loop {
+    let config = &shared.server.config;
+    let must_close = pin!(async {
         tokio::select! {
-            ended = &mut connection => {
-                if let Err(failure) = ended {
-                    debug!(address = %peer.address, %failure, "connection closed with an error");
-                }
-                return;
-            }
-            () = &mut closed => {
-                debug!(address = %peer.address, "session closed");
-                return;
-            }
-            () = &mut stop, if !is_closing => {}
-            () = &mut displaced, if !is_closing => {}
-            () = &mut overdue, if is_closing => {
-                debug!(address = %peer.address, "dropped a connection that exceeds its tenant's share");
-                return;
-            }
-            () = sleep_until(next_check) => {
-                let idle_time = activity.idle_time();
-                let limit = if is_closing { LINGER } else { shared.server.config.idle_timeout };
-                match idle_time {
-                    Some(idle_time) if idle_time >= limit && is_closing => return,
-                    Some(idle_time) if idle_time >= limit => {}
-                    idle_time => {
-                        next_check = Instant::now() + limit.saturating_sub(idle_time.unwrap_or_default());
-                        continue;
-                    }
-                }
-            }
+            () = closed(peer.session.as_deref()) => {}
+            () = stop_after_last_answers(shared) => {}
+            () = slot.displaced() => {}
+            () = idle(&activity, config.idle_timeout) => {}
         }
-        is_closing = true;
-        next_check = Instant::now() + LINGER;
+    });
+    // The set polls this future only when it was woken itself, and not for each read or write of the connection.
+    let mut must_close = FuturesUnordered::from_iter([must_close]);
+    let ended = if let Either::Right((ended, _)) = select(must_close.next(), connection.as_mut()).await {
+        ended
+    } else {
         connection.as_mut().graceful_shutdown();
+        // Boxed, so that an open connection needs no memory for it.
+        match select(Box::pin(overdue(config, &activity, &peer, &slot)), connection).await {
+            Either::Left((reason, _)) => {
+                return debug!(address = %peer.address, reason, "dropped a connection");
+            }
+            Either::Right((ended, _)) => ended,
+        }
+    };
+    if let Err(failure) = ended {
+        debug!(address = %peer.address, %failure, "connection closed with an error");
+    }
+}
+
+/// Resolves with the reason when a closing connection must be dropped.
+async fn overdue(
+    config: &ServerConfig,
+    activity: &Activity,
+    peer: &Peer,
+    slot: &ConnectionSlot,
+) -> &'static str {
+    // A live stream never ends by itself.
+    let displaced = async {
+        slot.displaced().await;
+        sleep(config.drain_timeout).await;
+    };
+    tokio::select! {
+        () = closed(peer.session.as_deref()) => "its session was closed",
+        () = displaced => "it exceeds its tenant's share",
+        () = idle(activity, LINGER) => "it is idle",
+    }
+}
+
+/// Resolves when a connection has been idle for this long since the call.
+async fn idle(activity: &Activity, limit: Duration) {
+    let mut remaining = limit;
+    loop {
+        sleep(remaining).await;
+        match activity.idle_time() {
+            Some(time) if time >= limit => return,
+            time => remaining = limit.saturating_sub(time.unwrap_or_default()),
+        }
     }
 }
 
