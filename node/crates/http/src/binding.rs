@@ -285,8 +285,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 }
                             }
                         }
-                        let response = readings::response(lines, document, &container, head, context);
-                        HandlerOutcome::Whole(response.await)
+                        HandlerOutcome::Whole(readings::response(lines, document, &container, head, context))
                     }
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }

@@ -12,13 +12,13 @@ use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{FleetRows, FleetWriter, Totalizer, Writer};
 use banyan_model::{Path, Refusal, StatusCode, readings::READINGS};
 use banyan_net::percent;
-use banyan_program::internal::LargeWork;
+use banyan_program::internal::{on_query_threads, process_now};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header, request::Parts};
 use serde_json::json;
 use std::time::Duration;
-use tokio::{task::yield_now, time::sleep};
+use tokio::time::sleep;
 
 /// Time for the connection to send the final error line before the response is aborted, which discards any buffered
 /// data.
@@ -85,21 +85,15 @@ impl Document {
 }
 
 /// Writes a document whose rows arrive in parts.
-pub(super) trait ChunkWriter {
+pub(super) trait ChunkWriter: Send + 'static {
     type Part;
 
-    /// Returns the size of a part in memory, in bytes.
-    fn size(part: &Self::Part) -> usize;
     fn write(&mut self, part: Self::Part) -> Vec<u8>;
     fn end(self) -> Vec<u8>;
 }
 
 impl ChunkWriter for FleetWriter {
     type Part = Vec<FleetRows>;
-
-    fn size(part: &Vec<FleetRows>) -> usize {
-        part.footprint()
-    }
 
     fn write(&mut self, part: Vec<FleetRows>) -> Vec<u8> {
         FleetWriter::write(self, &part)
@@ -112,10 +106,6 @@ impl ChunkWriter for FleetWriter {
 
 impl ChunkWriter for Document {
     type Part = Lines;
-
-    fn size(lines: &Lines) -> usize {
-        lines.footprint()
-    }
 
     fn write(&mut self, lines: Lines) -> Vec<u8> {
         match (lines, &mut self.totalizer) {
@@ -144,13 +134,8 @@ impl Footprint for Lines {
     }
 }
 
-/// Writes a part. A large one does not delay other requests.
-async fn write_part<W: ChunkWriter>(writer: &mut W, part: W::Part) -> Vec<u8> {
-    LargeWork::Rows.process(W::size(&part), || writer.write(part)).await
-}
-
 /// Writes the readings that a client has selected.
-pub(super) async fn response(
+pub(super) fn response(
     lines: SelectedLines,
     mut document: Document,
     container: &Path,
@@ -161,7 +146,7 @@ pub(super) async fn response(
     let format = document.writer.format();
     let mut beginning = document.writer.begin();
     for part in first {
-        beginning.extend(write_part(&mut document, part).await);
+        beginning.extend(process_now(part.footprint(), || document.write(part)));
     }
     let body = match rest {
         None => {
@@ -209,7 +194,10 @@ enum Rest<S, W> {
 
 /// Writes the rest of a document as its parts arrive. After an error the last line is `{"error":"..."}` in every
 /// format, and the response is aborted, so that no client mistakes it for complete.
-pub(super) fn chunks<W: ChunkWriter, S: Stream<Item = Result<W::Part, ListingError>> + Unpin>(
+pub(super) fn chunks<
+    W: ChunkWriter,
+    S: Stream<Item = Result<W::Part, ListingError>> + Send + Unpin + 'static,
+>(
     parts: S,
     writer: W,
     format: Format,
@@ -222,19 +210,19 @@ pub(super) fn chunks<W: ChunkWriter, S: Stream<Item = Result<W::Part, ListingErr
                 return Some((Err(error), None));
             }
         };
-        // The parts may be ready immediately. The runtime would then not poll the other connections for many of them.
-        yield_now().await;
-        Some(match parts.next().await {
-            Some(Ok(part)) => {
-                (Ok(write_part(&mut *writer, part).await.into()), Some(Rest::Parts(parts, writer)))
-            }
-            Some(Err(error)) => {
-                let line_end = if matches!(format, Format::Json | Format::SenMl) { "\n" } else { "" };
-                let line = format!("{line_end}{}\n", json!({ "error": error.0 }));
-                (Ok(line.into()), Some(Rest::Failed(error)))
-            }
-            None => (Ok(writer.end().into()), None),
-        })
+        // A part is fetched and written in one step, so that decoded rows never wait for a thread.
+        let step = on_query_threads(async move {
+            Ok(match parts.next().await.transpose()? {
+                Some(part) => (writer.write(part), Some(Rest::Parts(parts, writer))),
+                None => (writer.end(), None),
+            })
+        });
+        let (chunk, rest) = step.await.map_err(ListingError).flatten().unwrap_or_else(|error| {
+            let line_end = if matches!(format, Format::Json | Format::SenMl) { "\n" } else { "" };
+            let line = format!("{line_end}{}\n", json!({ "error": error.0 }));
+            (line.into_bytes(), Some(Rest::Failed(error)))
+        });
+        Some((Ok(chunk.into()), rest))
     })
 }
 

@@ -4,4 +4,7 @@ pub use crate::confirmed_clock::{
     ClockReading, ComparisonSchedule, has_node, jump, register_node, system_ms, system_offset_seconds,
     uptime_ms,
 };
-pub use crate::{large_work::LargeWork, query_threads::on_query_threads};
+pub use crate::{
+    large_work::{process_in_turn, process_now},
+    query_threads::on_query_threads,
+};

@@ -10,27 +10,18 @@ use tokio::{
 /// Data of this size takes about a millisecond.
 const SMALL_BYTES_MAX: usize = 128 << 10;
 
-static THREADS: LazyLock<[Semaphore; 2]> = LazyLock::new(|| [spare_cores(); 2].map(Semaphore::new));
+static THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(spare_cores()));
 
-/// A kind of work. Each kind has its own threads, so that messages do not wait for queries.
-#[derive(Clone, Copy, Debug)]
-pub enum LargeWork {
-    /// A request or a notification.
-    Message,
-    /// The rows of a query's response.
-    Rows,
+/// Processes data of this size. While large data occupies this thread, another thread runs its other tasks.
+pub fn process_now<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    if bytes > SMALL_BYTES_MAX && is_multi_threaded() { block_in_place(work) } else { work() }
 }
 
-impl LargeWork {
-    /// Processes data of this size. While large data occupies this thread, another thread runs its other tasks.
-    #[expect(clippy::missing_panics_doc, reason = "the semaphore is never closed")]
-    pub async fn process<T>(self, bytes: usize, work: impl FnOnce() -> T) -> T {
-        if bytes <= SMALL_BYTES_MAX || !is_multi_threaded() {
-            return work();
-        }
-        let _thread = THREADS[self as usize].acquire().await.expect("the semaphore is never closed");
-        block_in_place(work)
-    }
+/// Like [`process_now`], but large data waits for a spare core. A waiter that is no longer polled blocks the others, so a
+/// response body must not call this.
+pub async fn process_in_turn<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    let _thread = if bytes > SMALL_BYTES_MAX { Some(THREADS.acquire().await) } else { None };
+    process_now(bytes, work)
 }
 
 pub(crate) fn is_multi_threaded() -> bool {
@@ -44,15 +35,15 @@ pub(crate) fn spare_cores() -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::LargeWork;
+    use super::{process_in_turn, process_now};
     use std::{sync::mpsc, time::Duration};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn a_large_message_is_processed_while_rows_are() {
+    async fn large_work_does_not_block_the_other_tasks_of_its_thread() {
         let task = tokio::spawn(async {
             let (release, released) = mpsc::channel();
-            tokio::spawn(LargeWork::Message.process(1 << 20, move || release.send(())));
-            LargeWork::Rows.process(1 << 20, move || released.recv_timeout(Duration::from_secs(30))).await
+            tokio::spawn(async move { process_now(1 << 20, || release.send(())) });
+            process_in_turn(1 << 20, move || released.recv_timeout(Duration::from_secs(30))).await
         });
         assert_eq!(task.await.unwrap(), Ok(()));
     }

@@ -1,19 +1,22 @@
-//! The threads that read, decode and aggregate the pages of queries (docs/decisions/0118).
+//! The threads that read, decode, aggregate and encode the pages of queries (docs/decisions/0118).
 //!
 //! A page takes milliseconds of CPU time. On the main runtime, a few queries would delay every other request.
 
 use crate::large_work::{is_multi_threaded, spare_cores};
-use std::{future::poll_fn, io, sync::LazyLock};
+use std::{future::poll_fn, io, sync::LazyLock, thread};
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     task::JoinSet,
 };
 
-static RUNTIME: LazyLock<io::Result<Runtime>> =
-    LazyLock::new(|| Builder::new_multi_thread().worker_threads(spare_cores()).thread_name("query").build());
+const THREAD_NAME: &str = "query";
+
+static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread().worker_threads(spare_cores()).thread_name(THREAD_NAME).build()
+});
 
 /// Polls a step of a query on the query threads. Dropping the future cancels the step. A single-threaded runtime polls the
-/// step itself, because its clock may be simulated.
+/// step itself, because its clock may be simulated. A step within another one does not queue again.
 ///
 /// # Errors
 /// The threads cannot be started, or the step has panicked.
@@ -22,7 +25,7 @@ pub async fn on_query_threads<T: Send + 'static>(
     step: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, String> {
     let mut step = Box::pin(step);
-    if !is_multi_threaded() {
+    if !is_multi_threaded() || thread::current().name() == Some(THREAD_NAME) {
         return Ok(step.await);
     }
     let runtime = RUNTIME.as_ref().map_err(|error| format!("cannot start the query threads: {error}"))?;
@@ -48,5 +51,12 @@ mod tests {
         let step = super::on_query_threads(async move { released.recv_timeout(Duration::from_secs(30)) });
         let (outcome, ()) = tokio::join!(biased; step, async { release.send(()).unwrap() });
         assert_eq!(outcome.unwrap(), Ok(()));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_nested_step_runs_in_the_same_task() {
+        let tasks = async { (tokio::task::id(), super::on_query_threads(async { tokio::task::id() }).await) };
+        let (outer, inner) = super::on_query_threads(tasks).await.unwrap();
+        assert_eq!(inner, Ok(outer));
     }
 }

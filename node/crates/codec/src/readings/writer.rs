@@ -13,7 +13,7 @@ use super::{
 };
 use banyan_model::Timestamp;
 use csv::{Terminator, WriterBuilder};
-use std::{iter, sync::Arc};
+use std::{io::Write, iter, sync::Arc};
 
 /// Output format of a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -211,20 +211,28 @@ fn table_rows<'r, R, C: Iterator<Item = String>>(
 
 /// Writes a reading or summary as an object keyed by column name.
 fn object(out: &mut Vec<u8>, time: Timestamp, columns: &[&str], cells: &[Cell<'_>]) {
-    out.extend_from_slice(format!("{{\"time\":\"{time}\"").as_bytes());
+    out.extend_from_slice(b"{\"time\":");
+    Cell::Time(time).write_json(out);
     for (column, cell) in columns.iter().zip(cells) {
         if !matches!(cell, Cell::Missing) {
-            out.extend_from_slice(format!(",\"{column}\":").as_bytes());
-            cell.write_json(out);
+            write_member(out, column, cell);
         }
     }
     out.push(b'}');
 }
 
+/// Writes a member that follows another one. The name must need no escapes.
+fn write_member(out: &mut Vec<u8>, name: &str, cell: &Cell<'_>) {
+    out.extend_from_slice(b",\"");
+    out.extend_from_slice(name.as_bytes());
+    out.extend_from_slice(b"\":");
+    cell.write_json(out);
+}
+
 /// Writes a reading as a SenML record.
 fn record(out: &mut Vec<u8>, Timestamp(millis): Timestamp, cells: &[Cell<'_>]) {
-    let seconds = Number::from_millis(millis);
-    out.extend_from_slice(format!("{{\"t\":{seconds}").as_bytes());
+    out.extend_from_slice(b"{\"t\":");
+    Cell::Number(&Number::from_millis(millis)).write_json(out);
     for (column, cell) in READING.iter().zip(cells) {
         let label = match (column, cell) {
             (&"name", cell) => {
@@ -237,8 +245,7 @@ fn record(out: &mut Vec<u8>, Timestamp(millis): Timestamp, cells: &[Cell<'_>]) {
             (_, Cell::Value(Value::Bool(_))) => "vb",
             (column, _) => &column[..1],
         };
-        out.extend_from_slice(format!(",\"{label}\":").as_bytes());
-        cell.write_json(out);
+        write_member(out, label, cell);
     }
     out.push(b'}');
 }
@@ -294,17 +301,18 @@ impl<'a> Cell<'a> {
     }
 
     fn write_json(&self, out: &mut Vec<u8>) {
-        let digits = match self {
+        let written = match *self {
             Cell::Name(text) | Cell::Binary(text) => return write_text(out, text),
             Cell::Value(Value::Text(text)) => return write_text(out, text),
-            Cell::Value(Value::Number(number)) => number.to_string(),
-            Cell::Number(number) => number.to_string(),
-            Cell::Value(Value::Bool(value)) => value.to_string(),
-            Cell::Count(count) => count.to_string(),
-            Cell::Time(time) => format!("\"{time}\""),
-            Cell::Missing => "null".to_owned(),
+            Cell::Value(Value::Number(number)) | Cell::Number(number) => {
+                out.write_all(number.as_str().as_bytes())
+            }
+            Cell::Value(Value::Bool(value)) => write!(out, "{value}"),
+            Cell::Count(count) => write!(out, "{count}"),
+            Cell::Time(time) => write!(out, "\"{time}\""),
+            Cell::Missing => out.write_all(b"null"),
         };
-        out.extend_from_slice(digits.as_bytes());
+        written.expect("writing to a Vec cannot fail");
     }
 
     fn in_excel(&self, comma: CommaMeaning) -> String {

@@ -10,7 +10,7 @@ use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
 use banyan_net::tls;
-use banyan_program::internal::LargeWork;
+use banyan_program::internal::process_in_turn;
 use banyan_program::rarely::rarely;
 use banyan_proto::{
     convert,
@@ -139,7 +139,7 @@ impl Sender {
         // The response to an asynchronous request has its own correlationID, which a channel cannot carry.
         let may_be_polled =
             self.uplink.is_none() && job.correlation.is_empty() && may_be_polled(&job.contact);
-        let request = match LargeWork::Message.process(job.encoded_len(), || self.request(job)).await {
+        let request = match process_in_turn(job.encoded_len(), || self.request(job)).await {
             Ok(request) => request,
             Err(failure) => {
                 debug!(job = number, %failure, "failed to send a notification");

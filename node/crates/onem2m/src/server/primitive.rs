@@ -11,7 +11,7 @@ use super::{
 use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
 use banyan_model::Entity;
 use banyan_net::TenantMemory;
-use banyan_program::internal::LargeWork;
+use banyan_program::internal::process_in_turn;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Cse {
         message: Bytes,
     ) -> Result<Primitive, OneM2mResponse> {
         let json = self.to_json(of, message).await?;
-        Ok(LargeWork::Message.process(json.len(), || Primitive::parse(&json)).await?)
+        Ok(process_in_turn(json.len(), || Primitive::parse(&json)).await?)
     }
 
     /// Executes a request that arrived on a connection.
