@@ -4,6 +4,7 @@
 //! CLUSTER/log/TIME-NODE.segment               the new entries of the groups that a node leads; see `segment`
 //! CLUSTER/snapshots/TIME-GROUP-INDEX.snapshot as in a full backup
 //! CLUSTER/setbacks/TIME-NODE.segment          the segments that were dated in the future at that time; see `setback`
+//! CLUSTER/setbacks/TIME-NODE.segment.checked  empty; the node has checked for such segments at that time
 //! CLUSTER/horizon                             the time before which the archive was pruned
 //! ```
 //!
@@ -25,6 +26,7 @@ mod unrecorded;
 pub use inspect::Inspection;
 pub use point::{LogRun, RestorePoint};
 pub use segment::{NewRun, SegmentWriter};
+pub use setback::TOLERANCE_MS;
 
 use crate::{Fault, OpenError, PartFile, Place, WriteError, place::Cause};
 use banyan_model::Timestamp;

@@ -26,3 +26,9 @@ pub use manifest::{About, MANIFEST, Manifest, Part, Settings, Slots};
 pub use place::{Bucket, Place, PlaceError};
 pub use verify::{Backup, Fault, Local, OpenError};
 pub use write::{ContentSummary, Draft, PartFile, WriteError};
+
+/// Items for the other crates of this workspace. The compatibility promise does not cover them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::archive::TOLERANCE_MS;
+}

@@ -3,6 +3,7 @@
 use super::{
     Archive, ArchiveError,
     segment::{self, CHECKPOINT_MS, Depth, Id, RunLocation},
+    setback::TOLERANCE_MS,
     snapshot_name,
     timeline::Timeline,
     unrecorded::shows_setback,
@@ -30,12 +31,30 @@ pub(super) struct Chain {
     pub(super) log_since_ms: i64,
 }
 
+impl Chain {
+    /// Returns the first mark that includes one of the chain's times.
+    pub(super) fn mark_at(&self, time: i64) -> Mark {
+        self.marks[self.marks.partition_point(|mark| mark.complete_ms < time)]
+    }
+
+    /// Returns an index up to which these runs were in the archive at a time, whatever the dates of their segments.
+    pub(super) fn archived_at(&self, time: i64, runs: &[Run]) -> u64 {
+        let written = self.marks.iter().filter(|mark| mark.written_ms <= time);
+        let last = written.max_by_key(|mark| mark.written_ms);
+        last.filter(|mark| runs.iter().any(|run| run.location.segment == mark.tail))
+            .map_or(0, |mark| mark.index)
+    }
+}
+
 /// The log up to `index`, which ends in the segment `tail`, has every write that was acknowledged up to `complete_ms`.
 #[derive(Clone, Copy)]
 pub(super) struct Mark {
     pub(super) complete_ms: i64,
     pub(super) index: u64,
+    pub(super) term: u64,
     tail: Id,
+    /// When a segment first stated this end of the log.
+    written_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +72,8 @@ pub(super) struct Catalog {
     pub(super) chains: BTreeMap<(u64, i64, u64), Chain>,
     /// Segments that are damaged, or missing although the next segment of their node refers to them.
     pub(super) faults: BTreeMap<Id, Fault>,
-    /// True if a header shows a setback of the time that no record covers.
-    pub(super) has_unrecorded_setback: bool,
+    /// True if a header shows a setback of the time that no record covers, or cannot be read.
+    pub(super) may_have_unrecorded_setback: bool,
     runs: HashMap<(u64, Id), Run>,
     /// The cursors after each segment that another one may continue. After a setback, a node can have two such segments.
     writers: BTreeMap<Id, HashMap<u64, ShippingCursor>>,
@@ -86,17 +105,21 @@ impl Catalog {
         while let Some((id, header)) = headers.next().await {
             match header {
                 Ok((mut header, offset)) => {
-                    if timeline.is_dated(id) {
-                        self.has_unrecorded_setback |= shows_setback(&header, timeline);
-                    } else {
+                    let mut written_ms = id.0;
+                    if !timeline.is_dated(id) {
                         header.complete.clear();
+                    } else if shows_setback(&header, timeline) {
+                        self.may_have_unrecorded_setback = true;
+                        // Until it restarts, release 0.4.0 continues with names in the future.
+                        written_ms = header.complete_ms;
                     }
                     let missing = header.previous.map(segment::id).filter(|id| !listed.contains(id));
                     self.faults.extend(missing.map(|id| (id, segment::fault(id, "is missing"))));
-                    self.add(id, header, offset);
+                    self.add(id, written_ms, header, offset);
                 }
                 Err(ArchiveError::Damaged(faults)) => {
-                    self.faults.extend(faults.into_iter().map(|one| (id, one)))
+                    self.may_have_unrecorded_setback = true;
+                    self.faults.extend(faults.into_iter().map(|one| (id, one)));
                 }
                 Err(error) => return Err(error),
             }
@@ -106,7 +129,7 @@ impl Catalog {
         Ok(self)
     }
 
-    fn add(&mut self, id: Id, header: SegmentHeader, mut offset: u64) {
+    fn add(&mut self, id: Id, written_ms: i64, header: SegmentHeader, mut offset: u64) {
         self.cluster = header.cluster;
         self.settings = header.settings.unwrap_or_default();
         for run in header.runs.iter().filter(|_| !self.is_outline) {
@@ -146,10 +169,16 @@ impl Catalog {
             let tail = segment::id(cursor.tail.unwrap_or_default());
             match chain.marks.last_mut() {
                 _ if self.is_outline => {}
-                Some(mark) if mark.tail == tail => {
+                Some(mark) if mark.tail == tail && mark.complete_ms <= header.complete_ms + TOLERANCE_MS => {
                     mark.complete_ms = mark.complete_ms.max(header.complete_ms)
                 }
-                _ => chain.marks.push(Mark { complete_ms: header.complete_ms, index: cursor.index, tail }),
+                _ => chain.marks.push(Mark {
+                    complete_ms: header.complete_ms,
+                    index: cursor.index,
+                    term: cursor.term,
+                    tail,
+                    written_ms,
+                }),
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Verifies an archive: reads every object, and computes the times that can be restored.
 
-use super::{Archive, ArchiveError, SNAPSHOTS, catalog::Catalog, segment::Depth, spans::spans};
+use super::{Archive, ArchiveError, SNAPSHOTS, catalog::Catalog, segment::Depth, spans::spans, unrecorded};
 use crate::{Fault, Part, verify};
 use banyan_model::Timestamp;
 use std::{collections::BTreeMap, ops::RangeInclusive};
@@ -37,10 +37,13 @@ impl Archive {
             progress(remaining);
         };
         let mut catalog = Catalog::default().read(self, &timeline, 0..=i64::MAX, depth, &mut advance).await?;
-        let mut chains = std::mem::take(&mut catalog.chains);
         // Each fault with the last time that it affects.
         let mut faults: Vec<_> =
             catalog.faults.iter().map(|(id, fault)| (timeline.written_by(*id), fault.clone())).collect();
+        let end = spans(catalog.chains.values(), slot, 0).pop().map_or(0, |span| *span.end());
+        let overtaken = catalog.overtaken(end, &BTreeMap::new());
+        faults.extend(overtaken.map(|last_ms| (end, unrecorded::fault(end, last_ms))));
+        let mut chains = std::mem::take(&mut catalog.chains);
         for chain in chains.values_mut() {
             let (mut until, fault) = catalog.intact_until(chain);
             faults.extend(fault.map(|fault| (*chain.times.end(), fault)));
@@ -50,7 +53,7 @@ impl Archive {
                 faults.push((*chain.times.end(), fault));
                 until = i64::MIN;
             }
-            chain.times = *chain.times.start()..=until;
+            chain.times = *chain.times.start()..=until.min(overtaken.unwrap_or(i64::MAX));
             advance();
         }
         // Read last, because a node may have pruned the archive meanwhile.

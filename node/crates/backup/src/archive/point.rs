@@ -33,8 +33,15 @@ struct Logs {
     slot: Option<u64>,
     until_ms: i64,
     timeline: Timeline,
-    /// For each group, the last index and the runs in order.
-    groups: BTreeMap<u64, (u64, Vec<Run>)>,
+    groups: BTreeMap<u64, GroupLog>,
+}
+
+#[derive(Debug)]
+struct GroupLog {
+    runs: Vec<Run>,
+    last_index: u64,
+    /// The entries up to this index were archived by the chosen time.
+    archived_index: u64,
 }
 
 /// Consecutive log entries to replay.
@@ -83,18 +90,21 @@ impl RestorePoint {
 
     /// Returns the last index that [`RestorePoint::log`] yields; `None` for a full backup.
     pub fn last_index(&self, group: u64) -> Option<u64> {
-        Some(self.logs.as_ref()?.groups.get(&group)?.0)
+        Some(self.logs.as_ref()?.groups.get(&group)?.last_index)
     }
 
     /// Streams the log of a group, starting with the run that follows the entry `after`.
     pub fn log(&self, group: u64, after: u64) -> BoxStream<'_, Result<LogRun, ArchiveError>> {
         let Some(logs) = &self.logs else { return stream::empty().boxed() };
-        let runs = logs.groups.get(&group).map_or(&[][..], |(_, runs)| runs);
+        let Some(GroupLog { runs, archived_index, .. }) = logs.groups.get(&group) else {
+            return stream::empty().boxed();
+        };
         let runs = runs[runs.partition_point(|run| run.after <= after).saturating_sub(1)..].to_vec();
         let largest = runs.iter().map(|run| run.location.bytes as usize).fold(1, usize::max);
         let read = move |run: Run| async move {
-            let until = (logs.timeline.written_by(run.location.segment) > logs.until_ms)
-                .then_some(Timestamp(logs.until_ms));
+            let is_later = run.after >= *archived_index
+                && logs.timeline.written_by(run.location.segment) > logs.until_ms;
+            let until = is_later.then_some(Timestamp(logs.until_ms));
             Ok(LogRun { entries: logs.archive.read_run(run.location).await?, until })
         };
         stream::iter(runs).map(read).buffered((READ_AHEAD_BYTES / largest).clamp(1, READ_AHEAD_RUNS)).boxed()
@@ -114,7 +124,7 @@ impl RestorePoint {
             faults.extend(archive.check_snapshot(part).await);
         }
         let segments: BTreeSet<Id> =
-            groups.values().flat_map(|(_, runs)| runs).map(|run| run.location.segment).collect();
+            groups.values().flat_map(|log| &log.runs).map(|run| run.location.segment).collect();
         let mut reads =
             stream::iter(segments).map(|id| archive.read_header(id, Depth::Whole)).buffered(SEGMENT_READS);
         while let Some(read) = reads.next().await {
@@ -155,19 +165,23 @@ impl Archive {
             faults.clear();
             let mut groups = BTreeMap::new();
             for chain in &chains {
-                let mark = chain.marks[chain.marks.partition_point(|mark| mark.complete_ms < time)];
+                let mark = chain.mark_at(time);
                 match catalog.runs(chain, mark, &HashSet::new()) {
                     Ok(mut runs) => {
                         runs.reverse();
-                        groups.insert(chain.snapshot.group, (mark.index, runs));
+                        let archived_index = chain.archived_at(time, &runs);
+                        groups.insert(
+                            chain.snapshot.group,
+                            GroupLog { runs, last_index: mark.index, archived_index },
+                        );
                     }
                     Err(fault) if faults.contains(&fault) => {}
                     Err(fault) => faults.push(fault),
                 }
             }
             if faults.is_empty() {
-                let last_index = |group: u64| groups.get(&group).map(|(index, _)| *index);
-                self.reject_overtaken(&timeline, time, last_index).await?;
+                let ends = chains.iter().map(|chain| (chain.snapshot.group, chain.mark_at(time))).collect();
+                self.reject_overtaken(&timeline, time, ends).await?;
                 let about = About::new(
                     catalog.cluster,
                     "",
@@ -177,7 +191,7 @@ impl Archive {
                 let manifest =
                     Manifest { about, parts: chains.iter().map(|chain| chain.snapshot.clone()).collect() };
                 let mut identity = manifest.encode();
-                identity.extend(groups.values().flat_map(|(last, _)| last.to_be_bytes()));
+                identity.extend(groups.values().flat_map(|log| log.last_index.to_be_bytes()));
                 let snapshots =
                     Backup { place: self.place.child(SNAPSHOTS), manifest, digest: sha256(&identity) };
                 let logs = Logs { archive: self.clone(), slot, until_ms: time, timeline, groups };

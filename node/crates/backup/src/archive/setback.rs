@@ -3,10 +3,12 @@
 //! The segments from before a setback claim to be complete up to times at which later writes are acknowledged. A record lists
 //! the names of these *superseded* segments, one on each line, after a line with their CRC-32. Its own name is that of the
 //! writer's next segment.
+//!
+//! Each check for a setback also leaves an empty marker. It tells readers that a setback at that time would have a record.
 
 use super::{
     Archive, ArchiveError, LOG, SETBACKS,
-    segment::{self, Id},
+    segment::{self, CHECKPOINT_MS, Id},
     store_error,
 };
 use std::{
@@ -15,7 +17,10 @@ use std::{
 };
 
 /// The difference between the times of two nodes that is no setback.
-pub(super) const TOLERANCE_MS: i64 = 5_000;
+pub const TOLERANCE_MS: i64 = 5_000;
+
+/// Follows the name of the writer's next segment in the name of a marker.
+const MARKER_SUFFIX: &str = ".checked";
 
 /// The superseded segments, each with the time to which the clock was set back.
 pub(super) type Superseded = BTreeMap<Id, i64>;
@@ -37,7 +42,17 @@ impl Archive {
                 self.record_setback(next, &lines).await?;
             }
         }
+        let place = self.place.child(SETBACKS);
+        let marker = segment::name(next) + MARKER_SUFFIX;
+        place.put(&marker, Vec::new()).await.map_err(store_error(&place, &marker))?;
         Ok(later)
+    }
+
+    /// Returns true if the writer of a segment records setbacks, and its records have not been lost.
+    pub(super) async fn records_setbacks_at(&self, (time, node): Id) -> Result<bool, ArchiveError> {
+        let names = self.list(SETBACKS).await?;
+        let mut markers = names.iter().filter_map(|name| parse_marker(name));
+        Ok(markers.any(|marker| marker.1 == node && (time - CHECKPOINT_MS..=time).contains(&marker.0)))
     }
 
     async fn record_setback(&self, at: Id, lines: &str) -> Result<(), ArchiveError> {
@@ -59,13 +74,16 @@ impl Archive {
         Ok(records.flat_map(|(at, segments)| segments.into_iter().map(move |id| (id, at.0))).collect())
     }
 
-    /// Deletes the records whose segments are all dated before a time, and returns their number.
+    /// Deletes the markers and records whose segments are all dated before a time, and returns their number.
     pub(super) async fn prune_setbacks(&self, since_ms: i64) -> Result<usize, ArchiveError> {
         let mut records = self.setbacks().await?;
         records.retain(|_, segments| segments.iter().all(|id| id.0 < since_ms));
-        let names = records.keys().copied().map(segment::name).collect();
+        let mut names = self.list(SETBACKS).await?;
+        names.retain(|name| parse_marker(name).is_some_and(|id| id.0 < since_ms));
+        names.extend(records.into_keys().map(segment::name));
+        let count = names.len();
         self.place.child(SETBACKS).delete(names).await.map_err(store_error(&self.place, SETBACKS))?;
-        Ok(records.len())
+        Ok(count)
     }
 
     async fn setbacks(&self) -> Result<BTreeMap<Id, Vec<Id>>, ArchiveError> {
@@ -74,11 +92,17 @@ impl Archive {
         for name in self.list(SETBACKS).await? {
             let Some(at) = segment::parse_name(&name) else { continue };
             let Some(bytes) = place.get(&name).await.map_err(store_error(&place, &name))? else { continue };
-            let why = || format!("{} is corrupt; replace it with a copy, or delete it", place.name(&name));
+            let why = || {
+                format!("{} is corrupt; replace it with a copy, or delete all of {place}", place.name(&name))
+            };
             records.insert(at, parse_record(&bytes).ok_or_else(|| ArchiveError::Rejected(why()))?);
         }
         Ok(records)
     }
+}
+
+fn parse_marker(name: &str) -> Option<Id> {
+    segment::parse_name(name.strip_suffix(MARKER_SUFFIX)?)
 }
 
 fn checksum(lines: &str) -> String {

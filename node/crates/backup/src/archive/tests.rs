@@ -54,7 +54,8 @@ impl Nodes {
             let cursor = self.cursors[group].clone();
             let last = cursor.index + count;
             let entries = (cursor.index + 1..=last).map(|index| index.to_string().into()).collect();
-            NewRun::new(cursor, entries, (1, last), true)
+            let term = cursor.term.max(1);
+            NewRun::new(cursor, entries, (term, last), true)
         });
         let advanced = self.writers[node].write(runs.collect(), minute(at).0, minute(at).0).await.unwrap();
         self.cursors.extend(advanced.into_iter().map(|cursor| (cursor.group, cursor)));

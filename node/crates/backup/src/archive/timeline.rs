@@ -21,11 +21,12 @@ pub(super) struct Timeline {
 
 impl Archive {
     /// Returns the selected timeline. A listing can miss a segment that is stored meanwhile and yet include its successor, so the
-    /// second of two listings counts, up to the end of the first.
+    /// second of two listings counts, up to the end of the first. The records are read last, because they precede their segments.
     pub(super) async fn timeline(&self) -> Result<Timeline, ArchiveError> {
-        let first = Timeline { listed: self.segments().await?, superseded: self.superseded().await? };
-        let last = first.last();
+        let first = self.segments().await?;
         let mut listed = self.segments().await?;
+        let first = Timeline { listed: first, superseded: self.superseded().await? };
+        let last = first.last();
         listed.retain(|id| Some(*id) <= last || !first.is_dated(*id));
         let current = Timeline { listed, ..first };
         let Some(setback_ms) = self.setback_ms else { return Ok(current) };

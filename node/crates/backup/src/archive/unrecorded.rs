@@ -3,14 +3,16 @@
 //! Without a record, a reader cannot tell which dates are wrong. It can only reject a state that lacks entries with earlier dates.
 
 use super::{
-    Archive, ArchiveError,
-    catalog::Catalog,
-    segment::{self, CHECKPOINT_MS, Depth},
+    Archive, ArchiveError, SETBACKS,
+    catalog::{Catalog, Mark},
+    segment::{self, Depth},
     setback::TOLERANCE_MS,
     timeline::Timeline,
 };
+use crate::Fault;
 use banyan_model::Timestamp;
 use banyan_proto::v1::SegmentHeader;
+use std::collections::BTreeMap;
 
 /// Returns true if a header continues a segment that has a later date and is not superseded.
 pub(super) fn shows_setback(header: &SegmentHeader, timeline: &Timeline) -> bool {
@@ -19,42 +21,60 @@ pub(super) fn shows_setback(header: &SegmentHeader, timeline: &Timeline) -> bool
 }
 
 impl Archive {
-    /// Rejects the state at a time if an unrecorded setback has given later entries an earlier date. `last_index` returns
-    /// the end of a group's log in that state.
+    /// Rejects the state at a time if it lacks writes that an unrecorded setback has dated earlier. `ends` has the mark
+    /// of each group in that state. Reads all headers, unless a setback would have a record.
     pub(super) async fn reject_overtaken(
         &self,
         timeline: &Timeline,
         time: i64,
-        last_index: impl Fn(u64) -> Option<u64>,
+        ends: BTreeMap<u64, Mark>,
     ) -> Result<(), ArchiveError> {
-        let mut overtaken_ms = None;
-        for end in possible_ends(timeline, time) {
-            let period = end - CHECKPOINT_MS..=end + CHECKPOINT_MS;
-            let catalog = Catalog::default().read(self, timeline, period, Depth::Header, || {}).await?;
-            for chain in catalog.chains.values() {
-                let Some(last) = last_index(chain.snapshot.group) else { continue };
-                let further = chain.marks.iter().rfind(|mark| mark.complete_ms < time && mark.index > last);
-                overtaken_ms = overtaken_ms.max(further.map(|mark| mark.complete_ms));
-            }
-        }
-        let Some(overtaken_ms) = overtaken_ms else { return Ok(()) };
-        // A history that was abandoned after a quorum loss can also be the longer one.
-        let all = Catalog::outline().read(self, timeline, 0..=i64::MAX, Depth::Header, || {}).await?;
-        if !all.has_unrecorded_setback {
+        if let Some(next) = timeline.listed.range((time, 0)..).find(|id| timeline.is_dated(**id))
+            && self.records_setbacks_at(*next).await?
+        {
             return Ok(());
         }
-        Err(ArchiveError::Rejected(format!(
-            "the state of {} at {} lacks the writes from after the cluster's time was set back; name a time up to {}",
-            self.place,
-            Timestamp(time),
-            Timestamp(overtaken_ms),
-        )))
+        let catalog = Catalog::default().read(self, timeline, 0..=i64::MAX, Depth::Header, || {}).await?;
+        match catalog.overtaken(time, &ends) {
+            None => Ok(()),
+            Some(last_ms) => Err(ArchiveError::Rejected(format!("{}: {}", self.place, fault(time, last_ms)))),
+        }
     }
 }
 
-/// Returns the times up to `time` near which the corrected history may end: that time, and the start of each long pause.
-fn possible_ends(timeline: &Timeline, time: i64) -> Vec<i64> {
-    let times = timeline.listed.range(..(time, 0)).map(|id| id.0).chain([time]);
-    let pauses = times.clone().zip(times.skip(1)).filter(|(start, end)| end - start > CHECKPOINT_MS);
-    pauses.map(|(start, _)| start).chain([time]).collect()
+impl Catalog {
+    /// If a setback has left logs longer at earlier dates than at `time`, returns the last date that they all reach. All groups
+    /// count, because the shards in `ends` may have been merged into others.
+    pub(super) fn overtaken(&self, time: i64, ends: &BTreeMap<u64, Mark>) -> Option<i64> {
+        // A history that was abandoned after a quorum loss can also be the longer one, and rarely even has a later term.
+        if !self.may_have_unrecorded_setback {
+            return None;
+        }
+        let valid = self.chains.values().filter(|chain| chain.times.contains(&time));
+        let mut all: BTreeMap<_, _> =
+            valid.map(|chain| (chain.snapshot.group, chain.mark_at(time))).collect();
+        all.extend(ends);
+        let longer = self.chains.values().filter_map(|chain| {
+            let end = all.get(&chain.snapshot.group)?;
+            let mut earlier = chain.marks.iter().filter(|mark| mark.complete_ms <= time);
+            let mark = earlier.rfind(|mark| mark.term >= end.term && mark.index > end.index)?;
+            Some((chain.snapshot.group, mark.complete_ms))
+        });
+        let mut latest = BTreeMap::new();
+        for (group, complete_ms) in longer {
+            let known = latest.entry(group).or_insert(complete_ms);
+            *known = complete_ms.max(*known);
+        }
+        latest.into_values().min()
+    }
+}
+
+/// Describes a state that lacks the writes up to an earlier date.
+pub(super) fn fault(time: i64, last_ms: i64) -> Fault {
+    let why = format!(
+        "lacks a record, so the state at {} omits the writes from after the cluster's time was set back; name a time up to {}",
+        Timestamp(time),
+        Timestamp(last_ms),
+    );
+    Fault { file: format!("{SETBACKS}/"), why }
 }

@@ -124,8 +124,7 @@ impl Backups {
 
 /// Returns true for a snapshot that a wrong clock has dated, and that cannot be restored before that date.
 pub(super) fn is_from_the_future(snapshot: &ArchivedSnapshot, now_ms: i64) -> bool {
-    const TOLERANCE_MS: i64 = 5_000;
-    snapshot.taken_ms > now_ms + TOLERANCE_MS
+    snapshot.taken_ms > now_ms + banyan_backup::internal::TOLERANCE_MS
 }
 
 async fn fill(file: &mut PartFile, copy: &Arc<Copy>) -> Result<(), Cause> {

@@ -9,6 +9,12 @@ const ONE_WRITE: &[(u64, u64)] = &[(1, 1), (KEYS, 0)];
 const NO_WRITE: &[(u64, u64)] = &[(1, 0), (KEYS, 0)];
 
 impl Nodes {
+    async fn assert_replays_all(&self, at: i64) {
+        let point = self.archive.point(Some(minute(at)), None).await.unwrap();
+        let runs: Vec<_> = point.log(1, 0).try_collect().await.unwrap();
+        assert!(runs.iter().all(|run| run.until.is_none()), "the replay would end at a misdated entry");
+    }
+
     /// Restores an ambiguous time from the location that its rejection names.
     async fn restore_before_setback(&mut self, at: i64) -> String {
         let error = self.restore(Some(at)).await.unwrap_err();
@@ -39,9 +45,7 @@ async fn writes_after_the_time_was_set_back_are_restored() {
         assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2+3+4+5 9@0");
         assert_eq!(nodes.restore_before_setback(ahead).await, "1@0+1+2 9@0");
         assert_eq!(nodes.verify().await, (vec![(0, 5)], vec![]));
-        let point = nodes.archive.point(Some(minute(4)), None).await.unwrap();
-        let runs: Vec<_> = point.log(1, 0).try_collect().await.unwrap();
-        assert!(runs.iter().all(|run| run.until.is_none()), "the replay would end at a misdated entry");
+        nodes.assert_replays_all(4).await;
     }
 }
 
@@ -108,7 +112,10 @@ async fn a_clock_that_was_behind_loses_no_time_within_the_retention_period() {
     nodes.snapshot(DAY, 1, ALL_SLOTS).await;
     nodes.ship(DAY, 0, NO_WRITE).await;
     nodes.archive.prune(35 * MINUTE, minute(DAY).0).await.unwrap();
-    assert_eq!(nodes.archive.list(SETBACKS).await.unwrap().len(), 0);
+    assert_eq!(
+        nodes.archive.list(SETBACKS).await.unwrap(),
+        [segment::name((minute(DAY).0, 0)) + ".checked"].into()
+    );
     assert_eq!(nodes.restore(None).await.unwrap(), "1@5 9@0");
 }
 
@@ -186,4 +193,91 @@ async fn without_a_record_a_state_that_lacks_later_writes_is_rejected() {
         assert!(error.ends_with(&format!("name a time up to {}", minute(5))), "{error}");
         assert_eq!(nodes.restore(Some(5)).await.unwrap(), "1@2+3+4 9@0");
     }
+}
+
+/// Returns an archive whose time was set back from minute 60 to 21, with 14 writes.
+async fn overlapping_dates() -> Nodes {
+    let mut nodes = Nodes::new().await;
+    for at in (5..=60).step_by(5) {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    for at in [21, 22] {
+        nodes.ship(at, 1, ONE_WRITE).await;
+    }
+    nodes
+}
+
+#[tokio::test]
+async fn without_a_record_a_setback_among_earlier_dates_is_detected() {
+    let nodes = overlapping_dates().await;
+    fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+    for at in [None, Some(40)] {
+        let error = nodes.restore(at).await.unwrap_err();
+        assert!(error.ends_with(&format!("name a time up to {}", minute(22))), "{error}");
+    }
+    assert!(nodes.restore(Some(22)).await.unwrap().ends_with("+12+13+14 9@0"));
+    nodes.assert_replays_all(22).await;
+}
+
+#[tokio::test]
+async fn verification_reports_a_lost_record() {
+    let nodes = overlapping_dates().await;
+    fs::remove_file(nodes.path(&format!("setbacks/{}", segment::name((minute(21).0, 1))))).unwrap();
+    assert_eq!(nodes.verify().await, (vec![(0, 22)], vec!["setbacks/".to_owned()]));
+}
+
+#[tokio::test]
+async fn without_a_record_a_damaged_header_does_not_hide_the_setback() {
+    let mut nodes = overlapping_dates().await;
+    nodes.ship(23, 1, ONE_WRITE).await;
+    fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+    fs::write(nodes.path(&format!("log/{}", segment::name((minute(21).0, 1)))), "").unwrap();
+    assert!(nodes.restore(None).await.unwrap_err().contains("was set back"));
+}
+
+#[tokio::test]
+async fn without_a_record_a_shard_that_was_merged_after_the_setback_is_rejected() {
+    let mut nodes = Nodes::new().await;
+    nodes.snapshot(1, 1, Some((0, HALF - 1))).await;
+    nodes.snapshot(1, 2, Some((HALF, u64::MAX))).await;
+    nodes.ship(20, 0, &[(1, 1), (2, 1), (KEYS, 0)]).await;
+    nodes.snapshot(4, 1, ALL_SLOTS).await;
+    nodes.ship(5, 0, ONE_WRITE).await;
+    fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+    let error = nodes.archive.point(None, Some(HALF)).await.unwrap_err().to_string();
+    assert!(error.ends_with(&format!("name a time up to {}", minute(5))), "{error}");
+}
+
+#[tokio::test]
+async fn the_markers_cover_each_segment_of_their_node() {
+    let mut nodes = Nodes::new().await;
+    for at in 1..=25 {
+        nodes.ship(at, 0, ONE_WRITE).await;
+        assert!(nodes.archive.records_setbacks_at((minute(at).0, 0)).await.unwrap());
+    }
+    assert_eq!(nodes.archive.list(SETBACKS).await.unwrap().len(), 3);
+    for other in [(minute(25).0, 1), (minute(32).0, 0)] {
+        assert!(!nodes.archive.records_setbacks_at(other).await.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_shorter_history_after_a_quorum_loss_is_no_setback() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(1, 0, ONE_WRITE).await;
+    let survivor = nodes.cursors.clone();
+    for at in 2..=4 {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    nodes.cursors = survivor;
+    nodes.cursors.get_mut(&1).unwrap().term = 2;
+    nodes.ship(8, 1, ONE_WRITE).await;
+    let damaged = format!("log/{}", segment::name((minute(4).0, 0)));
+    fs::write(nodes.path(&damaged), "").unwrap();
+    fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+    assert_eq!(nodes.verify().await, (vec![(0, 8)], vec![damaged]));
+    assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2 9@0");
+    let point = nodes.archive.point(Some(minute(6)), None).await.unwrap();
+    let limits: Vec<_> = point.log(1, 0).map_ok(|run| run.until).try_collect().await.unwrap();
+    assert_eq!(limits, [None, Some(minute(6))]);
 }
