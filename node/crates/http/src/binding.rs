@@ -285,7 +285,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                                 }
                             }
                         }
-                        HandlerOutcome::Whole(readings::response(lines, document, &container, head, context))
+                        match readings::response(lines, document, &container, head, context).await {
+                            Ok(response) => HandlerOutcome::Whole(response),
+                            Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
+                        }
                     }
                     Err(answer) => HandlerOutcome::Ours(answer.into()),
                 }

@@ -12,7 +12,7 @@ use banyan_codec::internal::Footprint;
 use banyan_codec::readings::{FleetRows, FleetWriter, Totalizer, Writer};
 use banyan_model::{Path, Refusal, StatusCode, readings::READINGS};
 use banyan_net::percent;
-use banyan_program::internal::{on_query_threads, process_now};
+use banyan_program::internal::{is_large, on_query_threads};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header, request::Parts};
@@ -135,18 +135,23 @@ impl Footprint for Lines {
 }
 
 /// Writes the readings that a client has selected.
-pub(super) fn response(
+pub(super) async fn response(
     lines: SelectedLines,
     mut document: Document,
     container: &Path,
     head: &Parts,
     context: &ResponseContext,
-) -> Response {
+) -> Result<Response, Refusal> {
     let SelectedLines { first, rest, next } = lines;
     let format = document.writer.format();
     let mut beginning = document.writer.begin();
+    let is_large = is_large(first.footprint());
     for part in first {
-        beginning.extend(process_now(part.footprint(), || document.write(part)));
+        let write = async move { (document.write(part), document) };
+        let written = if is_large { on_query_threads(write).await } else { Ok(write.await) };
+        let chunk;
+        (chunk, document) = written.map_err(|why| Refusal::new(StatusCode::InternalServerError, why))?;
+        beginning.extend(chunk);
     }
     let body = match rest {
         None => {
@@ -161,7 +166,7 @@ pub(super) fn response(
             format!("{}?{}", head.uri.path(), next_query(head.uri.query().unwrap_or_default(), next));
         set(response.headers_mut(), header::LINK, format!("<{}>; rel=\"next\"", absolute(&address, context)));
     }
-    response
+    Ok(response)
 }
 
 /// Returns the response with the readings of a resource.

@@ -16,6 +16,7 @@ use banyan_net::{
     channel::{Channel, Plain, Stream},
     session::Session,
 };
+use banyan_program::rarely::rarely;
 use futures_util::{
     StreamExt,
     future::{BoxFuture, Either, select},
@@ -325,7 +326,7 @@ async fn exchange(
     } else {
         connection.as_mut().graceful_shutdown();
         // Boxed, so that an open connection needs no memory for it.
-        match select(Box::pin(overdue(config, &activity, &peer, &slot)), connection).await {
+        match select(rarely(|| overdue(config, &activity, &peer, &slot)), connection).await {
             Either::Left((reason, _)) => {
                 return debug!(address = %peer.address, reason, "dropped a connection");
             }

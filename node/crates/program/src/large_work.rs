@@ -12,16 +12,20 @@ const SMALL_BYTES_MAX: usize = 128 << 10;
 
 static THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(spare_cores()));
 
-/// Processes data of this size. While large data occupies this thread, another thread runs its other tasks.
-pub fn process_now<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    if bytes > SMALL_BYTES_MAX && is_multi_threaded() { block_in_place(work) } else { work() }
+/// Returns true if data of this size would delay the other tasks of its thread.
+pub fn is_large(bytes: usize) -> bool {
+    bytes > SMALL_BYTES_MAX
 }
 
-/// Like [`process_now`], but large data waits for a spare core. A waiter that is no longer polled blocks the others, so a
-/// response body must not call this.
+/// Processes data of this size. Large data waits for a spare core, and another thread then runs this thread's other tasks.
+/// A waiter that is no longer polled blocks the others, so a response body must not call this.
+#[expect(clippy::missing_panics_doc, reason = "the semaphore is never closed")]
 pub async fn process_in_turn<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    let _thread = if bytes > SMALL_BYTES_MAX { Some(THREADS.acquire().await) } else { None };
-    process_now(bytes, work)
+    if !is_large(bytes) || !is_multi_threaded() {
+        return work();
+    }
+    let _thread = THREADS.acquire().await.expect("the semaphore is never closed");
+    block_in_place(work)
 }
 
 pub(crate) fn is_multi_threaded() -> bool {
@@ -35,14 +39,14 @@ pub(crate) fn spare_cores() -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{process_in_turn, process_now};
+    use super::process_in_turn;
     use std::{sync::mpsc, time::Duration};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn large_work_does_not_block_the_other_tasks_of_its_thread() {
         let task = tokio::spawn(async {
             let (release, released) = mpsc::channel();
-            tokio::spawn(async move { process_now(1 << 20, || release.send(())) });
+            tokio::spawn(async move { release.send(()) });
             process_in_turn(1 << 20, move || released.recv_timeout(Duration::from_secs(30))).await
         });
         assert_eq!(task.await.unwrap(), Ok(()));
