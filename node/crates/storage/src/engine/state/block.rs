@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::{Change, EngineError, StateEngine, columns, deflate, head};
+use super::{Change, EngineError, StateEngine, columns, deflate, head, lz};
 
 /// Number of sequence numbers in a block. It divides 256, so the keys of a block differ only in their last byte.
 const ROWS: u8 = 64;
@@ -127,11 +127,10 @@ pub(crate) fn last_key(block: &[u8]) -> Vec<u8> {
 pub(super) fn may_fit(sample: &[&[u8]]) -> bool {
     let Some((last, earlier)) = sample.split_last() else { return false };
     // Only the words that may be in the last value are worth sorting.
-    let hash = |word: u32| (word.wrapping_mul(0x9e37_79b1) >> 20) as usize;
-    let mut is_wanted = [false; 1 << 12];
-    words(last).for_each(|word| is_wanted[hash(word)] = true);
+    let mut is_wanted = [false; 1 << lz::HASH_BITS];
+    words(last).for_each(|word| is_wanted[lz::hash(word)] = true);
     let known = earlier.iter().flat_map(|value| words(value));
-    let mut known: Vec<u32> = known.filter(|word| is_wanted[hash(*word)]).collect();
+    let mut known: Vec<u32> = known.filter(|word| is_wanted[lz::hash(*word)]).collect();
     known.sort_unstable();
     let mut new_bytes = Vec::new();
     let mut repeated_until = 0;

@@ -23,7 +23,7 @@ const LOOKAHEAD: usize = 8;
 /// Bytes that it costs to change the distance, and to change it back.
 const SWITCH_COST: usize = 5;
 const CANDIDATES_MAX: usize = 8;
-const HASH_BITS: u32 = 11;
+pub(super) const HASH_BITS: u32 = 11;
 /// A longer match can only come from corrupt data.
 const MATCH_BYTES_MAX: usize = 16 << 20;
 
@@ -170,10 +170,15 @@ impl Compressor {
 
     fn index(&mut self, position: usize) {
         if let Some(word) = self.window[position..].first_chunk() {
-            let hash = u32::from_le_bytes(*word).wrapping_mul(0x9e37_79b1) >> (u32::BITS - HASH_BITS);
-            self.earlier[position] = std::mem::replace(&mut self.latest[hash as usize], position as u32);
+            let hash = hash(u32::from_le_bytes(*word));
+            self.earlier[position] = std::mem::replace(&mut self.latest[hash], position as u32);
         }
     }
+}
+
+/// Returns a hash of [`HASH_BITS`] bits.
+pub(super) fn hash(word: u32) -> usize {
+    (word.wrapping_mul(0x9e37_79b1) >> (u32::BITS - HASH_BITS)) as usize
 }
 
 /// Returns the length of the common prefix.

@@ -214,6 +214,22 @@ fn random_content_reads_back_and_does_not_keep_later_content_from_being_compress
     assert!(scan(&state, &[], &[255], false, drop).into_iter().eq(model));
 }
 
+#[test]
+fn most_random_instances_are_stored_without_a_search_for_repetitions() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open(dir.path());
+    state.enable_runs();
+    let mut random = StdRng::seed_from_u64(120);
+    let repeated = [7; 12];
+    let rows =
+        (0..60).map(|index| instance(1, index, &[&repeated[..], &random.random::<[u8; 400]>()].concat()));
+    write(&state, &rows.map(|(key, value)| (key, Some(value))).collect());
+    let runs = state.db.scan_prefix(Lane::Values.key(&key(1, 1, b""))).values();
+    let stored: Vec<u8> = runs.flat_map(|run| run.unwrap().to_vec()).collect();
+    let literal = stored.chunk_by(u8::eq).filter(|bytes| bytes.starts_with(&repeated)).count();
+    assert!((45..60).contains(&literal), "{literal}");
+}
+
 proptest! {
     #[test]
     fn compression_restores_the_rows_that_it_took(
