@@ -217,12 +217,17 @@ impl Encoder {
     }
 
     fn octets(&mut self, bytes: &[u8]) {
-        if bytes.len() > self.start {
-            self.grow(bytes.len());
+        self.prepend(bytes.len()).copy_from_slice(bytes);
+    }
+
+    /// Returns room for the bytes that precede those already written.
+    fn prepend(&mut self, length: usize) -> &mut [u8] {
+        if length > self.start {
+            self.grow(length);
         }
         let end = self.start;
-        self.start -= bytes.len();
-        self.buffer[self.start..end].copy_from_slice(bytes);
+        self.start -= length;
+        &mut self.buffer[self.start..end]
     }
 
     #[cold]
@@ -240,15 +245,10 @@ impl Encoder {
             self.buffer[self.start] = number as u8;
             return;
         }
-        let mut bytes = [0; 10];
-        let mut last = 0;
-        while number >= 0x80 {
-            bytes[last] = number as u8 | 0x80;
+        for byte in self.prepend(prost::encoding::encoded_len_varint(number)) {
+            *byte = number as u8 | if number < 0x80 { 0 } else { 0x80 };
             number >>= 7;
-            last += 1;
         }
-        bytes[last] = number as u8;
-        self.octets(&bytes[..=last]);
     }
 
     fn key(&mut self, field: u32, kind: u32) {
