@@ -10,7 +10,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use banyan_model::placement::NodeId;
@@ -92,7 +92,7 @@ impl Links {
         let end =
             |connection: &Arc<Connection>| LinkGuard { links: self.clone(), connection: connection.clone() };
         Link {
-            outgoing: FrameStream { end: end(&connection), yielded: false },
+            outgoing: FrameStream { end: end(&connection), pause: None },
             incoming: FrameSink { end: end(&connection) },
         }
     }
@@ -191,10 +191,16 @@ pub struct Link {
 
 /// The frames to send, as a stream that ends when the link is replaced or closed. A frame has at most about 1 MiB,
 /// unless a single entry is larger; `hello` is never set.
-#[derive(Debug)]
 pub struct FrameStream {
     end: LinkGuard,
-    yielded: bool,
+    /// The pause before the next frame, once it has a message.
+    pause: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
+}
+
+impl fmt::Debug for FrameStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FrameStream").field("end", &self.end).finish_non_exhaustive()
+    }
 }
 
 impl Stream for FrameStream {
@@ -208,20 +214,14 @@ impl Stream for FrameStream {
         }
         if state.urgent.is_empty() && state.bulk.is_empty() {
             state.reader = Some(cx.waker().clone());
-            self.yielded = false;
             return Poll::Pending;
         }
-        if !self.yielded {
-            // Yield so that other tasks can queue their messages first. This cuts the number of frames to a third, and
-            // the CPU time of a write by about 4 %.
-            self.yielded = true;
-            drop(state);
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        self.yielded = false;
-        let (mut frame, room) = state.cut(connection.queue_bytes_max);
         drop(state);
+        // Other groups may be several tasks away from queueing a message. Unlike a task that wakes itself, `yield_now` also
+        // lets the tasks run that become ready meanwhile, so that their messages share the frame.
+        ready!(self.pause.get_or_insert_with(|| Box::pin(tokio::task::yield_now())).as_mut().poll(cx));
+        self.pause = None;
+        let (mut frame, room) = connection.state.lock().cut(connection.queue_bytes_max);
         frame.disk_level = self.end.links.disk_level() as u32;
         room.into_iter().for_each(Waker::wake);
         Poll::Ready(Some(frame))
@@ -521,6 +521,17 @@ mod tests {
         let large = next_frame(&mut link).await;
         assert_eq!((large.len(), large[0].correlation), (1, 3), "an entry above the limit travels alone");
         drop(sent);
+    }
+
+    #[tokio::test]
+    async fn a_message_that_passes_several_tasks_shares_the_frame_of_an_earlier_one() {
+        let links = Links::new(1_000);
+        let mut link = links.attach(NodeId(2));
+        let connection = links.get(NodeId(2)).expect("attached");
+        connection.ping();
+        let frame = tokio::spawn(async move { next_frame(&mut link).await });
+        tokio::spawn(async { tokio::spawn(async move { connection.ping() }).await });
+        assert_eq!(frame.await.expect("a frame").len(), 2);
     }
 
     #[tokio::test]
