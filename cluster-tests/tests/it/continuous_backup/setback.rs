@@ -20,18 +20,16 @@ async fn restore_after_repair(archive: Archive, ahead_s: i64) {
     set_clocks(&old, ahead_s).await;
     write(&mut device, &collection, "misdated").await;
     let future = Timestamp(moment().await.0 + (ahead_s + 1) * 1_000);
-    let end_after = async |time: Timestamp| {
-        archive.verify().await.spans.pop().map(|span| span.1).filter(|end| *end > time)
-    };
-    let misdated =
-        eventually(LIMIT, async || end_after(future).await.ok_or_else(|| format!("{future} is not shipped")))
-            .await;
+    let misdated = verified_until(&archive, future, false).await;
     set_clocks(&old, 0).await;
     old.ctl(&["shard", "repair-time", "1"], 0).await.expect("a repair");
     write(&mut device, &collection, "after").await;
     let limit = Timestamp(start.0 + (ahead_s - 60) * 1_000);
-    eventually(LIMIT, async || end_after(limit).await.map_or(Ok(()), |end| Err(format!("{end} is listed"))))
-        .await;
+    eventually(LIMIT, async || match archive.verify().await.spans.pop() {
+        Some((_, end)) if end > limit => Err(format!("{end} is listed")),
+        _ => Ok(()),
+    })
+    .await;
     archive.shipped().await;
     let restore = ["restore", "/m2m/applications/meter", "--at", &misdated.to_string(), "--dry-run"];
     let error = old.ctl(&restore, 0).await.expect_err("the time is ambiguous");

@@ -72,7 +72,7 @@ pub(super) struct Catalog {
     pub(super) chains: BTreeMap<(u64, i64, u64), Chain>,
     /// Segments that are damaged, or missing although the next segment of their node refers to them.
     pub(super) faults: BTreeMap<Id, Fault>,
-    /// True if a header shows a setback of the time that no record covers, or cannot be read.
+    /// True if a header shows a setback of the time that no record covers, or is unreadable and could show one.
     pub(super) may_have_unrecorded_setback: bool,
     runs: HashMap<(u64, Id), Run>,
     /// The cursors after each segment that another one may continue. After a setback, a node can have two such segments.
@@ -118,7 +118,7 @@ impl Catalog {
                     self.add(id, written_ms, header, offset);
                 }
                 Err(ArchiveError::Damaged(faults)) => {
-                    self.may_have_unrecorded_setback = true;
+                    self.may_have_unrecorded_setback |= !timeline.setbacks.are_recorded_at(id);
                     self.faults.extend(faults.into_iter().map(|one| (id, one)));
                 }
                 Err(error) => return Err(error),
@@ -188,7 +188,15 @@ impl Catalog {
         let mut successor = None;
         for chain in self.chains.values_mut().rev() {
             chain.marks.sort_by_key(|mark| mark.complete_ms);
-            let (start, end) = chain.times.clone().into_inner();
+            let (mut start, end) = chain.times.clone().into_inner();
+            // After a setback, release 0.4.0 keeps a snapshot that is dated in the future.
+            if self.may_have_unrecorded_setback
+                && let Some(first) =
+                    chain.marks.first().filter(|mark| mark.complete_ms + TOLERANCE_MS < start)
+            {
+                start = first.complete_ms;
+                chain.times = start..=end;
+            }
             let identity = (chain.snapshot.group, chain.snapshot.slots);
             if let Some((next, next_start, next_end)) = successor.replace((identity, start, end))
                 && next == identity

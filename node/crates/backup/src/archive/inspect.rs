@@ -41,7 +41,7 @@ impl Archive {
         let mut faults: Vec<_> =
             catalog.faults.iter().map(|(id, fault)| (timeline.written_by(*id), fault.clone())).collect();
         let end = spans(catalog.chains.values(), slot, 0).pop().map_or(0, |span| *span.end());
-        let overtaken = catalog.overtaken(end, &BTreeMap::new());
+        let overtaken = catalog.overtaken(end, &[]);
         faults.extend(overtaken.map(|last_ms| (end, unrecorded::fault(end, last_ms))));
         let mut chains = std::mem::take(&mut catalog.chains);
         for chain in chains.values_mut() {

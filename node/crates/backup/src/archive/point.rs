@@ -6,6 +6,7 @@ use super::{
     segment::{CHECKPOINT_MS, Depth, Id},
     spans::{cover, spans},
     timeline::Timeline,
+    unrecorded,
 };
 use crate::{About, Backup, Manifest, Place, Settings, digest::sha256};
 use banyan_model::Timestamp;
@@ -159,9 +160,12 @@ impl Archive {
             None => self.latest(&timeline, slot, horizon).await?,
         };
         let mut faults = Vec::new();
-        for window in windows(&timeline.listed, time).into_iter().filter(|_| time >= horizon) {
+        // Only all headers together can rule out a setback that has no record.
+        let is_checked = timeline.is_checked_at(time);
+        let windows = if is_checked { windows(&timeline.listed, time) } else { vec![0..=i64::MAX] };
+        for window in windows.into_iter().filter(|_| time >= horizon) {
             let catalog = Catalog::default().read(self, &timeline, window, Depth::Header, || {}).await?;
-            let Some(chains) = cover(catalog.chains.values(), slot, time) else { continue };
+            let Some(chains) = cover(&catalog.chains_at(time), slot) else { continue };
             faults.clear();
             let mut groups = BTreeMap::new();
             for chain in &chains {
@@ -180,8 +184,10 @@ impl Archive {
                 }
             }
             if faults.is_empty() {
-                let ends = chains.iter().map(|chain| (chain.snapshot.group, chain.mark_at(time))).collect();
-                self.reject_overtaken(&timeline, time, ends).await?;
+                if !is_checked && let Some(last_ms) = catalog.overtaken(time, &chains) {
+                    let fault = unrecorded::fault(time, last_ms);
+                    return Err(ArchiveError::Rejected(format!("{}: {fault}", self.place)));
+                }
                 let about = About::new(
                     catalog.cluster,
                     "",

@@ -1,7 +1,7 @@
 //! Deletes the objects that no time within the retention period needs.
 
 use super::{
-    Archive, ArchiveError, LOG, SNAPSHOTS,
+    Archive, ArchiveError, LOG, SETBACKS, SNAPSHOTS,
     catalog::{Catalog, Chain},
     segment::{CHECKPOINT_MS, Depth},
     spans::spans,
@@ -39,7 +39,10 @@ impl Archive {
             deleted += names.len();
             self.place.child(directory).delete(names).await.map_err(store_error(&self.place, directory))?;
         }
-        Ok(deleted + self.prune_setbacks(log_since).await?)
+        let names = timeline.setbacks.names_before(log_since);
+        deleted += names.len();
+        self.place.child(SETBACKS).delete(names).await.map_err(store_error(&self.place, SETBACKS))?;
+        Ok(deleted)
     }
 
     async fn chains(&self, timeline: &Timeline) -> Result<Vec<Chain>, ArchiveError> {

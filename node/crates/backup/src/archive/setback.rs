@@ -5,6 +5,7 @@
 //! writer's next segment.
 //!
 //! Each check for a setback also leaves an empty marker. It tells readers that a setback at that time would have a record.
+//! An empty *receipt* has the name of a record in its own name, so that readers notice the loss of that record.
 
 use super::{
     Archive, ArchiveError, LOG, SETBACKS,
@@ -21,9 +22,49 @@ pub const TOLERANCE_MS: i64 = 5_000;
 
 /// Follows the name of the writer's next segment in the name of a marker.
 const MARKER_SUFFIX: &str = ".checked";
+/// Ends the name of a receipt. It starts with the record's last segment, so that no deletion by prefix matches both.
+const RECEIPT_SUFFIX: &str = ".receipt";
 
 /// The superseded segments, each with the time to which the clock was set back.
 pub(super) type Superseded = BTreeMap<Id, i64>;
+
+/// The objects in `setbacks/`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Setbacks {
+    records: BTreeMap<Id, Vec<Id>>,
+    markers: BTreeSet<Id>,
+    /// The last segment of each record that has a receipt.
+    receipts: BTreeMap<Id, Id>,
+}
+
+impl Setbacks {
+    /// If several nodes have listed a segment, the first one counts.
+    pub(super) fn superseded(&self) -> Superseded {
+        self.records.iter().rev().flat_map(|(at, segments)| segments.iter().map(|id| (*id, at.0))).collect()
+    }
+
+    /// Returns true if the writer of a segment records setbacks, and no record has been lost.
+    pub(super) fn are_recorded_at(&self, (time, node): Id) -> bool {
+        let mut markers = self.markers.range((time - CHECKPOINT_MS, 0)..=(time, u64::MAX));
+        markers.any(|marker| marker.1 == node) && self.receipts.keys().all(|at| self.records.contains_key(at))
+    }
+
+    /// Returns the names of the objects that concern only segments with dates before a time.
+    pub(super) fn names_before(&self, since_ms: i64) -> BTreeSet<String> {
+        let markers = self.markers.range(..(since_ms - CHECKPOINT_MS, 0)).map(|id| marker_name(*id));
+        let receipts = self.receipts.iter().filter(|(_, last)| last.0 < since_ms);
+        let records = self.records.iter().filter(|(_, segments)| segments.iter().all(|id| id.0 < since_ms));
+        markers
+            .chain(receipts.map(|(at, last)| receipt_name(*at, *last)))
+            .chain(records.map(|(at, _)| segment::name(*at)))
+            .collect()
+    }
+
+    fn missing_receipts(&self) -> Vec<String> {
+        let records = self.records.iter().filter(|(at, _)| !self.receipts.contains_key(at));
+        records.filter_map(|(at, segments)| Some(receipt_name(*at, *segments.last()?))).collect()
+    }
+}
 
 impl Archive {
     /// Returns the segments that are not dated before the one that a node is about to write, and supersedes those in the future.
@@ -35,74 +76,74 @@ impl Archive {
         // The other nodes have continued to write during the listing.
         let present = next.0 + TOLERANCE_MS + started.elapsed().as_secs().cast_signed() * 1_000;
         if later.last().is_some_and(|last| last.0 > present) {
-            let known = self.superseded().await?;
-            let new = later.iter().filter(|id| id.0 > present && !known.contains_key(id));
-            let lines: String = new.map(|id| segment::name(*id) + "\n").collect();
-            if !lines.is_empty() {
-                self.record_setback(next, &lines).await?;
+            let mut setbacks = self.setbacks().await?;
+            let known = setbacks.superseded();
+            let new: Vec<Id> =
+                later.iter().copied().filter(|id| id.0 > present && !known.contains_key(id)).collect();
+            if !new.is_empty() {
+                self.record_setback(next, &new).await?;
+                setbacks.records.insert(next, new);
+            }
+            for receipt in setbacks.missing_receipts() {
+                self.put_empty(&receipt).await?;
             }
         }
-        let place = self.place.child(SETBACKS);
-        let marker = segment::name(next) + MARKER_SUFFIX;
-        place.put(&marker, Vec::new()).await.map_err(store_error(&place, &marker))?;
+        self.put_empty(&marker_name(next)).await?;
         Ok(later)
     }
 
-    /// Returns true if the writer of a segment records setbacks, and its records have not been lost.
-    pub(super) async fn records_setbacks_at(&self, (time, node): Id) -> Result<bool, ArchiveError> {
-        let names = self.list(SETBACKS).await?;
-        let mut markers = names.iter().filter_map(|name| parse_marker(name));
-        Ok(markers.any(|marker| marker.1 == node && (time - CHECKPOINT_MS..=time).contains(&marker.0)))
+    async fn put_empty(&self, name: &str) -> Result<(), ArchiveError> {
+        let place = self.place.child(SETBACKS);
+        place.put(name, Vec::new()).await.map_err(store_error(&place, name))
     }
 
-    async fn record_setback(&self, at: Id, lines: &str) -> Result<(), ArchiveError> {
+    async fn record_setback(&self, at: Id, segments: &[Id]) -> Result<(), ArchiveError> {
         // If the archive was pruned at the wrong time, its horizon would hide everything that is written from now on.
         if self.horizon().await? > at.0 {
             self.set_horizon(at.0).await?;
         }
         let place = self.place.child(SETBACKS);
         let name = segment::name(at);
-        let record = format!("{}\n{lines}", checksum(lines));
+        let lines: String = segments.iter().map(|id| segment::name(*id) + "\n").collect();
+        let record = format!("{}\n{lines}", checksum(&lines));
         place.put(&name, record.into()).await.map_err(store_error(&place, &name))?;
         tracing::warn!(record = place.name(&name), "the archive has segments that are dated in the future");
         Ok(())
     }
 
-    /// Reads all records. If several nodes have listed a segment, the first one counts.
-    pub(super) async fn superseded(&self) -> Result<Superseded, ArchiveError> {
-        let records = self.setbacks().await?.into_iter().rev();
-        Ok(records.flat_map(|(at, segments)| segments.into_iter().map(move |id| (id, at.0))).collect())
-    }
-
-    /// Deletes the markers and records whose segments are all dated before a time, and returns their number.
-    pub(super) async fn prune_setbacks(&self, since_ms: i64) -> Result<usize, ArchiveError> {
-        let mut records = self.setbacks().await?;
-        records.retain(|_, segments| segments.iter().all(|id| id.0 < since_ms));
-        let mut names = self.list(SETBACKS).await?;
-        names.retain(|name| parse_marker(name).is_some_and(|id| id.0 < since_ms));
-        names.extend(records.into_keys().map(segment::name));
-        let count = names.len();
-        self.place.child(SETBACKS).delete(names).await.map_err(store_error(&self.place, SETBACKS))?;
-        Ok(count)
-    }
-
-    async fn setbacks(&self) -> Result<BTreeMap<Id, Vec<Id>>, ArchiveError> {
+    /// Lists `setbacks/`, and reads all records.
+    pub(super) async fn setbacks(&self) -> Result<Setbacks, ArchiveError> {
         let place = self.place.child(SETBACKS);
-        let mut records = BTreeMap::new();
+        let mut setbacks = Setbacks::default();
         for name in self.list(SETBACKS).await? {
+            setbacks.markers.extend(parse_marker(&name));
+            setbacks.receipts.extend(parse_receipt(&name));
             let Some(at) = segment::parse_name(&name) else { continue };
             let Some(bytes) = place.get(&name).await.map_err(store_error(&place, &name))? else { continue };
             let why = || {
                 format!("{} is corrupt; replace it with a copy, or delete all of {place}", place.name(&name))
             };
-            records.insert(at, parse_record(&bytes).ok_or_else(|| ArchiveError::Rejected(why()))?);
+            setbacks.records.insert(at, parse_record(&bytes).ok_or_else(|| ArchiveError::Rejected(why()))?);
         }
-        Ok(records)
+        Ok(setbacks)
     }
+}
+
+fn marker_name(next: Id) -> String {
+    segment::name(next) + MARKER_SUFFIX
 }
 
 fn parse_marker(name: &str) -> Option<Id> {
     segment::parse_name(name.strip_suffix(MARKER_SUFFIX)?)
+}
+
+fn receipt_name(at: Id, last: Id) -> String {
+    format!("{}_{}{RECEIPT_SUFFIX}", segment::name(last), segment::name(at))
+}
+
+fn parse_receipt(name: &str) -> Option<(Id, Id)> {
+    let (last, at) = name.strip_suffix(RECEIPT_SUFFIX)?.split_once('_')?;
+    segment::parse_name(at).zip(segment::parse_name(last))
 }
 
 fn checksum(lines: &str) -> String {

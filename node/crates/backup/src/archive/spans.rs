@@ -55,14 +55,10 @@ fn merged(mut times: Spans) -> Spans {
     spans
 }
 
-/// Returns chains that cover everything exactly once at a time: the shards in slot order, then the key group.
-pub(super) fn cover<'a>(
-    chains: impl Iterator<Item = &'a Chain>,
-    slot: Option<u64>,
-    time: i64,
-) -> Option<Vec<&'a Chain>> {
-    let valid = chains.filter(|chain| chain.times.contains(&time));
-    let parts: BTreeMap<_, _> = valid.filter_map(|chain| Some((covered(chain, slot)?, chain))).collect();
+/// Selects chains that cover everything exactly once: the shards in slot order, then the key group.
+pub(super) fn cover<'a>(chains: &[&'a Chain], slot: Option<u64>) -> Option<Vec<&'a Chain>> {
+    let parts: BTreeMap<_, _> =
+        chains.iter().filter_map(|chain| Some((covered(chain, slot)?, *chain))).collect();
     // For each boundary, a chain from which the end can be reached.
     let mut next = BTreeMap::new();
     for ((from, to), chain) in parts.into_iter().rev() {

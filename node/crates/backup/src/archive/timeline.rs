@@ -3,7 +3,7 @@
 use super::{
     Archive, ArchiveError, BEFORE_SETBACK, LOG,
     segment::{self, CHECKPOINT_MS, Id},
-    setback::Superseded,
+    setback::{Setbacks, Superseded},
 };
 use banyan_model::Timestamp;
 use std::collections::BTreeSet;
@@ -15,6 +15,7 @@ const PAUSE_MS: i64 = 120_000;
 #[derive(Debug)]
 pub(super) struct Timeline {
     pub(super) listed: BTreeSet<Id>,
+    pub(super) setbacks: Setbacks,
     /// These segments have entries of the log, but their dates mean nothing here.
     superseded: Superseded,
 }
@@ -25,7 +26,8 @@ impl Archive {
     pub(super) async fn timeline(&self) -> Result<Timeline, ArchiveError> {
         let first = self.segments().await?;
         let mut listed = self.segments().await?;
-        let first = Timeline { listed: first, superseded: self.superseded().await? };
+        let setbacks = self.setbacks().await?;
+        let first = Timeline { listed: first, superseded: setbacks.superseded(), setbacks };
         let last = first.last();
         listed.retain(|id| Some(*id) <= last || !first.is_dated(*id));
         let current = Timeline { listed, ..first };
@@ -68,6 +70,12 @@ impl Timeline {
         self.superseded.get(&id).copied().unwrap_or(id.0)
     }
 
+    /// Returns true if a setback that affects the state at a time would have a record.
+    pub(super) fn is_checked_at(&self, time: i64) -> bool {
+        let next = self.listed.range((time, 0)..).find(|id| self.is_dated(**id));
+        next.is_some_and(|next| self.setbacks.are_recorded_at(*next))
+    }
+
     /// Returns the newest segment with a valid date.
     pub(super) fn last(&self) -> Option<Id> {
         self.listed.iter().copied().rfind(|id| self.is_dated(*id))
@@ -101,6 +109,6 @@ impl Timeline {
         let start = own.into_values().fold(setback_ms, i64::min);
         let later = self.listed.range((start, 0)..).filter(|id| self.is_dated(**id));
         superseded.extend(later.map(|id| (*id, id.0)));
-        Timeline { listed: self.listed.clone(), superseded }
+        Timeline { listed: self.listed.clone(), setbacks: self.setbacks.clone(), superseded }
     }
 }

@@ -3,9 +3,9 @@
 //! Without a record, a reader cannot tell which dates are wrong. It can only reject a state that lacks entries with earlier dates.
 
 use super::{
-    Archive, ArchiveError, SETBACKS,
-    catalog::{Catalog, Mark},
-    segment::{self, Depth},
+    SETBACKS,
+    catalog::{Catalog, Chain},
+    segment,
     setback::TOLERANCE_MS,
     timeline::Timeline,
 };
@@ -20,40 +20,26 @@ pub(super) fn shows_setback(header: &SegmentHeader, timeline: &Timeline) -> bool
     continued.map(segment::id).any(|id| id.0 > header.complete_ms + TOLERANCE_MS && timeline.is_dated(id))
 }
 
-impl Archive {
-    /// Rejects the state at a time if it lacks writes that an unrecorded setback has dated earlier. `ends` has the mark
-    /// of each group in that state. Reads all headers, unless a setback would have a record.
-    pub(super) async fn reject_overtaken(
-        &self,
-        timeline: &Timeline,
-        time: i64,
-        ends: BTreeMap<u64, Mark>,
-    ) -> Result<(), ArchiveError> {
-        if let Some(next) = timeline.listed.range((time, 0)..).find(|id| timeline.is_dated(**id))
-            && self.records_setbacks_at(*next).await?
-        {
-            return Ok(());
-        }
-        let catalog = Catalog::default().read(self, timeline, 0..=i64::MAX, Depth::Header, || {}).await?;
-        match catalog.overtaken(time, &ends) {
-            None => Ok(()),
-            Some(last_ms) => Err(ArchiveError::Rejected(format!("{}: {}", self.place, fault(time, last_ms)))),
-        }
-    }
-}
-
 impl Catalog {
+    /// Returns the chains from which the state at a time may be taken. A shard that was split or merged after a setback still
+    /// claims the later dates, and is omitted.
+    pub(super) fn chains_at(&self, time: i64) -> Vec<&Chain> {
+        let valid: Vec<_> = self.chains.values().filter(|chain| chain.times.contains(&time)).collect();
+        if !self.may_have_unrecorded_setback {
+            return valid;
+        }
+        valid.iter().copied().filter(|old| !valid.iter().any(|new| replaces(new, old))).collect()
+    }
+
     /// If a setback has left logs longer at earlier dates than at `time`, returns the last date that they all reach. All groups
-    /// count, because the shards in `ends` may have been merged into others.
-    pub(super) fn overtaken(&self, time: i64, ends: &BTreeMap<u64, Mark>) -> Option<i64> {
+    /// count, because the `selected` shards may have been merged into others.
+    pub(super) fn overtaken(&self, time: i64, selected: &[&Chain]) -> Option<i64> {
         // A history that was abandoned after a quorum loss can also be the longer one, and rarely even has a later term.
         if !self.may_have_unrecorded_setback {
             return None;
         }
-        let valid = self.chains.values().filter(|chain| chain.times.contains(&time));
-        let mut all: BTreeMap<_, _> =
-            valid.map(|chain| (chain.snapshot.group, chain.mark_at(time))).collect();
-        all.extend(ends);
+        let valid = self.chains_at(time).into_iter().chain(selected.iter().copied());
+        let all: BTreeMap<_, _> = valid.map(|chain| (chain.snapshot.group, chain.mark_at(time))).collect();
         let longer = self.chains.values().filter_map(|chain| {
             let end = all.get(&chain.snapshot.group)?;
             let mut earlier = chain.marks.iter().filter(|mark| mark.complete_ms <= time);
@@ -67,6 +53,13 @@ impl Catalog {
         }
         latest.into_values().min()
     }
+}
+
+/// Returns true if a chain starts later than another one, and has some of its slots after a split or merge.
+fn replaces(new: &Chain, old: &Chain) -> bool {
+    let Some((one, other)) = new.snapshot.slots.zip(old.snapshot.slots) else { return false };
+    let overlap = one.first_slot <= other.last_slot && other.first_slot <= one.last_slot;
+    overlap && one != other && new.times.start() > old.times.start()
 }
 
 /// Describes a state that lacks the writes up to an earlier date.

@@ -220,10 +220,61 @@ async fn without_a_record_a_setback_among_earlier_dates_is_detected() {
 }
 
 #[tokio::test]
-async fn verification_reports_a_lost_record() {
+async fn a_lost_record_is_reported_by_verification_and_restores() {
     let nodes = overlapping_dates().await;
     fs::remove_file(nodes.path(&format!("setbacks/{}", segment::name((minute(21).0, 1))))).unwrap();
     assert_eq!(nodes.verify().await, (vec![(0, 22)], vec!["setbacks/".to_owned()]));
+    for at in [None, Some(40)] {
+        let error = nodes.restore(at).await.unwrap_err();
+        assert!(error.ends_with(&format!("name a time up to {}", minute(22))), "{error}");
+    }
+    assert!(nodes.restore(Some(22)).await.unwrap().ends_with("+12+13+14 9@0"));
+}
+
+#[tokio::test]
+async fn a_lost_receipt_is_written_again() {
+    let mut nodes = overlapping_dates().await;
+    let names = nodes.archive.list(SETBACKS).await.unwrap();
+    let receipt = names.iter().find(|name| name.ends_with(".receipt")).unwrap();
+    fs::remove_file(nodes.path(SETBACKS).join(receipt)).unwrap();
+    nodes.ship(31, 1, ONE_WRITE).await;
+    assert!(nodes.archive.list(SETBACKS).await.unwrap().contains(receipt));
+}
+
+#[tokio::test]
+async fn without_a_record_the_writes_after_a_misdated_snapshot_are_restored() {
+    for (ahead, node) in [(20, 0), (CENTURY, 1)] {
+        let mut nodes = Nodes::new().await;
+        for at in [1, ahead] {
+            nodes.ship(at, 0, ONE_WRITE).await;
+        }
+        nodes.snapshot(ahead, 1, ALL_SLOTS).await;
+        nodes.ship(ahead + 1, 0, ONE_WRITE).await;
+        for at in [4, 5] {
+            nodes.ship(at, node, ONE_WRITE).await;
+        }
+        fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+        let error = nodes.restore(None).await.unwrap_err();
+        assert!(error.ends_with(&format!("name a time up to {}", minute(5))), "{error}");
+        assert_eq!(nodes.restore(Some(5)).await.unwrap(), "1@2+3+4+5 9@0");
+        nodes.assert_replays_all(5).await;
+        assert_eq!(nodes.restore(Some(1)).await.unwrap(), "1@0+1 9@0");
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_header_with_a_marker_is_no_setback() {
+    let mut nodes = Nodes::new().await;
+    nodes.ship(1, 0, ONE_WRITE).await;
+    let survivor = nodes.cursors.clone();
+    for at in 2..=4 {
+        nodes.ship(at, 0, ONE_WRITE).await;
+    }
+    nodes.cursors = survivor;
+    nodes.ship(8, 1, ONE_WRITE).await;
+    let damaged = format!("log/{}", segment::name((minute(4).0, 0)));
+    fs::write(nodes.path(&damaged), "").unwrap();
+    assert_eq!(nodes.verify().await, (vec![(0, 8)], vec![damaged]));
 }
 
 #[tokio::test]
@@ -246,6 +297,10 @@ async fn without_a_record_a_shard_that_was_merged_after_the_setback_is_rejected(
     fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
     let error = nodes.archive.point(None, Some(HALF)).await.unwrap_err().to_string();
     assert!(error.ends_with(&format!("name a time up to {}", minute(5))), "{error}");
+    for slot in [Some(HALF), None] {
+        let point = nodes.archive.point(Some(minute(5)), slot).await.unwrap();
+        assert_eq!([1, 2].map(|group| point.last_index(group)), [Some(2), None]);
+    }
 }
 
 #[tokio::test]
@@ -253,11 +308,11 @@ async fn the_markers_cover_each_segment_of_their_node() {
     let mut nodes = Nodes::new().await;
     for at in 1..=25 {
         nodes.ship(at, 0, ONE_WRITE).await;
-        assert!(nodes.archive.records_setbacks_at((minute(at).0, 0)).await.unwrap());
+        assert!(nodes.archive.setbacks().await.unwrap().are_recorded_at((minute(at).0, 0)));
     }
     assert_eq!(nodes.archive.list(SETBACKS).await.unwrap().len(), 3);
     for other in [(minute(25).0, 1), (minute(32).0, 0)] {
-        assert!(!nodes.archive.records_setbacks_at(other).await.unwrap());
+        assert!(!nodes.archive.setbacks().await.unwrap().are_recorded_at(other));
     }
 }
 
