@@ -143,34 +143,54 @@ fn live_streams_take_turns_and_miss_nothing() {
 fn concurrent_fleet_queries_are_complete_or_rejected() {
     check(AccessMethod::Fleet, async |site, bob| {
         let rows = size(50_000, 190_000);
-        for start in (0..rows).step_by(10_000) {
-            let lines: String =
-                (start..start + 10_000).map(|second| format!("{},1\n", 1_700_000_000 + second)).collect();
-            let path = bob.container.path() + "/readings";
-            site.edge()
-                .request("POST", &path, "text/csv", &format!("time,power\n{lines}"), &[201])
-                .await
-                .unwrap();
-        }
+        store_readings(site, bob, rows).await;
         let line = format!(
             "GET {}/readings?since=2020-01-01&every=1s&combine=sum&format=jsonl",
             bob.container.owner
         );
-        let is_complete = async || {
-            let mut connection =
-                Connection::over(site.edge().endpoint(bob).start_request(&line, "\r\n").await.unwrap());
-            let response = connection.send(b"", false).await.unwrap();
-            let body = String::from_utf8_lossy(response.body);
-            match response.status {
-                200 => assert_eq!(body.lines().count(), rows),
-                status => {
-                    assert!(status == 503 && body.contains("limits.bodies_bytes_max"), "{status} {body}")
-                }
-            }
-            response.status == 200
-        };
-        assert!(join_all((0..8).map(|_| is_complete())).await.contains(&true));
+        query_concurrently(site, bob, &line, rows, 8).await;
     });
+}
+
+#[test]
+#[ignore = "extended: year"]
+fn concurrent_queries_for_one_large_page_are_complete_or_rejected() {
+    check(AccessMethod::Http, async |site, bob| {
+        store_readings(site, bob, 10_000).await;
+        let line = format!("GET {}/readings?since=2020-01-01&format=jsonl", bob.container.path());
+        query_concurrently(site, bob, &line, 10_000, client_count()).await;
+    });
+}
+
+async fn store_readings(site: &Site, account: &Account, rows: usize) {
+    for start in (0..rows).step_by(10_000) {
+        let lines: String =
+            (start..start + 10_000).map(|second| format!("{},1\n", 1_700_000_000 + second)).collect();
+        let path = account.container.path() + "/readings";
+        site.edge()
+            .request("POST", &path, "text/csv", &format!("time,power\n{lines}"), &[201])
+            .await
+            .expect("the readings are stored");
+    }
+}
+
+/// Checks that each query returns all rows or is rejected for lack of memory, and that some are complete.
+async fn query_concurrently(site: &Site, account: &Account, line: &str, rows: usize, count: usize) {
+    let is_complete = async || {
+        let mut connection = Connection::over(
+            site.edge().endpoint(account).start_request(line, "\r\n").await.expect("a connection"),
+        );
+        let response = connection.send(b"", false).await.expect("a response");
+        let body = String::from_utf8_lossy(response.body);
+        match response.status {
+            200 => assert_eq!(body.lines().count(), rows),
+            status => {
+                assert!(status == 503 && body.contains("limits.bodies_bytes_max"), "{status} {body}")
+            }
+        }
+        response.status == 200
+    };
+    assert!(join_all((0..count).map(|_| is_complete())).await.contains(&true));
 }
 
 fn slow_endpoint(site: &Site, account: &Account) -> Endpoint {

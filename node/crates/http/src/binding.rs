@@ -29,7 +29,7 @@ use banyan_model::{
     Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
     primitive::{Listing, ReferencePoint},
 };
-use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates, TenantId, TenantMemory};
+use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates, Share, TenantId, TenantMemory};
 use banyan_program::rarely::rarely;
 use bytes::Bytes;
 use head::method_of;
@@ -275,6 +275,13 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                 };
                 match selected {
                     Ok((mut lines, document)) => {
+                        let reserve = |bytes| self.memory(context.tenant).reserve_output(bytes);
+                        let Some(_share) =
+                            readings::waiting_bytes(&lines).map_or(Some(Share::default()), reserve)
+                        else {
+                            self.refused.bodies.inc();
+                            return HandlerOutcome::Ours(memory::exhausted().into());
+                        };
                         if let Some(rest) = lines.rest.take() {
                             match self.watch_request(head, peer).await {
                                 Ok(watch) => {
@@ -287,7 +294,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
                         }
                         match readings::response(lines, document, &container, head, context).await {
                             Ok(response) => HandlerOutcome::Whole(response),
-                            Err(refusal) => HandlerOutcome::Ours(ResponsePrimitive::from(refusal).into()),
+                            Err(error) => HandlerOutcome::Ours(ResponsePrimitive::from(error).into()),
                         }
                     }
                     Err(answer) => HandlerOutcome::Ours(answer.into()),

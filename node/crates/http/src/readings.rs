@@ -134,6 +134,11 @@ impl Footprint for Lines {
     }
 }
 
+/// Returns the memory of the lines that [`response`] makes wait for the query threads; `None` if it writes them immediately.
+pub(super) fn waiting_bytes(lines: &SelectedLines) -> Option<usize> {
+    Some(lines.first.footprint()).filter(|bytes| is_large(*bytes))
+}
+
 /// Writes the readings that a client has selected.
 pub(super) async fn response(
     lines: SelectedLines,
@@ -142,10 +147,10 @@ pub(super) async fn response(
     head: &Parts,
     context: &ResponseContext,
 ) -> Result<Response, Refusal> {
+    let is_large = waiting_bytes(&lines).is_some();
     let SelectedLines { first, rest, next } = lines;
     let format = document.writer.format();
     let mut beginning = document.writer.begin();
-    let is_large = is_large(first.footprint());
     for part in first {
         let write = async move { (document.write(part), document) };
         let written = if is_large { on_query_threads(write).await } else { Ok(write.await) };
