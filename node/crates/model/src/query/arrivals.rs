@@ -79,7 +79,13 @@ pub fn arrivals<V: TreeView>(
         }
         bytes += instance.content_size;
         page.retained.extend(instance.is_retained.then_some(instance.sequence));
+        let next = instance.sequence + 1;
         page.instances.push(as_arrived(instance));
+        // Without gaps, the next sequence number is known. Reading that instance could cost as much as the page.
+        if bytes >= BYTES_MAX && state.oldest + state.count == state.next {
+            page.next = (next < state.next).then_some(next);
+            return ControlFlow::Break(());
+        }
         ControlFlow::Continue(())
     })?;
     corrupt.map_or(Ok(Some(page)), Err)

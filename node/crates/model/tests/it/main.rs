@@ -4,6 +4,7 @@
 
 mod aggregation;
 mod announce;
+mod arrivals;
 mod behaviour;
 mod channel;
 mod deferred;
