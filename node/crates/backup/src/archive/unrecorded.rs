@@ -14,10 +14,10 @@ use banyan_model::Timestamp;
 use banyan_proto::v1::SegmentHeader;
 use std::collections::BTreeMap;
 
-/// Returns true if a header continues a segment that has a later date and is not superseded.
+/// Returns true if a header continues a segment that has a later date, and that no record had superseded by then.
 pub(super) fn shows_setback(header: &SegmentHeader, timeline: &Timeline) -> bool {
     let continued = header.runs.iter().filter_map(|run| run.previous).chain(header.previous);
-    continued.map(segment::id).any(|id| id.0 > header.complete_ms + TOLERANCE_MS && timeline.is_dated(id))
+    continued.map(segment::id).any(|id| timeline.written_by(id) > header.complete_ms + TOLERANCE_MS)
 }
 
 impl Catalog {

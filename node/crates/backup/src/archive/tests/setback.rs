@@ -232,6 +232,18 @@ async fn a_lost_record_is_reported_by_verification_and_restores() {
 }
 
 #[tokio::test]
+async fn a_late_record_does_not_hide_the_setback_before_it() {
+    let mut nodes = overlapping_dates().await;
+    fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+    nodes.ship(41, 1, ONE_WRITE).await;
+    let error = nodes.restore(Some(30)).await.unwrap_err();
+    assert!(error.ends_with(&format!("name a time up to {}", minute(22))), "{error}");
+    assert!(nodes.restore(Some(22)).await.unwrap().ends_with("+12+13+14 9@0"));
+    nodes.assert_replays_all(22).await;
+    assert!(nodes.restore(None).await.unwrap().ends_with("+14+15 9@0"));
+}
+
+#[tokio::test]
 async fn a_lost_receipt_is_written_again() {
     let mut nodes = overlapping_dates().await;
     let names = nodes.archive.list(SETBACKS).await.unwrap();
