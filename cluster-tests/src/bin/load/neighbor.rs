@@ -40,6 +40,9 @@ pub(crate) struct Options {
     /// Rounds per second of the measured customer. A round is a create, its notification and a read.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
+    /// Connections that the neighbor opens per second. A rate that saturates the machine measures its CPUs, not a pool.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    connect_rate: u32,
     /// Topics in the deleted tree.
     #[arg(long, default_value_t = 100_000)]
     topics: usize,

@@ -13,7 +13,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::customer::{Customer, exchange};
 use super::{Fallible, Options};
@@ -34,6 +34,7 @@ const AGING_APPLICATIONS: usize = 32;
 const AGING_CONTAINERS: usize = 1_000;
 const RETENTION_S: i64 = 3_600;
 const INSTANCES: &str = "/containers/c/contentInstances";
+const ACCEPT_EVENTS: &str = "Accept: text/event-stream\r\n";
 const DELETION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Values that do not compress. They are generated before the measurement, which would otherwise lose a core.
@@ -55,8 +56,10 @@ pub(super) enum Scenario {
     Connections,
     /// Fill the pool of live streams.
     Streams,
-    /// Store large values while many live streams do not read them.
+    /// Store large values without readings, which the edge receives and omits for each of many live streams.
     LargeStreams,
+    /// Send large values to many live streams that do not read them.
+    UnreadStreams,
     /// Fill the pool of long polls.
     Polls,
     /// Repeat queries that each buffer many rows.
@@ -114,7 +117,11 @@ impl Neighbor<'_> {
                 let files = rows.chunks(10_000).map(|rows| format!("time,power\n{}", rows.concat()));
                 create(self.customer, "/containers/c/readings", "text/csv", files).await?;
             }
-            Scenario::Connections | Scenario::Streams | Scenario::LargeStreams | Scenario::Websockets => {}
+            Scenario::Connections
+            | Scenario::Streams
+            | Scenario::LargeStreams
+            | Scenario::UnreadStreams
+            | Scenario::Websockets => {}
         }
         Ok(None)
     }
@@ -130,16 +137,9 @@ impl Neighbor<'_> {
                 self.hold(CONNECTIONS, Some(200), |customer, _| customer.get("/containers/c", "")).await
             }
             Scenario::Streams => self.hold(LONG_REQUESTS, Some(200), stream).await,
-            Scenario::LargeStreams => {
-                let sockets = self.open(UNREAD_STREAMS, stream).await?;
-                sleep(Duration::from_secs(2)).await;
-                let held = sockets.iter().filter(|socket| is_held(socket, Some(200))).count();
-                if held < sockets.len() {
-                    return Err(format!("only {held} of {} streams have opened", sockets.len()).into());
-                }
-                create(self.customer, INSTANCES, "text/plain", LARGE_VALUES.clone()).await?;
-                sleep(self.duration()).await;
-                Ok(format!("{held} streams"))
+            Scenario::LargeStreams => self.store_large(stream).await,
+            Scenario::UnreadStreams => {
+                self.store_large(|customer, _| customer.get(INSTANCES, ACCEPT_EVENTS)).await
             }
             Scenario::Polls => {
                 let poll = |customer: &Customer, number| {
@@ -253,6 +253,19 @@ impl Neighbor<'_> {
         Ok(format!("{} queues wait", self.sum("banyan_outbox_queues").await?))
     }
 
+    /// Opens live streams that nobody reads, and stores the large values.
+    async fn store_large(&self, stream: fn(&Customer, usize) -> String) -> Fallible<String> {
+        let sockets = self.open(UNREAD_STREAMS, stream).await?;
+        sleep(Duration::from_secs(2)).await;
+        let held = sockets.iter().filter(|socket| is_held(socket, Some(200))).count();
+        if held < sockets.len() {
+            return Err(format!("only {held} of {} streams have opened", sockets.len()).into());
+        }
+        create(self.customer, INSTANCES, "text/plain", LARGE_VALUES.clone()).await?;
+        sleep(self.duration()).await;
+        Ok(format!("{held} streams"))
+    }
+
     /// Sends each request on a connection of its own.
     async fn open(
         &self,
@@ -260,14 +273,13 @@ impl Neighbor<'_> {
         request: impl Fn(&Customer, usize) -> String,
     ) -> Fallible<Vec<TcpStream>> {
         let mut sockets = Vec::new();
+        let mut ticks = interval(Duration::from_secs(1) / self.options.connect_rate);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for number in 0..self.scaled(count) {
             let mut socket = timeout(TIMEOUT, self.customer.connect()).await??;
             socket.write_all(request(self.customer, number).as_bytes()).await?;
             sockets.push(socket);
-            // The scenario exhausts a pool, not the CPU.
-            if number % 2 == 0 {
-                sleep(Duration::from_millis(1)).await;
-            }
+            ticks.tick().await;
         }
         Ok(sockets)
     }
@@ -331,7 +343,7 @@ impl Neighbor<'_> {
 }
 
 fn stream(customer: &Customer, _number: usize) -> String {
-    customer.get("/containers/c/readings", "Accept: text/event-stream\r\n")
+    customer.get("/containers/c/readings", ACCEPT_EVENTS)
 }
 
 async fn create(
