@@ -235,8 +235,14 @@ fn written(event: LiveEvent, edition: Edition) -> Bytes {
 
 /// Ends an event with these lines as its data.
 fn write_data(out: &mut Vec<u8>, data: &[u8]) {
-    for line in data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-        out.extend_from_slice(b"data: ");
+    const FIELD: &[u8] = b"data: ";
+    let mut start = 0;
+    let ends = memchr::memchr_iter(b'\n', data).chain([data.len()]);
+    let lines = ends.map(|end| &data[std::mem::replace(&mut start, end + 1)..end]);
+    for line in lines.filter(|line| !line.is_empty()) {
+        // Otherwise, the line ends would double the buffer of a large value.
+        out.reserve(FIELD.len() + line.len() + 2);
+        out.extend_from_slice(FIELD);
         out.extend_from_slice(line);
         out.push(b'\n');
     }

@@ -16,6 +16,11 @@ use tokio::{
 };
 use tracing::{debug, error, warn};
 
+/// The kernel would buffer megabytes for each client that does not read. They count toward a container's memory limit, but
+/// not toward the edge's budget. Data in flight is not limited, so distant clients keep their throughput.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
+
 /// Connection limits of a port.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
@@ -120,6 +125,10 @@ async fn accept(
     slots.wait_for_room().await;
     let (socket, address) = listener.accept().await?;
     socket.set_nodelay(true)?;
+    #[cfg(target_os = "linux")]
+    if let Err(error) = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX) {
+        debug!(%address, %error, "failed to set TCP_NOTSENT_LOWAT");
+    }
     let slot = slots.open();
     slot.handle().set_source(Source::of(address));
     Ok((socket, address, slot))
@@ -162,5 +171,23 @@ impl Sources {
             return Err(over(&refused.handshakes, "handshakes per second per network"));
         }
         Ok((connection, HalfOpen(half_open)))
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use super::*;
+    use tokio::{io::AsyncWriteExt, net::TcpSocket};
+
+    #[tokio::test]
+    async fn the_kernel_buffers_little_for_a_client_that_does_not_read() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpSocket::new_v4().unwrap();
+        client.set_recv_buffer_size(32 << 10).unwrap();
+        let _client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut socket, ..) = accept(&listener, &Slots::new(1)).await.unwrap();
+        let buffered = socket.write(&vec![0; 4 << 20]).await.unwrap();
+        assert!(buffered <= 256 << 10, "{buffered} bytes");
     }
 }
