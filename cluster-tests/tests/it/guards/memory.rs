@@ -155,10 +155,11 @@ fn concurrent_fleet_queries_are_complete_or_rejected() {
 #[test]
 #[ignore = "extended: year"]
 fn concurrent_queries_for_one_large_page_are_complete_or_rejected() {
-    check(AccessMethod::Http, async |site, bob| {
+    // A larger budget would need more concurrent requests than an edge admits.
+    check_with_budget(32, AccessMethod::Http, async |site, bob| {
         store_readings(site, bob, 10_000).await;
         let line = format!("GET {}/readings?since=2020-01-01&format=jsonl", bob.container.path());
-        query_concurrently(site, bob, &line, 10_000, client_count()).await;
+        query_concurrently(site, bob, &line, 10_000, 128).await;
     });
 }
 
@@ -197,17 +198,21 @@ fn slow_endpoint(site: &Site, account: &Account) -> Endpoint {
     Endpoint { has_small_buffers: true, ..site.edge().endpoint(account) }
 }
 
-/// Runs a load, during which the edge may grow by twice its budget: the allocator keeps freed memory for a while.
 fn check(way: AccessMethod, load: impl AsyncFnOnce(&Site, &Account)) {
+    check_with_budget(budget_mib(), way, load);
+}
+
+/// Runs a load, during which the edge may grow by twice its budget: the allocator keeps freed memory for a while.
+fn check_with_budget(budget_mib: usize, way: AccessMethod, load: impl AsyncFnOnce(&Site, &Account)) {
     early(Duration::from_secs(900), || async {
-        let edge_settings = format!("limits.bodies_bytes_max = {}", budget_mib() << 20);
+        let edge_settings = format!("limits.bodies_bytes_max = {}", budget_mib << 20);
         let site = Site::start(Options { edge_settings, ..Options::default() }).await;
         let bob = site.account(Column::first(Role::Edge, way)).await.expect("an account");
         let before = peak_mib(site.edge_id());
         Box::pin(load(&site, &bob)).await;
         let peak = peak_mib(site.edge_id());
         println!("{way:?}: the edge has grown from {before} to {peak} MiB");
-        assert!(peak <= before + 2 * budget_mib(), "the budget is {} MiB", budget_mib());
+        assert!(peak <= before + 2 * budget_mib, "the budget is {budget_mib} MiB");
     });
 }
 
