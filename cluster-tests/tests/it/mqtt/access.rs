@@ -60,7 +60,8 @@ async fn a_subscriber_is_disconnected_when_its_token_expires(cluster: &Cluster) 
     let lasting = create_token(cluster, "office", None).await;
     let mut lasting = Connect::new("lasting").version_3().login("any", &lasting).open(cluster.mqtt(0)).await;
     lasting.subscribe("#").await;
-    let expiring = create_token(cluster, "office", Some(Duration::from_secs(4))).await;
+    // The lifetime is also the timeout for connecting and subscribing.
+    let expiring = create_token(cluster, "office", Some(Duration::from_secs(20))).await;
     let mut expiring =
         Connect::new("expiring").version_3().login("any", &expiring).open(cluster.mqtt(0)).await;
     expiring.subscribe("#").await;
