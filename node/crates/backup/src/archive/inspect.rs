@@ -1,6 +1,12 @@
 //! Verifies an archive: reads every object, and computes the times that can be restored.
 
-use super::{Archive, ArchiveError, SNAPSHOTS, catalog::Catalog, segment::Depth, spans::spans, unrecorded};
+use super::{
+    Archive, ArchiveError, SNAPSHOTS,
+    catalog::Catalog,
+    segment::Depth,
+    spans::{spans, without},
+    unrecorded,
+};
 use crate::{Fault, Part, verify};
 use banyan_model::Timestamp;
 use std::{collections::BTreeMap, ops::RangeInclusive};
@@ -40,9 +46,11 @@ impl Archive {
         // Each fault with the last time that it affects.
         let mut faults: Vec<_> =
             catalog.faults.iter().map(|(id, fault)| (timeline.written_by(*id), fault.clone())).collect();
-        let end = spans(catalog.chains.values(), slot, 0).pop().map_or(0, |span| *span.end());
-        let overtaken = catalog.overtaken(end, &[]);
-        faults.extend(overtaken.map(|last_ms| (end, unrecorded::fault(end, last_ms))));
+        let mut rejected = catalog.overtaken_periods();
+        if let Some(end) = rejected.last().map(|period| *period.end()) {
+            faults.extend(catalog.overtaken(end, &[]).map(|last_ms| (end, unrecorded::fault(end, last_ms))));
+        }
+        rejected.extend(timeline.ambiguous_periods());
         let mut chains = std::mem::take(&mut catalog.chains);
         for chain in chains.values_mut() {
             let (mut until, fault) = catalog.intact_until(chain);
@@ -53,14 +61,14 @@ impl Archive {
                 faults.push((*chain.times.end(), fault));
                 until = i64::MIN;
             }
-            chain.times = *chain.times.start()..=until.min(overtaken.unwrap_or(i64::MAX));
+            chain.times = *chain.times.start()..=until;
             advance();
         }
         // Read last, because a node may have pruned the archive meanwhile.
         let horizon = self.horizon().await?;
         let relevant = faults.into_iter().filter(|(until, _)| *until >= horizon);
         let faults: BTreeMap<_, _> = relevant.map(|(_, fault)| (fault.file.clone(), fault)).collect();
-        let spans = spans(chains.values(), slot, horizon).into_iter();
+        let spans = without(spans(chains.values(), slot, horizon), rejected).into_iter();
         Ok(Inspection {
             spans: spans.map(|span| Timestamp(*span.start())..=Timestamp(*span.end())).collect(),
             faults: faults.into_values().collect(),

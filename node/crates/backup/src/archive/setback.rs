@@ -85,16 +85,16 @@ impl Archive {
                 setbacks.records.insert(next, new);
             }
             for receipt in setbacks.missing_receipts() {
-                self.put_empty(&receipt).await?;
+                self.put_in_setbacks(&receipt, Vec::new()).await?;
             }
         }
-        self.put_empty(&marker_name(next)).await?;
+        self.put_in_setbacks(&marker_name(next), Vec::new()).await?;
         Ok(later)
     }
 
-    async fn put_empty(&self, name: &str) -> Result<(), ArchiveError> {
+    async fn put_in_setbacks(&self, name: &str, content: Vec<u8>) -> Result<(), ArchiveError> {
         let place = self.place.child(SETBACKS);
-        place.put(name, Vec::new()).await.map_err(store_error(&place, name))
+        place.put(name, content).await.map_err(store_error(&place, name))
     }
 
     async fn record_setback(&self, at: Id, segments: &[Id]) -> Result<(), ArchiveError> {
@@ -102,12 +102,11 @@ impl Archive {
         if self.horizon().await? > at.0 {
             self.set_horizon(at.0).await?;
         }
-        let place = self.place.child(SETBACKS);
         let name = segment::name(at);
         let lines: String = segments.iter().map(|id| segment::name(*id) + "\n").collect();
-        let record = format!("{}\n{lines}", checksum(&lines));
-        place.put(&name, record.into()).await.map_err(store_error(&place, &name))?;
-        tracing::warn!(record = place.name(&name), "the archive has segments that are dated in the future");
+        self.put_in_setbacks(&name, format!("{}\n{lines}", checksum(&lines)).into()).await?;
+        let record = self.place.child(SETBACKS).name(&name);
+        tracing::warn!(record, "the archive has segments that are dated in the future");
         Ok(())
     }
 

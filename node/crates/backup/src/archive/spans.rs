@@ -41,7 +41,23 @@ pub(super) fn spans<'a>(chains: impl Iterator<Item = &'a Chain>, slot: Option<u6
     reached.remove(&END).unwrap_or_default()
 }
 
-fn merged(mut times: Spans) -> Spans {
+/// Returns the times of `spans` that are not in `removed`.
+pub(super) fn without(spans: Spans, removed: Spans) -> Spans {
+    let removed = merged(removed);
+    let mut rest = Spans::new();
+    for (mut start, end) in spans.into_iter().map(RangeInclusive::into_inner) {
+        let first = removed.partition_point(|gap| *gap.end() < start);
+        for gap in removed[first..].iter().take_while(|gap| *gap.start() <= end) {
+            rest.push(start..=gap.start() - 1);
+            start = gap.end() + 1;
+        }
+        rest.push(start..=end);
+    }
+    merged(rest)
+}
+
+/// Sorts periods, and joins those that overlap or touch.
+pub(super) fn merged(mut times: Spans) -> Spans {
     times.sort_by_key(|span| *span.start());
     let mut spans = Spans::new();
     for span in times.into_iter().filter(|span| !span.is_empty()) {

@@ -4,12 +4,13 @@ use super::{
     Archive, ArchiveError, BEFORE_SETBACK, LOG,
     segment::{self, CHECKPOINT_MS, Id},
     setback::{Setbacks, Superseded},
+    spans::{Spans, merged},
 };
 use banyan_model::Timestamp;
 use std::collections::BTreeSet;
 
 /// The delay of a segment from which the cluster is not assumed to have been running.
-const PAUSE_MS: i64 = 120_000;
+pub(super) const PAUSE_MS: i64 = 120_000;
 
 /// The segments of an archive, as seen from one side of each setback of the cluster's time.
 #[derive(Debug)]
@@ -93,6 +94,22 @@ impl Timeline {
         let (earlier, next) = self.pause_at(time, |id| self.written_by(id) < time.min(id.0))?;
         let current = self.pause_at(time, |id| self.is_dated(id));
         current.is_none_or(|(current, _)| current > earlier + PAUSE_MS).then(|| self.written_by(next))
+    }
+
+    /// Returns the [ambiguous](Archive::reject_ambiguous) times between the segments with valid dates.
+    pub(super) fn ambiguous_periods(&self) -> Spans {
+        let dated = || self.listed.iter().filter(|id| self.is_dated(**id)).map(|id| id.0);
+        let mut periods = Spans::new();
+        for (from, until) in dated().zip(dated().skip(1)).filter(|(from, until)| until - from > PAUSE_MS) {
+            let earlier = self.superseded.iter().filter(|(id, setback_ms)| **setback_ms < until.min(id.0));
+            let mut dates = earlier.map(|(id, _)| id.0).peekable();
+            while let Some(date) = dates.next() {
+                let next = dates.peek().copied().filter(|next| until - from > next - date + PAUSE_MS);
+                let period = date.max(from + 1)..=next.unwrap_or(date).min(until - 1);
+                periods.extend(Some(period).filter(|period| !period.is_empty()));
+            }
+        }
+        merged(periods)
     }
 
     /// Returns the earlier timelines that have superseded segments in a period.

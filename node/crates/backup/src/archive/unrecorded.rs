@@ -4,10 +4,11 @@
 
 use super::{
     SETBACKS,
-    catalog::{Catalog, Chain},
+    catalog::{Catalog, Chain, Mark},
     segment,
     setback::TOLERANCE_MS,
-    timeline::Timeline,
+    spans::{Spans, merged, without},
+    timeline::{PAUSE_MS, Timeline},
 };
 use crate::Fault;
 use banyan_model::Timestamp;
@@ -52,6 +53,60 @@ impl Catalog {
             *known = complete_ms.max(*known);
         }
         latest.into_values().min()
+    }
+
+    /// Returns the times that are [overtaken](Catalog::overtaken). Where the dates of both histories alternate, a period
+    /// includes the short times in between.
+    pub(super) fn overtaken_periods(&self) -> Spans {
+        if !self.may_have_unrecorded_setback {
+            return Spans::new();
+        }
+        let chains: Vec<&Chain> = self.chains.values().collect();
+        let mut periods = Spans::new();
+        for group in chains.chunk_by(|one, other| one.snapshot.group == other.snapshot.group) {
+            let growth = LogGrowth::new(group);
+            for (position, chain) in group.iter().enumerate() {
+                let replacements = chains.iter().filter(|new| replaces(new, chain));
+                let preferred = group[position + 1..].iter().chain(replacements);
+                let unused = preferred.map(|other| other.times.clone()).collect();
+                periods.extend(without(growth.ahead_of(chain), unused));
+            }
+        }
+        let widened = periods.into_iter().map(|period| *period.start()..=period.end() + PAUSE_MS);
+        merged(widened.collect()).iter().map(|period| *period.start()..=period.end() - PAUSE_MS).collect()
+    }
+}
+
+/// For each term of a group, the marks whose index exceeds those of all earlier dates.
+struct LogGrowth(BTreeMap<u64, Vec<Mark>>);
+
+impl LogGrowth {
+    fn new(group: &[&Chain]) -> LogGrowth {
+        let mut terms: BTreeMap<u64, Vec<Mark>> = BTreeMap::new();
+        for mark in group.iter().flat_map(|chain| &chain.marks) {
+            terms.entry(mark.term).or_default().push(*mark);
+        }
+        for marks in terms.values_mut() {
+            marks.sort_by_key(|mark| mark.complete_ms);
+            marks.dedup_by(|later, earlier| later.index <= earlier.index);
+        }
+        LogGrowth(terms)
+    }
+
+    /// Returns the times at which the group's log was already longer than a chain states.
+    fn ahead_of(&self, chain: &Chain) -> Spans {
+        let (mut start, end) = chain.times.clone().into_inner();
+        let mut periods = Spans::new();
+        for mark in &chain.marks {
+            let longer = self
+                .0
+                .range(mark.term..)
+                .filter_map(|(_, marks)| marks.get(marks.partition_point(|other| other.index <= mark.index)));
+            let since = longer.map(|other| other.complete_ms).min();
+            periods.extend(since.map(|since| since.max(start)..=mark.complete_ms.min(end)));
+            start = start.max(mark.complete_ms + 1);
+        }
+        merged(periods)
     }
 }
 

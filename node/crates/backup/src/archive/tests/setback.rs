@@ -15,6 +15,17 @@ impl Nodes {
         assert!(runs.iter().all(|run| run.until.is_none()), "the replay would end at a misdated entry");
     }
 
+    /// Asserts that verification lists only times that a restore accepts.
+    async fn assert_listed_times_restore(&self, history: &str) {
+        for span in self.archive.verify(|_| {}).await.unwrap().spans {
+            let times = (span.start().0..span.end().0).step_by(MINUTE as usize / 2).chain([span.end().0]);
+            for time in times {
+                let error = self.archive.point(Some(Timestamp(time)), None).await.err();
+                assert!(error.is_none(), "{history}: {error:?}");
+            }
+        }
+    }
+
     /// Restores an ambiguous time from the location that its rejection names.
     async fn restore_before_setback(&mut self, at: i64) -> String {
         let error = self.restore(Some(at)).await.unwrap_err();
@@ -156,6 +167,7 @@ async fn a_superseded_time_within_an_outage_is_rejected_with_both_choices() {
         assert!(error.contains(&format!("name a time up to {}", minute(19))), "{error}");
         assert_eq!(nodes.restore(Some(19)).await.unwrap(), "1@0+1+2+3+4 9@0");
         assert_eq!(nodes.restore_before_setback(21).await, "1@0+1+2 9@0");
+        assert_eq!(nodes.verify().await, (vec![(0, 19), (22, restart)], vec![]));
     }
 }
 
@@ -241,6 +253,33 @@ async fn a_late_record_does_not_hide_the_setback_before_it() {
     assert!(nodes.restore(Some(22)).await.unwrap().ends_with("+12+13+14 9@0"));
     nodes.assert_replays_all(22).await;
     assert!(nodes.restore(None).await.unwrap().ends_with("+14+15 9@0"));
+    assert_eq!(nodes.verify().await, (vec![(0, 22), (40, 41)], vec!["setbacks/".to_owned()]));
+}
+
+#[tokio::test]
+async fn verification_lists_only_times_that_can_be_restored() {
+    let histories: [&[i64]; 5] = [
+        &[1, 8, 9, 10, 3, 4],
+        &[1, 8, 9, 10, 3, 4, 14],
+        &[2, 4, 6, 8, 3, 5, 7, 9],
+        &[1, 7, 8, 2, 13, 14, 9, 18],
+        &[1, 7, 12, 3, 9, 16],
+    ];
+    for (history, has_records) in histories.into_iter().flat_map(|one| [(one, true), (one, false)]) {
+        for snapshot in 0..history.len() {
+            let mut nodes = Nodes::new().await;
+            for (step, at) in history.iter().enumerate() {
+                if step == snapshot {
+                    nodes.snapshot(*at, 1, ALL_SLOTS).await;
+                }
+                nodes.ship(*at, 0, ONE_WRITE).await;
+            }
+            if !has_records {
+                fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
+            }
+            nodes.assert_listed_times_restore(&format!("{history:?}, snapshot at step {snapshot}")).await;
+        }
+    }
 }
 
 #[tokio::test]
@@ -274,8 +313,8 @@ async fn without_a_record_the_writes_after_a_misdated_snapshot_are_restored() {
     }
 }
 
-#[tokio::test]
-async fn a_damaged_header_with_a_marker_is_no_setback() {
+/// Returns an archive in which a survivor has abandoned three writes, and the name of the last one's damaged segment.
+async fn quorum_loss(survivor_term: u64) -> (Nodes, String) {
     let mut nodes = Nodes::new().await;
     nodes.ship(1, 0, ONE_WRITE).await;
     let survivor = nodes.cursors.clone();
@@ -283,9 +322,16 @@ async fn a_damaged_header_with_a_marker_is_no_setback() {
         nodes.ship(at, 0, ONE_WRITE).await;
     }
     nodes.cursors = survivor;
+    nodes.cursors.get_mut(&1).unwrap().term = survivor_term;
     nodes.ship(8, 1, ONE_WRITE).await;
     let damaged = format!("log/{}", segment::name((minute(4).0, 0)));
     fs::write(nodes.path(&damaged), "").unwrap();
+    (nodes, damaged)
+}
+
+#[tokio::test]
+async fn a_damaged_header_with_a_marker_is_no_setback() {
+    let (nodes, damaged) = quorum_loss(1).await;
     assert_eq!(nodes.verify().await, (vec![(0, 8)], vec![damaged]));
 }
 
@@ -330,17 +376,7 @@ async fn the_markers_cover_each_segment_of_their_node() {
 
 #[tokio::test]
 async fn a_shorter_history_after_a_quorum_loss_is_no_setback() {
-    let mut nodes = Nodes::new().await;
-    nodes.ship(1, 0, ONE_WRITE).await;
-    let survivor = nodes.cursors.clone();
-    for at in 2..=4 {
-        nodes.ship(at, 0, ONE_WRITE).await;
-    }
-    nodes.cursors = survivor;
-    nodes.cursors.get_mut(&1).unwrap().term = 2;
-    nodes.ship(8, 1, ONE_WRITE).await;
-    let damaged = format!("log/{}", segment::name((minute(4).0, 0)));
-    fs::write(nodes.path(&damaged), "").unwrap();
+    let (nodes, damaged) = quorum_loss(2).await;
     fs::remove_dir_all(nodes.path(SETBACKS)).unwrap();
     assert_eq!(nodes.verify().await, (vec![(0, 8)], vec![damaged]));
     assert_eq!(nodes.restore(None).await.unwrap(), "1@0+1+2 9@0");
