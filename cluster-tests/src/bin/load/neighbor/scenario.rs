@@ -256,6 +256,7 @@ impl Neighbor<'_> {
     /// Opens live streams that nobody reads, and stores the large values.
     async fn store_large(&self, stream: fn(&Customer, usize) -> String) -> Fallible<String> {
         let sockets = self.open(UNREAD_STREAMS, stream).await?;
+        wait_for_responses(&sockets).await?;
         sleep(Duration::from_secs(2)).await;
         let held = sockets.iter().filter(|socket| is_held(socket, Some(200))).count();
         if held < sockets.len() {
@@ -298,6 +299,9 @@ impl Neighbor<'_> {
         sleep(Duration::from_secs(2)).await;
         if !is_held(&own, accepted) {
             return Err("the measured customer got no share of the pool".into());
+        }
+        if accepted.is_some() {
+            wait_for_responses(&sockets).await?;
         }
         let held = sockets.iter().filter(|socket| is_held(socket, accepted)).count();
         sleep(self.duration()).await;
@@ -371,4 +375,12 @@ fn is_held(socket: &TcpStream, status: Option<u16>) -> bool {
         }
     }
     status.map_or(received.is_empty(), |status| received.starts_with(format!("HTTP/1.1 {status}").as_bytes()))
+}
+
+/// Waits until each connection has a response, or is closed.
+async fn wait_for_responses(sockets: &[TcpStream]) -> Fallible<()> {
+    for socket in sockets {
+        timeout(TIMEOUT, socket.readable()).await??;
+    }
+    Ok(())
 }

@@ -5,6 +5,8 @@
 //! records the progress, and any edge can resume from it: ids ascend in arrival order, even if the container was
 //! deleted and recreated.
 
+mod opening;
+
 use super::{Forwarder, text_content};
 use crate::metrics::GaugeGuard;
 use banyan_client::{
@@ -19,7 +21,8 @@ use banyan_http::{
 };
 use banyan_metrics::Gauge;
 use banyan_model::{
-    Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode, Value,
+    Entity, Path, Refusal, Representation, RequestPrimitive, ResourceType, ResponsePrimitive, StatusCode,
+    Value,
     filter::FilterCriteria,
     primitive::Listing,
     readings::{MeasuredInstance, READINGS, ReadingsQuery, ReadingsRequest},
@@ -27,6 +30,7 @@ use banyan_model::{
 };
 use banyan_net::{FairPermit, TenantId, TenantMemory};
 use futures_util::{Stream, StreamExt, stream};
+use opening::OpeningQueues;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +48,7 @@ const MESSAGE_COPIES: usize = 3;
 pub struct LiveStreams {
     stop: CancellationToken,
     open: Gauge,
+    queues: OpeningQueues,
 }
 
 /// An open stream.
@@ -68,7 +73,7 @@ struct Watch {
 impl LiveStreams {
     /// Creates the shared state of the streams, which close when `stop` is cancelled. `open` counts them.
     pub fn new(stop: CancellationToken, open: Gauge) -> LiveStreams {
-        LiveStreams { stop, open }
+        LiveStreams { stop, open, queues: OpeningQueues::new() }
     }
 
     /// Counts a stream as open while it exists, and ends it when the edge stops.
@@ -78,14 +83,23 @@ impl LiveStreams {
     }
 }
 
-/// Opens a stream. An error is the response that the same request would get without streaming.
+impl Forwarder {
+    /// Acquires the permit for an entity's stream, and waits for its turn. The permits bound the queue.
+    pub(super) async fn admit_stream(&self, entity: &Entity) -> Result<FairPermit, ResponsePrimitive> {
+        let permit = self.guard.take_stream(entity).map_err(|full| *full)?;
+        self.live.queues.wait(TenantId::of(&self.contacts.scl, entity), &self.live.stop).await;
+        Ok(permit)
+    }
+}
+
+/// Opens a stream. Unless a limit is reached, an error is the response that the same request would get without streaming.
 pub(super) async fn watch(
     forwarder: &Forwarder,
     request: RequestPrimitive,
     selection: LiveSelection,
 ) -> Result<LiveStream, ResponsePrimitive> {
+    let permit = forwarder.admit_stream(&request.requesting_entity).await?;
     let newest = newest(forwarder, &request).await?;
-    let permit = forwarder.guard.take_stream(&request.requesting_entity).map_err(|full| *full)?;
     let LiveSelection { names, newest: count, after } = selection;
     let (last, beginning) = match (after, count) {
         (None, Some(count)) => (None, Position::before_last(count)),

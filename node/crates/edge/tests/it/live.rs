@@ -24,7 +24,9 @@ async fn a_stream_resumes_after_the_last_event_until_the_edge_stops() {
     };
     timeout(Duration::from_secs(10), observing).await.expect("a watch opens");
 
+    let requests = node.requests();
     let response = ask(edge.http, STREAM, "").await;
+    assert_eq!(node.requests(), requests, "a stream above the limit does not reach the node");
     assert!(response.starts_with("HTTP/1.1 503") && response.contains("retry-after: 5"), "{response}");
     let response = ask(edge.http, &format!("{CREATE}\nFrom: /m2m/applications/a"), "21.5").await;
     assert!(response.starts_with("HTTP/1.1 201"), "{response}");

@@ -41,7 +41,7 @@ pub(super) async fn follow(
     selection: FleetSelection,
     since: Timestamp,
 ) -> Result<FleetStream, ResponsePrimitive> {
-    let _permit = forwarder.guard.take_stream(&entity).map_err(|full| *full)?;
+    let _permit = forwarder.admit_stream(&entity).await?;
     let started = Instant::now();
     let (query, until) = window(forwarder, &entity, &scope, &selection, since).await?;
     let follower = Follower {
