@@ -105,7 +105,7 @@ class Scenario:
         eventually(lambda: equal({"mni", "lbl"} & self.acme_operator.read(self.announced).keys(), set()))
 
     def each_side_subscribes_at_the_other(self):
-        self.app.create(f"{REMOTE_DEVICE}/data", 23, "m2m:sub", enc={"net": [3], "chty": [4]}, nu=["/id-in/Capp"])
+        self.app.create(f"{REMOTE_DEVICE}/data", 23, "m2m:sub", rn="values", enc={"net": [3], "chty": [4]}, nu=["/id-in/Capp"])
         self.device.create(f"{REMOTE_APP}/data", 23, "m2m:sub", enc={"net": [3], "chty": [4]}, nu=["/id-mn/Cdev"])
         self.stranger.expect("4103", "retrieve", f"{REMOTE_DEVICE}/data")
 
@@ -146,9 +146,11 @@ class Scenario:
                 self.values_flow_both_ways()
 
     def acme_restarts(self):
-        # ACME saves its database in the background, and may leave the last change unsaved until the next one.
+        # ACME saves each table in the background, and may leave a table's last change unsaved until its next one.
+        # Subscriptions have their own table.
         time.sleep(ACME_WRITES_WITHIN)
         self.device.create(DEVICE, 3, "m2m:cnt", rn="last-change")
+        self.app.update(f"{REMOTE_DEVICE}/data/values", "m2m:sub", lbl=["last-change"])
         time.sleep(ACME_WRITES_WITHIN)
         edge = self.banyan.processes[-1]
         with self.acme.killed(0):
