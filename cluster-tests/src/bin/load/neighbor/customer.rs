@@ -7,6 +7,9 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster_tests::http::Connection;
 use cluster_tests::mqtt;
 use cluster_tests::reference::{Client, Installation};
+use http_body_util::BodyExt;
+use hyper::{Request, client::conn::http1, header};
+use hyper_util::rt::TokioIo;
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Fallible;
@@ -63,11 +66,39 @@ impl Customer {
     }
 
     pub(super) fn head(&self, line: &str, headers: &str) -> String {
-        let login = BASE64_STANDARD.encode(format!("{}:{}", self.name, self.password));
         format!(
-            "{line} HTTP/1.1\r\nHost: {}:{PUBLIC_PORT}\r\nAuthorization: Basic {login}\r\n{headers}\r\n",
-            self.edge
+            "{line} HTTP/1.1\r\nHost: {}\r\nAuthorization: {}\r\n{headers}\r\n",
+            self.host(),
+            self.authorization()
         )
+    }
+
+    /// Reads a path below the application, and returns the status if that is one of the expected ones. The body is
+    /// discarded as it arrives, because buffering many megabytes would take CPU time from the measured processes.
+    pub(super) async fn download(&self, below: &str, expected: &[u16]) -> Fallible<u16> {
+        let (mut sender, connection) = http1::handshake(TokioIo::new(self.connect().await?)).await?;
+        // The response or its body reports the errors of the connection.
+        tokio::spawn(connection);
+        let request = Request::get(format!("{}{below}", self.path))
+            .header(header::HOST, self.host())
+            .header(header::AUTHORIZATION, self.authorization())
+            .body(String::new())?;
+        let mut response = sender.send_request(request).await?;
+        let status = response.status().as_u16();
+        if !expected.contains(&status) {
+            let body = response.collect().await?.to_bytes();
+            return Err(format!("GET {below}: {status} {}", String::from_utf8_lossy(&body)).into());
+        }
+        while response.frame().await.transpose()?.is_some() {}
+        Ok(status)
+    }
+
+    fn host(&self) -> String {
+        format!("{}:{PUBLIC_PORT}", self.edge)
+    }
+
+    fn authorization(&self) -> String {
+        format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", self.name, self.password)))
     }
 }
 

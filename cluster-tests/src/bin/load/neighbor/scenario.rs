@@ -153,9 +153,10 @@ impl Neighbor<'_> {
                 Ok(format!("{complete} of {} queries complete", statuses.len()))
             }
             Scenario::Websockets => {
+                let frame = large_frame(&self.customer.name);
                 let mut sockets = Vec::new();
                 for _ in 0..self.scaled(WEBSOCKETS) {
-                    sockets.push(timeout(TIMEOUT, self.websocket()).await??);
+                    sockets.push(timeout(TIMEOUT, self.websocket(&frame)).await??);
                 }
                 sleep(self.duration()).await;
                 Ok(format!("{} open", sockets.len()))
@@ -310,20 +311,18 @@ impl Neighbor<'_> {
 
     /// Repeats a query, and returns the statuses.
     async fn query(&self) -> Fallible<Vec<u16>> {
-        let request = self.customer.get("/readings?since=2020-01-01&every=1s&combine=sum&format=jsonl", "");
+        let query = "/readings?since=2020-01-01&every=1s&combine=sum&format=jsonl";
         let start = Instant::now();
         let mut statuses = Vec::new();
         while start.elapsed() < self.duration() {
-            let mut connection = Connection::over(self.customer.connect().await?);
-            statuses.push(timeout(TIMEOUT, exchange(&mut connection, &request, &[200, 503])).await??);
+            statuses.push(timeout(TIMEOUT, self.customer.download(query, &[200, 503])).await??);
             sleep(Duration::from_secs(1)).await;
         }
         Ok(statuses)
     }
 
-    /// Opens a WebSocket and sends a large value to a missing container, which keeps the disks small.
-    async fn websocket(&self) -> Fallible<TcpStream> {
-        let name = &self.customer.name;
+    /// Opens a WebSocket, sends a frame, and waits for the response.
+    async fn websocket(&self, frame: &[u8]) -> Fallible<TcpStream> {
         let headers = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: oneM2M.json\r\n";
         let mut socket = self.customer.connect().await?;
@@ -335,15 +334,20 @@ impl Neighbor<'_> {
         if !head.starts_with(b"HTTP/1.1 101") {
             return Err(String::from_utf8_lossy(&head).into());
         }
-        let content = json!({"m2m:cin": {"con": "a".repeat(LARGE_VALUE_BYTES)}});
-        let to = format!("cse-in/{name}/missing");
-        let message = json!({"op": 1, "ty": 4, "to": to, "fr": name, "rqi": "1", "rvi": "3", "pc": content})
-            .to_string();
-        // A text frame with a 64-bit length and a mask of zeros.
-        let length = (message.len() as u64).to_be_bytes();
-        socket.write_all(&[&[0x81, 0xff], &length[..], &[0; 4], message.as_bytes()].concat()).await?;
+        socket.write_all(frame).await?;
         if socket.read_u8().await? == 0x81 { Ok(socket) } else { Err("the edge closed a WebSocket".into()) }
     }
+}
+
+/// Returns a WebSocket frame with a large value for a missing container of an application, which keeps the disks small.
+fn large_frame(name: &str) -> Vec<u8> {
+    let content = json!({"m2m:cin": {"con": "a".repeat(LARGE_VALUE_BYTES)}});
+    let to = format!("cse-in/{name}/missing");
+    let message =
+        json!({"op": 1, "ty": 4, "to": to, "fr": name, "rqi": "1", "rvi": "3", "pc": content}).to_string();
+    // A text frame with a 64-bit length and a mask of zeros.
+    let length = (message.len() as u64).to_be_bytes();
+    [&[0x81, 0xff], &length[..], &[0; 4], message.as_bytes()].concat()
 }
 
 fn stream(customer: &Customer, _number: usize) -> String {
