@@ -32,9 +32,11 @@ use banyan_model::{
 };
 use banyan_proto::{
     convert,
+    release::LaterFeature,
     v1::{self, merge_step::Kind},
 };
-use banyan_storage::{Batch, GroupState};
+use banyan_raft::internal::uses;
+use banyan_storage::{Batch, GroupId, GroupState};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -268,9 +270,20 @@ impl Takeover<'_> {
             [] => vec![all(shard, 0)],
             some => some.to_vec(),
         };
-        let slots = Some((self.closed.first, self.closed.last));
+        // A range from before a split can reach into this shard's slots, where it would change the IDs of requests.
+        // Replicas must store the same list, and those of release 0.4.0 keep such a range.
+        let clips_ranges = uses(GroupId(self.own.shard.0), self.own.state, LaterFeature::SteppedDeletion)
+            .map_err(|error| ViewError::Raft(error.to_string()))?;
         let of_above = with_first(&self.closed.acceptors, self.above.shard);
-        let of_above = of_above.into_iter().map(|one| Acceptor { slots: one.slots.or(slots), ..one });
+        let of_above = of_above.into_iter().filter_map(|one| {
+            let (first, last) = match one.slots {
+                Some((first, last)) if clips_ranges => {
+                    (first.max(self.closed.first), last.min(self.closed.last))
+                }
+                slots => slots.unwrap_or((self.closed.first, self.closed.last)),
+            };
+            (first <= last).then_some(Acceptor { slots: Some((first, last)), ..one })
+        });
         let mut acceptors = with_first(&territory.acceptors, self.own.shard);
         acceptors.extend(of_above);
         acceptors.push(all(self.own.shard, own.next.max(above.next)));

@@ -14,6 +14,7 @@ use banyan_model::{
     placement::{MergeStepKind, Shard},
 };
 use banyan_storage::Store;
+use prost::Message as _;
 use rand::{SeedableRng, rngs::StdRng};
 
 /// An unsplit shard, and the two halves of an identical shard in a separate store.
@@ -157,4 +158,50 @@ fn requests_keep_their_accepting_shard_after_a_merge() {
     };
     let of = |slot, number| territory.acceptor(OLD, Slot(slot), number);
     assert_eq!([of(49, 7), of(50, 7), of(99, 299), of(99, 300)], [OLD, NEW, NEW, OLD]);
+}
+
+/// A shard has taken the slots 40 to 99 at request 100, and was split at request 200. Merges its halves at request 300,
+/// and returns the slots and numbers of the requests whose accepting shard, and therefore whose ID, has changed.
+fn requests_changed_by_a_second_merge(split_at: u64, features: &v1::Features) -> Vec<(u64, u64)> {
+    let all = |from, shard| Acceptor { from, shard, slots: None };
+    let taken = Acceptor { slots: Some((Slot(40), Slot(99))), ..all(0, ShardId(77)) };
+    let shard = Shard::founded(OLD, Slot(0), Slot(split_at - 1), Vec::new());
+    let lower =
+        Territory { acceptors: vec![all(0, OLD), taken, all(100, OLD)], ..Territory::founded(&shard) };
+    let mut upper =
+        Territory { first: Slot(split_at), last: Slot(199), closed_since: Some(7), ..lower.clone() };
+    upper.acceptors.push(all(200, NEW));
+
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir.path().join("data"), Default::default()).unwrap();
+    let replica = TestReplica::of(&store, &shard);
+    let totals = convert::record_to_bytes(&Record::Kept(RequestTotals { entries: 1, octets: 1, next: 300 }));
+    let mut batch = Batch::default();
+    batch.put(view::physical(OLD, Space::Shard, &Key::kept_of_shard().bytes), totals, false);
+    batch.put(view::territory_key(NEW), upper.to_bytes().into(), false);
+    batch.put([&[2], &OLD.0.to_be_bytes()[..], b"f"].concat(), features.encode_to_vec().into(), false);
+    replica.state.commit(batch);
+
+    let merge = Some(v1::MergeStep { since: 7, kind: Some(MergeStepKind::Take(NEW).into()) });
+    let part = v1::Part { records_max: 100, bytes_max: 1 << 20, merge, ..Default::default() };
+    let merged = apply(OLD, &lower, &replica.state, &part, &mut Batch::default()).unwrap().unwrap();
+    assert_eq!(merged.last, upper.last);
+    let has_changed = |&(slot, number): &(u64, u64)| {
+        let (owner, before) = if slot < split_at { (OLD, &lower) } else { (NEW, &upper) };
+        merged.acceptor(OLD, Slot(slot), number) != before.acceptor(owner, Slot(slot), number)
+    };
+    (0..200).flat_map(|slot| [50, 150, 250].map(|number| (slot, number))).filter(has_changed).collect()
+}
+
+#[test]
+fn requests_keep_their_ids_after_a_merge_a_split_and_another_merge() {
+    let features = v1::Features { features: vec![LaterFeature::SteppedDeletion.into()] };
+    for split_at in [20, 40, 41, 99, 100, 150] {
+        assert_eq!(requests_changed_by_a_second_merge(split_at, &features), [], "split at {split_at}");
+    }
+}
+
+#[test]
+fn a_second_merge_works_as_in_release_0_4_0_until_the_feature_is_enabled() {
+    assert_eq!(requests_changed_by_a_second_merge(41, &v1::Features::default()), [(40, 150), (40, 250)]);
 }
