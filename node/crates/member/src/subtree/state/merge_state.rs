@@ -16,6 +16,8 @@
 //! Invariants: the effect of a step depends only on the states of the two shards, of which the upper one is the same on
 //! all nodes; a repeated step of an earlier merge has no effect.
 
+mod acceptors;
+
 use super::{
     clock::Clock,
     split_state::{BYTES_MAX, RECORDS_MAX, StepContext},
@@ -32,11 +34,9 @@ use banyan_model::{
 };
 use banyan_proto::{
     convert,
-    release::LaterFeature,
     v1::{self, merge_step::Kind},
 };
-use banyan_raft::internal::uses;
-use banyan_storage::{Batch, GroupId, GroupState};
+use banyan_storage::{Batch, GroupState};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -265,29 +265,14 @@ impl Takeover<'_> {
         if own.entries + above.entries == 0 {
             return Ok(Vec::new());
         }
-        let all = |shard, from| Acceptor { from, shard, slots: None };
-        let with_first = |acceptors: &[Acceptor], shard| match acceptors {
-            [] => vec![all(shard, 0)],
-            some => some.to_vec(),
-        };
-        // A range from before a split can reach into this shard's slots, where it would change the IDs of requests.
-        // Replicas must store the same list, and those of release 0.4.0 keep such a range.
-        let clips_ranges = uses(GroupId(self.own.shard.0), self.own.state, LaterFeature::SteppedDeletion)
-            .map_err(|error| ViewError::Raft(error.to_string()))?;
-        let of_above = with_first(&self.closed.acceptors, self.above.shard);
-        let of_above = of_above.into_iter().filter_map(|one| {
-            let (first, last) = match one.slots {
-                Some((first, last)) if clips_ranges => {
-                    (first.max(self.closed.first), last.min(self.closed.last))
-                }
-                slots => slots.unwrap_or((self.closed.first, self.closed.last)),
-            };
-            (first <= last).then_some(Acceptor { slots: Some((first, last)), ..one })
-        });
-        let mut acceptors = with_first(&territory.acceptors, self.own.shard);
-        acceptors.extend(of_above);
-        acceptors.push(all(self.own.shard, own.next.max(above.next)));
-        Ok(acceptors)
+        let next = own.next.max(above.next);
+        let shards = [(self.own.shard, territory), (self.above.shard, &self.closed)];
+        // All replicas must store the same list.
+        Ok(if view::uses_stepped_deletion(self.own.shard, self.own.state)? {
+            acceptors::merge(shards, next)
+        } else {
+            acceptors::concatenate(shards, next)
+        })
     }
 }
 

@@ -45,8 +45,14 @@ pub(crate) struct Territory {
 pub(crate) struct Acceptor {
     pub(crate) from: u64,
     pub(crate) shard: ShardId,
-    /// Set if the shard accepted only the requests in these slots, which came from another shard.
+    /// Set if the shard accepted only the requests in these slots.
     pub(crate) slots: Option<(Slot, Slot)>,
+}
+
+impl Acceptor {
+    pub(super) fn covers(&self, slot: Slot) -> bool {
+        self.slots.is_none_or(|(first, last)| first <= slot && slot <= last)
+    }
 }
 
 /// A takeover of another shard's records, which are copied up to `copied_to`.
@@ -176,10 +182,7 @@ impl Territory {
 
     /// Returns the shard that accepted the asynchronous request with this number and slot.
     pub(crate) fn acceptor(&self, own: ShardId, slot: Slot, number: u64) -> ShardId {
-        let accepted = |acceptor: &&Acceptor| {
-            let is_of = |(first, last)| first <= slot && slot <= last;
-            acceptor.from <= number && acceptor.slots.is_none_or(is_of)
-        };
+        let accepted = |acceptor: &&Acceptor| acceptor.from <= number && acceptor.covers(slot);
         self.acceptors.iter().rev().find(accepted).map_or(own, |acceptor| acceptor.shard)
     }
 

@@ -191,9 +191,7 @@ impl<'a> View<'a> {
 
     /// Returns true if the shard's log has enabled the feature `stepped-deletion`.
     pub(super) fn deletes_in_steps(&self) -> Result<bool, ViewError> {
-        let feature = banyan_proto::release::LaterFeature::SteppedDeletion;
-        banyan_raft::internal::uses(banyan_storage::GroupId(self.shard.0), &self.base, feature)
-            .map_err(|error| ViewError::Raft(error.to_string()))
+        uses_stepped_deletion(self.shard, &self.base)
     }
 
     /// Returns true if a key needs no lookup in `top`, which is this view or a staged view on top of it.
@@ -730,6 +728,13 @@ impl StagedView<'_> {
         }
         Ok(())
     }
+}
+
+/// Like [`View::deletes_in_steps`], for a log entry that reads the stored state directly.
+pub(super) fn uses_stepped_deletion(shard: ShardId, state: &ReadView<'_>) -> Result<bool, ViewError> {
+    let feature = banyan_proto::release::LaterFeature::SteppedDeletion;
+    banyan_raft::internal::uses(banyan_storage::GroupId(shard.0), state, feature)
+        .map_err(|error| ViewError::Raft(error.to_string()))
 }
 
 #[cfg(test)]

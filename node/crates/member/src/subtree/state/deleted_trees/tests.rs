@@ -8,7 +8,7 @@ mod shared_bodies;
 use crate::subtree::{
     simulation::SimulatedReplica,
     state::{
-        split_state::tests::{AT, NEW, OLD, part},
+        split_state::tests::{AT, NEW, OLD, enable_stepped_deletion, part},
         territory::Territory,
         view,
     },
@@ -28,10 +28,9 @@ use banyan_model::{
     tree::Tree,
     value::{ContentForm, NamedReference, Struct},
 };
-use banyan_proto::{convert, internal::deletion::step_to_bytes, release::LaterFeature, v1};
+use banyan_proto::{convert, internal::deletion::step_to_bytes, v1};
 use banyan_storage::{Batch, GroupId, GroupState, Store};
 use bytes::Bytes;
-use prost::Message;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
@@ -82,10 +81,7 @@ impl TestShard {
 
     /// Enables the feature in a running replica, as its Raft group does.
     fn enable_steps(&mut self) {
-        let features = v1::Features { features: vec![LaterFeature::SteppedDeletion.into()] };
-        let mut batch = Batch::default();
-        batch.put([&[2], &OLD.0.to_be_bytes()[..], b"f"].concat(), features.encode_to_vec().into(), false);
-        self.state.commit(batch);
+        enable_stepped_deletion(&self.state);
         self.replica.replica().applied();
     }
 

@@ -6,7 +6,7 @@
 use super::*;
 use crate::subtree::state::split_state::{
     ELSEWHERE,
-    tests::{AT, NEW, OLD, TestReplica, operation, part},
+    tests::{AT, NEW, OLD, TestReplica, enable_stepped_deletion, operation, part},
 };
 use banyan_model::{
     Command, Entity, Path, RequestId, Timestamp,
@@ -14,8 +14,7 @@ use banyan_model::{
     placement::{MergeStepKind, Shard},
 };
 use banyan_storage::Store;
-use prost::Message as _;
-use rand::{SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// An unsplit shard, and the two halves of an identical shard in a separate store.
 struct Pair {
@@ -160,48 +159,127 @@ fn requests_keep_their_accepting_shard_after_a_merge() {
     assert_eq!([of(49, 7), of(50, 7), of(99, 299), of(99, 300)], [OLD, NEW, NEW, OLD]);
 }
 
-/// A shard has taken the slots 40 to 99 at request 100, and was split at request 200. Merges its halves at request 300,
-/// and returns the slots and numbers of the requests whose accepting shard, and therefore whose ID, has changed.
-fn requests_changed_by_a_second_merge(split_at: u64, features: &v1::Features) -> Vec<(u64, u64)> {
-    let all = |from, shard| Acceptor { from, shard, slots: None };
-    let taken = Acceptor { slots: Some((Slot(40), Slot(99))), ..all(0, ShardId(77)) };
-    let shard = Shard::founded(OLD, Slot(0), Slot(split_at - 1), Vec::new());
-    let lower =
-        Territory { acceptors: vec![all(0, OLD), taken, all(100, OLD)], ..Territory::founded(&shard) };
-    let mut upper =
-        Territory { first: Slot(split_at), last: Slot(199), closed_since: Some(7), ..lower.clone() };
-    upper.acceptors.push(all(200, NEW));
+/// Shards that are split and merged by real log entries, and the requests that they have accepted.
+struct History {
+    store: Store,
+    /// In the order of their slots.
+    shards: Vec<(ShardId, TestReplica)>,
+    /// The slot, number and accepting shard of each request.
+    requests: Vec<(Slot, u64, ShardId)>,
+    changes: u64,
+    _dir: tempfile::TempDir,
+}
 
-    let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(&dir.path().join("data"), Default::default()).unwrap();
-    let replica = TestReplica::of(&store, &shard);
-    let totals = convert::record_to_bytes(&Record::Kept(RequestTotals { entries: 1, octets: 1, next: 300 }));
-    let mut batch = Batch::default();
-    batch.put(view::physical(OLD, Space::Shard, &Key::kept_of_shard().bytes), totals, false);
-    batch.put(view::territory_key(NEW), upper.to_bytes().into(), false);
-    batch.put([&[2], &OLD.0.to_be_bytes()[..], b"f"].concat(), features.encode_to_vec().into(), false);
-    replica.state.commit(batch);
+impl History {
+    const LAST: u64 = 15;
 
-    let merge = Some(v1::MergeStep { since: 7, kind: Some(MergeStepKind::Take(NEW).into()) });
-    let part = v1::Part { records_max: 100, bytes_max: 1 << 20, merge, ..Default::default() };
-    let merged = apply(OLD, &lower, &replica.state, &part, &mut Batch::default()).unwrap().unwrap();
-    assert_eq!(merged.last, upper.last);
-    let has_changed = |&(slot, number): &(u64, u64)| {
-        let (owner, before) = if slot < split_at { (OLD, &lower) } else { (NEW, &upper) };
-        merged.acceptor(OLD, Slot(slot), number) != before.acceptor(owner, Slot(slot), number)
-    };
-    (0..200).flat_map(|slot| [50, 150, 250].map(|number| (slot, number))).filter(has_changed).collect()
+    /// Returns one shard without features.
+    fn new() -> History {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("data"), Default::default()).unwrap();
+        let shard = Shard::founded(OLD, Slot(0), Slot(History::LAST), Vec::new());
+        let replica = TestReplica::of(&store, &shard);
+        let mut batch = Batch::default();
+        batch.put(view::territory_key(OLD), Territory::founded(&shard).to_bytes().into(), false);
+        replica.state.commit(batch);
+        History { store, shards: vec![(OLD, replica)], requests: Vec::new(), changes: 0, _dir: dir }
+    }
+
+    fn territory(&self, index: usize) -> Territory {
+        let (shard, replica) = &self.shards[index];
+        Territory::read(*shard, &replica.state.view()).unwrap().unwrap()
+    }
+
+    /// Uses up one request number of a shard, for a request that could be in any of its slots.
+    fn accept(&mut self, index: usize) {
+        let Territory { first, last, .. } = self.territory(index);
+        let (shard, replica) = &self.shards[index];
+        let key = Key::kept_of_shard();
+        let totals = StepContext { shard: *shard, state: &replica.state.view(), maxima: (1, 1) }.kept(&key);
+        let number = totals.unwrap().unwrap_or_default().next;
+        self.requests.extend((first.0..=last.0).map(|slot| (Slot(slot), number, *shard)));
+        let totals = Record::Kept(RequestTotals { entries: 1, octets: 1, next: number + 1 });
+        let mut batch = Batch::default();
+        batch.put(view::physical(*shard, key.space, &key.bytes), convert::record_to_bytes(&totals), false);
+        replica.state.commit(batch);
+    }
+
+    fn split(&mut self, index: usize, at: u64) {
+        self.changes += 1;
+        let child =
+            Shard::founded(ShardId(OLD.0 + self.changes), Slot(at), self.territory(index).last, Vec::new());
+        let parent = &self.shards[index].1;
+        let copy =
+            v1::Part { child: child.id.0, at, records_max: 100, bytes_max: 1 << 20, ..Default::default() };
+        for step in
+            [copy.clone(), v1::Part { voters: vec![1], ..copy.clone() }, v1::Part { born: true, ..copy }]
+        {
+            parent.apply(&convert::part_to_bytes(step));
+        }
+        assert_eq!(self.territory(index).last, Slot(at - 1));
+        parent.state.make_durable().unwrap();
+        self.shards.insert(index + 1, (child.id, TestReplica::of(&self.store, &child)));
+        self.accept(index + 1);
+    }
+
+    /// Merges a shard with the one above it.
+    fn merge(&mut self, index: usize) {
+        self.changes += 1;
+        let (upper, replica) = self.shards.remove(index + 1);
+        replica.apply(&step(self.changes, MergeStepKind::Close));
+        replica.state.make_durable().unwrap();
+        self.shards[index].1.apply(&step(self.changes, MergeStepKind::Take(upper)));
+        assert_eq!(self.territory(index).taken_since, self.changes);
+    }
+
+    /// Returns the slots and numbers of the requests whose accepting shard, and therefore whose ID, has changed.
+    fn changed_requests(&self) -> Vec<(u64, u64)> {
+        let mut changed = Vec::new();
+        for (index, (owner, _)) in self.shards.iter().enumerate() {
+            let territory = self.territory(index);
+            for &(slot, number, shard) in &self.requests {
+                if territory.has(slot) && territory.acceptor(*owner, slot, number) != shard {
+                    changed.push((slot.0, number));
+                }
+            }
+        }
+        changed
+    }
 }
 
 #[test]
-fn requests_keep_their_ids_after_a_merge_a_split_and_another_merge() {
-    let features = v1::Features { features: vec![LaterFeature::SteppedDeletion.into()] };
-    for split_at in [20, 40, 41, 99, 100, 150] {
-        assert_eq!(requests_changed_by_a_second_merge(split_at, &features), [], "split at {split_at}");
+fn requests_keep_their_ids_and_the_list_stays_short_through_random_splits_and_merges() {
+    for seed in 0..banyan_testkit::form::size(2, 20) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut history = History::new();
+        enable_stepped_deletion(&history.shards[0].1.state);
+        while history.changes < 60 {
+            let index = rng.random_range(0..history.shards.len());
+            let Territory { first, last, .. } = history.territory(index);
+            match rng.random_range(0..4) {
+                0 if first < last => history.split(index, rng.random_range(first.0 + 1..=last.0)),
+                1 | 2 if index + 1 < history.shards.len() => history.merge(index),
+                _ => history.accept(index),
+            }
+            assert_eq!(history.changed_requests(), [], "seed {seed}");
+            let entries = history.territory(index).acceptors.len() as u64;
+            assert!(entries <= 2 * history.changes, "seed {seed}: {entries} entries");
+        }
     }
 }
 
 #[test]
 fn a_second_merge_works_as_in_release_0_4_0_until_the_feature_is_enabled() {
-    assert_eq!(requests_changed_by_a_second_merge(41, &v1::Features::default()), [(40, 150), (40, 250)]);
+    for (is_enabled, changed) in [(false, vec![(4, 1)]), (true, Vec::new())] {
+        let mut history = History::new();
+        history.split(0, 4);
+        history.merge(0);
+        history.split(0, 5);
+        history.accept(0);
+        if is_enabled {
+            enable_stepped_deletion(&history.shards[0].1.state);
+        }
+        history.merge(0);
+        assert_eq!(history.changed_requests(), changed);
+    }
 }

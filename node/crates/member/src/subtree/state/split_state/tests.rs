@@ -14,8 +14,10 @@ use banyan_model::{
     primitive::{Conditions, NotifyMedia},
     value::ContentForm,
 };
+use banyan_proto::release::LaterFeature;
 use banyan_raft::Replica;
 use banyan_storage::{GroupId, Store};
+use prost::Message as _;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::sync::Arc;
 
@@ -68,6 +70,14 @@ impl TestReplica {
         assert!(self.state.view().get(&view::newest_key(shard)).unwrap().is_some());
         (own, slots)
     }
+}
+
+/// Enables the feature `stepped-deletion` in the state of the shard [`OLD`], as its Raft group does.
+pub(in crate::subtree::state) fn enable_stepped_deletion(state: &GroupState) {
+    let features = v1::Features { features: vec![LaterFeature::SteppedDeletion.into()] };
+    let mut batch = Batch::default();
+    batch.put([&[2], &OLD.0.to_be_bytes()[..], b"f"].concat(), features.encode_to_vec().into(), false);
+    state.commit(batch);
 }
 
 fn path(text: &str) -> Path {
