@@ -43,8 +43,10 @@ impl RequestRouter {
     pub(super) fn write_after_device(&self, open: OpenRequest) {
         let router = self.clone();
         crate::task::spawn(async move {
-            if open.shard.knows(open.id).unwrap_or_default() {
-                return open.write(None);
+            match open.shard.knows(open.id) {
+                Ok(true) => return open.write(None),
+                Ok(false) => {}
+                Err(error) => return open.ticket.answer(open.responsible.encode(Err(error))),
             }
             let (admission, stored) = match open.shard.admit(&open.request, open.deadline).await {
                 Ok(Ok((admission, Some(stored)))) => (admission, stored),
