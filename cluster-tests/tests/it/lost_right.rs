@@ -2,6 +2,7 @@
 //! sleeping, the accessRight is in another shard or on other nodes, or the leader that should report the change is
 //! killed.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use banyan_http::{AnswerBody, Client, ClientConfig};
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
+use cluster_tests::fault::Signal;
 use cluster_tests::process::POLL;
 use cluster_tests::subscriber::Subscriber;
 use http::{Request, StatusCode};
@@ -18,6 +20,8 @@ use tokio::time::{sleep, timeout};
 use crate::support::{beside, cluster, expect};
 
 const WITHIN: Duration = Duration::from_secs(20);
+/// Longer than the lease of an accessRight and the wait for a sleeping shard together.
+const STALL: Duration = Duration::from_secs(4);
 const REPLICAS: usize = 3;
 const OWNER: &str = "/m2m/applications/owner";
 const READER: &str = "/m2m/applications/reader";
@@ -40,17 +44,26 @@ async fn grant(cluster: &Cluster, name: &str, holder: &str) -> String {
 }
 
 /// Creates an application governed by `right` in a different shard, and returns its path. If there are more nodes than
-/// replicas, that shard's leader has no replica of the accessRight.
+/// replicas, the two shards share only one node, which leads neither.
 async fn application_apart(cluster: &Cluster, name: &str, right: &str) -> String {
     let shard = cluster.shard(OWNER).await;
+    let owner_nodes = replica_nodes(cluster, OWNER).await;
     for number in 0..100 {
         let id = format!("{name}{number}");
         let path = format!("/m2m/applications/{id}");
         if cluster.shard(&path).await == shard {
             continue;
         }
-        if cluster.len() > REPLICAS && leader_holds(cluster, &path, shard).await {
-            continue;
+        if cluster.len() > REPLICAS {
+            let nodes = replica_nodes(cluster, &path).await;
+            if nodes.intersection(&owner_nodes).count() > 1 {
+                continue;
+            }
+            for (path, unshared) in [(OWNER, &owner_nodes - &nodes), (&path, &nodes - &owner_nodes)] {
+                if !unshared.contains(&cluster.leader(path).await) {
+                    cluster.transfer(path, *unshared.first().expect("two nodes")).await;
+                }
+            }
         }
         let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
         expect("data", 201, owner.create("/m2m/applications", &body::application(&id, Some(right))).await);
@@ -59,10 +72,15 @@ async fn application_apart(cluster: &Cluster, name: &str, right: &str) -> String
     panic!("no shard is apart from shard {shard}");
 }
 
-/// Returns true if the leader of the shard that owns `path` has a replica of `shard`.
-async fn leader_holds(cluster: &Cluster, path: &str, shard: u64) -> bool {
-    let status = cluster.status(cluster.leader(path).await).await.expect("a response");
-    status.groups.iter().any(|group| group.group == shard)
+/// Returns the nodes with a replica of the shard that owns `path`.
+async fn replica_nodes(cluster: &Cluster, path: &str) -> BTreeSet<usize> {
+    let shard = cluster.shard(path).await;
+    let mut nodes = BTreeSet::new();
+    for node in 0..cluster.len() {
+        let status = cluster.status(node).await.expect("a response");
+        nodes.extend(status.groups.iter().any(|group| group.group == shard).then_some(node));
+    }
+    nodes
 }
 
 /// Creates an application governed by a new accessRight, and subscribes to it as the reader. Returns the accessRight's
@@ -85,10 +103,10 @@ async fn wait_for_end(subscriber: &Subscriber, name: &str, lost: Instant) {
     eprintln!("{name}: the subscription ended {:?} after the loss", lost.elapsed());
 }
 
-/// Opens the live stream of a new container, which the reader may read.
-async fn watch(cluster: &Cluster, right: &str) -> AnswerBody {
+/// Opens the live stream of a new container, which the reader may read. Also returns the path of its application.
+async fn watch(cluster: &Cluster, name: &str, right: &str) -> (AnswerBody, String) {
     let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
-    let path = application_apart(cluster, "watched", right).await;
+    let path = application_apart(cluster, name, right).await;
     let containers = format!("{path}/containers");
     expect("container", 201, owner.create(&containers, &body::container("data", Some(right), None)).await);
     let client = Client::new(ClientConfig::default());
@@ -100,7 +118,7 @@ async fn watch(cluster: &Cluster, right: &str) -> AnswerBody {
             .expect("a request");
         let response = client.open(request, WITHIN).await.expect("a response");
         match response.status() {
-            StatusCode::OK => return response.into_body(),
+            StatusCode::OK => return (response.into_body(), path),
             // The shard is not ready yet.
             StatusCode::SERVICE_UNAVAILABLE => sleep(POLL).await,
             status => panic!("{status}"),
@@ -148,7 +166,7 @@ fn a_revoked_permission_terminates_a_subscription_in_a_sleeping_shard() {
         let subscriber = Subscriber::start().await;
 
         let stream_right = grant(&cluster, "watched", READER).await;
-        let stream = watch(&cluster, &stream_right).await;
+        let (stream, _) = watch(&cluster, "watched", &stream_right).await;
         let lost = revoke(&mut owner, &stream_right).await;
         wait_for_end_of_stream(stream, lost).await;
 
@@ -156,7 +174,15 @@ fn a_revoked_permission_terminates_a_subscription_in_a_sleeping_shard() {
         let deleted = subscribe(&cluster, &subscriber, "deleted", READER).await;
         subscribe(&cluster, &subscriber, "group", &format!("{groups}/readers")).await;
         let killed = subscribe(&cluster, &subscriber, "killed", READER).await;
+        let regranted = grant(&cluster, "regranted", READER).await;
+        let (stream, _) = watch(&cluster, "regranted", &regranted).await;
         cluster.wait_asleep(WITHIN).await;
+
+        // This group becomes the holder only after the stream has opened.
+        let watchers = body::group("watchers", "APPLICATION", &[READER.to_owned()]);
+        expect("group", 201, reader.create(&groups, &watchers).await);
+        let watchers = format!("{groups}/watchers");
+        expect("regrant", 200, owner.update(&regranted, &right(None, &[&watchers])).await);
 
         let lost = revoke(&mut owner, &changed).await;
         wait_for_end(&subscriber, "changed", lost).await;
@@ -168,6 +194,10 @@ fn a_revoked_permission_terminates_a_subscription_in_a_sleeping_shard() {
         cluster.wait_asleep(WITHIN).await;
         expect("delete the group", 204, reader.delete(&format!("{groups}/readers")).await);
         wait_for_end(&subscriber, "group", Instant::now()).await;
+
+        cluster.wait_asleep(WITHIN).await;
+        expect("delete the new holder", 204, reader.delete(&watchers).await);
+        wait_for_end_of_stream(stream, Instant::now()).await;
 
         cluster.wait_asleep(WITHIN).await;
         let leader = cluster.leader(OWNER).await;
@@ -194,7 +224,7 @@ fn a_revoked_permission_reaches_nodes_without_a_replica_of_the_access_right() {
     beside(Duration::from_secs(120), || async {
         let config =
             Config { nodes: 5, edges: 1, shards: 10, hibernate_after_ms: Some(600), ..Config::default() };
-        let cluster = cluster(config).await;
+        let mut cluster = cluster(config).await;
         let mut owner = cluster.device(OWNER).with_timeout(WITHIN);
         for name in ["owner", "reader"] {
             let application = body::application(name, None);
@@ -207,9 +237,21 @@ fn a_revoked_permission_reaches_nodes_without_a_replica_of_the_access_right() {
         wait_for_end(&subscriber, "changed", lost).await;
 
         let stream_right = grant(&cluster, "watched", READER).await;
-        let stream = watch(&cluster, &stream_right).await;
+        let (stream, _) = watch(&cluster, "watched", &stream_right).await;
         wait_asleep(&cluster).await;
         let lost = revoke(&mut owner, &stream_right).await;
+        wait_for_end_of_stream(stream, lost).await;
+
+        // The message arrives while the leader has no quorum, and therefore cannot read.
+        let stream_right = grant(&cluster, "stalled", READER).await;
+        let (stream, path) = watch(&cluster, "stalled", &stream_right).await;
+        wait_asleep(&cluster).await;
+        let mut followers = replica_nodes(&cluster, &path).await;
+        followers.remove(&cluster.leader(&path).await);
+        let lost = revoke(&mut owner, &stream_right).await;
+        followers.iter().for_each(|node| cluster.signal_node(*node, Signal::Stop));
+        sleep(STALL).await;
+        followers.iter().for_each(|node| cluster.signal_node(*node, Signal::Continue));
         wait_for_end_of_stream(stream, lost).await;
     });
 }

@@ -10,6 +10,7 @@ use banyan_model::{
 use banyan_net::{FairPermit, FairPool, TenantId, TenantMemory};
 use banyan_proto::v1;
 use futures_util::{Stream, future::Either, stream};
+use tokio::task::JoinSet;
 
 /// This node has reached its limit of watches, in total or for this tenant.
 #[derive(Debug, thiserror::Error)]
@@ -57,19 +58,13 @@ impl RequestRouter {
                 Ok(Either::Left(stream::iter([last(responsible.redirection(None))])))
             }
             Ok(observer) => {
+                let mut registration = JoinSet::new();
                 if let Some(watched) = watched {
-                    let router = self.clone();
-                    let check_permission = observer.permission_check();
-                    crate::task::spawn(async move {
-                        // If this fails, a revoked permission still closes the watch at the next instance.
-                        if router.depend_on_rights_over(&shard, [watched].into()).await.is_ok() {
-                            // The permission may have been revoked earlier and still be cached until its lease expires.
-                            tokio::time::sleep(router.inner.config.rights_lease).await;
-                            check_permission();
-                        }
-                    });
+                    let task = self.clone().register_watch(shard, watched, observer.permission_check());
+                    crate::task::spawn_in(&mut registration, task);
                 }
-                let open = Some((observer, permit, responsible));
+                let open =
+                    Some(OpenWatch { observer, responsible, _permit: permit, _registration: registration });
                 Ok(Either::Right(stream::unfold(open, next)))
             }
             Err(error) => Ok(Either::Left(stream::iter([last(responsible.not_leading(&error))]))),
@@ -122,12 +117,18 @@ impl RequestRouter {
     }
 }
 
-type OpenObserver = (Observer, FairPermit, ResponsibleShard);
+struct OpenWatch {
+    observer: Observer,
+    responsible: ResponsibleShard,
+    _permit: FairPermit,
+    /// The retries of the registration end with the watch.
+    _registration: JoinSet<()>,
+}
 
 /// Waits for the next message. `open` is `None` after the last message.
-async fn next(open: Option<OpenObserver>) -> Option<(v1::Arrivals, Option<OpenObserver>)> {
-    let (mut observer, permit, responsible) = open?;
-    Some(match observer.next().await {
+async fn next(open: Option<OpenWatch>) -> Option<(v1::Arrivals, Option<OpenWatch>)> {
+    let mut watch = open?;
+    Some(match watch.observer.next().await {
         Ok(Arrived { container, retained, complete_before, is_unreadable }) => {
             let (container, instances) = container.unzip();
             let arrivals = v1::Arrivals {
@@ -138,10 +139,10 @@ async fn next(open: Option<OpenObserver>) -> Option<(v1::Arrivals, Option<OpenOb
                 unreadable: is_unreadable,
                 retained,
             };
-            (arrivals, Some((observer, permit, responsible)))
+            (arrivals, Some(watch))
         }
         Err(error) => {
-            let not_leader = Some(responsible.not_leading(&error));
+            let not_leader = Some(watch.responsible.not_leading(&error));
             (v1::Arrivals { not_leader, ..v1::Arrivals::default() }, None)
         }
     })

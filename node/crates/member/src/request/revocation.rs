@@ -1,4 +1,4 @@
-//! Deletes subscriptions whose subscriber may no longer read the resource (docs/standard/procedures.md 8.5).
+//! Ends the subscriptions and watches whose client may no longer read the resource (docs/standard/procedures.md 8.5).
 //!
 //! Before a shard checks its subscriptions, it registers as a dependent of the accessRights that govern the watched
 //! resources, and of the groups and SCLs that those accessRights list as holders. From then on, their shards notify it
@@ -10,16 +10,26 @@ use banyan_client::RequestError;
 use banyan_model::{
     Operation, Path, StatusCode, SubtreeRoot, access, dependent::Dependent, placement::ShardId,
 };
+use banyan_program::backoff::Backoff;
 use banyan_proto::v1::{self, answer::What};
 use futures_util::{StreamExt, stream};
 use lru::LruCache;
 use parking_lot::Mutex;
-use std::{collections::BTreeSet, error::Error, num::NonZeroUsize, time::Instant};
+use std::{
+    collections::BTreeSet,
+    error::Error,
+    num::NonZeroUsize,
+    time::{Duration, Instant},
+};
+use tokio::time::sleep;
 
 /// Number of subscriptions read per page.
 const PAGE: usize = 64;
 /// Number of subscriptions checked concurrently.
 const CONCURRENCY: usize = 16;
+/// The range of the delays before a watch repeats its registration.
+const WATCH_RETRY_MIN: Duration = Duration::from_secs(1);
+const WATCH_RETRY_MAX: Duration = Duration::from_secs(10);
 /// Capacity of the LRU cache of dependencies. After an eviction, the dependency is registered again when needed.
 const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the capacity is not zero");
 
@@ -98,20 +108,24 @@ impl RequestRouter {
     ///
     /// # Errors
     /// [`ShardError`], for example if this node is not the shard leader.
-    pub(super) async fn depend_on_rights_over(
+    async fn depend_on_rights_over(
         &self,
         shard: &ShardHandle,
         resources: BTreeSet<Path>,
     ) -> Result<bool, ShardError> {
         let mut is_complete = true;
         for right in shard.rights_over(&resources)? {
-            if let Err(error) = self.depend_on(shard, &right).await {
-                let error = &error as &dyn Error;
-                tracing::debug!(shard = shard.id().0, %right, error, "failed to register for accessRight changes");
-                is_complete = false;
-            }
+            is_complete &= self.try_depend_on(shard, &right).await;
         }
         Ok(is_complete)
+    }
+
+    /// Like [`RequestRouter::depend_on`], but logs a failure and returns false.
+    async fn try_depend_on(&self, shard: &ShardHandle, right: &Path) -> bool {
+        let Err(error) = self.depend_on(shard, right).await else { return true };
+        let error = &error as &dyn Error;
+        tracing::debug!(shard = shard.id().0, %right, error, "failed to register for accessRight changes");
+        false
     }
 
     /// Registers a shard as a dependent of an accessRight and of its holders.
@@ -138,6 +152,47 @@ impl RequestRouter {
         Ok(())
     }
 
+    /// Registers a watch's shard for the changes of its accessRight, and checks the permission. Repeats both until they succeed.
+    pub(super) async fn register_watch(
+        self,
+        shard: ShardHandle,
+        watched: Path,
+        check_permission: impl Fn() -> Result<(), ShardError>,
+    ) {
+        let mut backoff = Backoff::new(WATCH_RETRY_MIN, WATCH_RETRY_MAX);
+        loop {
+            let registered = self.depend_on_rights_over(&shard, [watched.clone()].into()).await;
+            // The permission may have been revoked earlier and still be cached until its lease expires.
+            sleep(self.rights_lease()).await;
+            shard.group().wake().await;
+            match check_permission().and(registered) {
+                Ok(true) => return,
+                outcome => tracing::debug!(%watched, ?outcome, "failed to register a watch; will retry"),
+            }
+            sleep(backoff.failed(rand::random())).await;
+            shard.group().wake().await;
+        }
+    }
+
+    /// Checks a page of the subscriptions that a changed accessRight governs. The first page includes the watches.
+    async fn check_after_change(
+        &self,
+        shard: &ShardHandle,
+        right: &Path,
+        after: Option<&[u8]>,
+    ) -> Result<CheckedPage, ShardError> {
+        let mut is_registered = true;
+        if after.is_none() {
+            // The accessRight may have different holders now.
+            self.inner.known_rights.rights.lock().pop(&(shard.id(), right.clone()));
+            if shard.check_observers()? {
+                is_registered = self.try_depend_on(shard, right).await;
+            }
+        }
+        let page = self.check_subscriptions(shard, Some(right), after).await?;
+        Ok(CheckedPage { is_complete: page.is_complete && is_registered, ..page })
+    }
+
     /// Handles another shard's notice that an accessRight changed.
     pub(super) fn answer_check(
         &self,
@@ -158,14 +213,9 @@ impl RequestRouter {
         let Some(ticket) = self.register(SubtreeRoot::SclBase.slot(), deadline, Kind::Write, answer) else {
             return;
         };
-        if after.is_none() {
-            // The accessRight may have different holders now.
-            self.inner.known_rights.rights.lock().pop(&(shard.id(), right.clone()));
-            shard.check_observers();
-        }
         let router = self.clone();
         crate::task::spawn(async move {
-            ticket.answer(match router.check_subscriptions(&shard, Some(&right), after.as_deref()).await {
+            ticket.answer(match router.check_after_change(&shard, &right, after.as_deref()).await {
                 Ok(_) if !shard.reaches(claimed.last) => responsible.not_leader(None),
                 Ok(CheckedPage { next, is_complete: true }) => {
                     What::CheckProgress(v1::CheckProgress { next: next.map(Into::into) })

@@ -275,3 +275,26 @@ async fn a_waiting_watch_ends_with_the_leadership() {
     let last = tokio::time::timeout(PATIENCE, observer.arrivals.next()).await.unwrap().unwrap();
     assert!(last.not_leader.is_some() && last.instances.is_empty());
 }
+
+/// The router's client is not connected, so the shard cannot register for changes of the accessRight.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_checks_its_permission_again_while_its_registration_fails() {
+    let (node, right) = node_with_a_right(&["READ"]).await;
+    let watch = v1::ObserveRequest {
+        scope: Some((&path_of("/containers/c")).into()),
+        requesting_entity: DEVICE.to_owned(),
+        ..Default::default()
+    };
+    let lookups = || node.rights.looked_up().hits.get() + node.rights.looked_up().misses.get();
+    let before = lookups();
+    let arrivals = node.router.observe(watch).await.unwrap();
+    let unreadable = tokio::spawn(arrivals.any(|message| std::future::ready(message.unreadable)));
+    until("the first check has passed", || {
+        lookups() > before && node.rights.cached(&Source::Here(path_of(&right))).is_some()
+    })
+    .await;
+    assert!(!unreadable.is_finished());
+    let deleted = node.ask(&request(Method::Delete, &right, Body::None)).await;
+    assert_eq!(deleted.status, StatusCode::Ok, "{}", deleted.info);
+    assert!(tokio::time::timeout(PATIENCE, unreadable).await.unwrap().unwrap());
+}

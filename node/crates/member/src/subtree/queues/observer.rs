@@ -313,14 +313,21 @@ impl ShardHandle {
         Ok(observer)
     }
 
-    /// Makes single-container watches check their read permission after an accessRight has changed. Watches on several
-    /// containers check it with the next instance.
-    pub(crate) fn check_observers(&self) {
+    /// Makes single-container watches check their read permission after an accessRight has changed, and returns true if
+    /// there are any. Watches on several containers check it with the next instance.
+    ///
+    /// # Errors
+    /// [`ShardError`] if the leadership is not confirmed, because another replica may then have the watches.
+    pub(crate) fn check_observers(&self) -> Result<bool, ShardError> {
+        self.inner.may_serve()?;
+        let mut has_watches = false;
         for scope in self.inner.signals.observers().scopes() {
-            if self.has_container(&scope).unwrap_or(false) {
+            if !scope.holds_subtrees() && self.has_container(&scope)? {
                 self.inner.signals.observers().announce(&scope, NO_INSTANCE);
+                has_watches = true;
             }
         }
+        Ok(has_watches)
     }
 
     fn has_container(&self, path: &Path) -> Result<bool, ShardError> {
@@ -330,14 +337,15 @@ impl ShardHandle {
 
 impl Observer {
     /// Returns a function that makes this watch, and no other one on its container, check its read permission.
-    pub(crate) fn permission_check(&self) -> impl FnOnce() + Send + use<> {
+    pub(crate) fn permission_check(&self) -> impl Fn() -> Result<(), ShardError> + Send + use<> {
         let shard = self.shard.clone();
         let scope = self.scope.clone();
         let news = Arc::clone(&self.news);
         move || {
-            if shard.has_container(&scope).unwrap_or(false) {
+            if shard.has_container(&scope)? {
                 news.add(&scope, NO_INSTANCE);
             }
+            Ok(())
         }
     }
 
