@@ -28,8 +28,8 @@ struct Budget {
     changes_max: usize,
 }
 
-/// All shards of a node may have a backlog at the same time, and a request then waits for one command of each.
-const BUDGET: Budget = Budget { due_max: 32, changes_max: INLINE_RECORDS_MAX };
+/// A request may have to wait for a whole command, and each entry of the index leads to several scattered records.
+const BUDGET: Budget = Budget { due_max: 16, changes_max: INLINE_RECORDS_MAX };
 /// The budget until the feature `stepped-deletion` is enabled.
 const BUDGET_OF_0_4: Budget = Budget { due_max: 256, changes_max: 4096 };
 

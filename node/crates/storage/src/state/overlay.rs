@@ -62,7 +62,8 @@ pub(crate) struct Change {
     pub(crate) saved: u64,
     /// Number of changes of the group that wait to be written.
     pub(crate) waiting: usize,
-    pub(crate) is_background: bool,
+    /// Number of changes that background work has made in this commit.
+    pub(crate) background: usize,
 }
 
 impl Changes {
@@ -136,7 +137,8 @@ impl Overlay {
     }
 
     pub(crate) fn commit(&self, batch: Batch) -> Change {
-        let mut change = Change { is_background: batch.is_background, ..Change::default() };
+        let background = if batch.is_background { batch.changes.len() } else { 0 };
+        let mut change = Change { background, ..Change::default() };
         let _no_import = self.import_gate.read();
         let mut generations = self.generations.write();
         for capture in &generations.captures {

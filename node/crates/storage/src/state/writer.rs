@@ -28,7 +28,7 @@ const SHARED_CHANGES_MAX: usize = 512;
 /// Number of pending changes in one group that triggers an immediate write, because all readers wait while its batch is
 /// written.
 const WAITING_CHANGES_MAX: usize = 4_096;
-/// The same during background work, which must not slow requests down.
+/// The same for background work, which must not slow requests down. Groups share batches, so the changes of all count.
 const BACKGROUND_CHANGES_MAX: usize = 128;
 
 /// The memory used by overlays, and the callers that wait for the disk.
@@ -59,7 +59,9 @@ struct State {
     bytes_max: i64,
     /// Time at which the oldest waiting change was committed.
     dirty_since: Option<Instant>,
-    /// True if a group has so many changes that they must not wait longer.
+    /// Number of waiting changes that background work has made.
+    background_changes: usize,
+    /// True if there are so many changes that they must not wait longer.
     urgent: bool,
     /// Number of rounds requested, and number finished.
     rounds_requested: u64,
@@ -112,8 +114,10 @@ impl OverlayBudget {
             state.dirty_since = Some(Instant::now());
         }
         let many = state.bytes >= state.bytes_max / 2;
-        let waiting_max = if change.is_background { BACKGROUND_CHANGES_MAX } else { WAITING_CHANGES_MAX };
-        let urgent = change.waiting >= waiting_max && !state.urgent;
+        state.background_changes += change.background;
+        let is_full =
+            change.waiting >= WAITING_CHANGES_MAX || state.background_changes >= BACKGROUND_CHANGES_MAX;
+        let urgent = is_full && !state.urgent;
         state.urgent |= urgent;
         drop(state);
         if first || many || urgent {
@@ -174,6 +178,7 @@ impl OverlayBudget {
             if state.closed || state.rounds_requested > state.rounds_finished || many || over || state.urgent
             {
                 state.dirty_since = None;
+                state.background_changes = 0;
                 state.urgent = false;
                 return (state.rounds_requested, state.closed);
             }

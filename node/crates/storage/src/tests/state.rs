@@ -164,14 +164,28 @@ fn groups_with_few_changes_are_written_together() {
 
 #[test]
 fn many_changes_of_a_group_are_written_before_the_write_behind_delay() {
+    check_early_write(1, 4_096, |_| {});
+}
+
+#[test]
+fn background_changes_of_several_groups_are_written_before_they_make_a_large_batch() {
+    check_early_write(4, 32, crate::internal::mark_background);
+}
+
+fn check_early_write(groups: u64, changes_each: u64, mark: fn(&mut Batch)) {
     let dir = tempfile::tempdir().unwrap();
     let config = Config { write_behind: Duration::from_secs(60), ..small() };
     let store = open_double(dir.path(), &SimulatedDisk::new(1), config).unwrap();
-    let mut batch = Batch::default();
-    (0..4_096_u32).for_each(|key| batch.put(key.to_be_bytes().into(), Bytes::from_static(b"v"), true));
-    store.state(GroupId(1)).commit(batch);
+    for group in 1..=groups {
+        let mut batch = Batch::default();
+        for key in group * changes_each..(group + 1) * changes_each {
+            batch.put(key.to_be_bytes().into(), Bytes::from_static(b"v"), true);
+        }
+        mark(&mut batch);
+        store.state(GroupId(group)).commit(batch);
+    }
     let begin = std::time::Instant::now();
-    while store.stats().state_changes < 4_096 {
+    while store.stats().state_changes < groups * changes_each {
         assert!(begin.elapsed() < Duration::from_secs(20), "the changes are still not written");
         std::thread::sleep(Duration::from_millis(1));
     }

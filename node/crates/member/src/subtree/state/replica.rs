@@ -62,8 +62,8 @@ struct AppliedState {
     knows_features: bool,
     /// True if the last batch had commands, until it is visible.
     has_commands: bool,
-    /// True if the current batch has a step of a deletion.
-    has_deletion_step: bool,
+    /// True if the current batch has a step of a deletion, or of an expiry that has a backlog.
+    has_background_step: bool,
     /// True if the last batch may have stored instances that are not in the journal.
     is_unrecorded: bool,
     /// Effects of the last batch, until it is visible.
@@ -118,8 +118,8 @@ impl ShardReplica {
                 .get_or_insert(banyan_model::envelope::order_at(Timestamp(newest.0.saturating_add(1))));
             *newest = entry.at();
         }
-        applied.has_deletion_step |= matches!(entry, ShardEntry::Deletion { .. });
-        let AppliedState { effects, arrivals, journal, hints, .. } = applied;
+        applied.has_background_step |= matches!(entry, ShardEntry::Deletion { .. });
+        let AppliedState { effects, arrivals, journal, hints, has_background_step, .. } = applied;
         journal.names = journal.names.at(*newest);
         staged.below().show_deleted(matches!(entry, ShardEntry::Deletion { .. }));
         let outcome = match entry {
@@ -130,6 +130,8 @@ impl ShardReplica {
                 apply::apply_with(&*staged, &self.scl, *newest, &command, journal).and_then(|outcome| {
                     // The changes are not staged yet, so the records of deleted sessions can still be read.
                     hints.add_deleted_sessions(&*staged, &outcome.effects)?;
+                    *has_background_step |= matches!(command.operation, Operation::Expire)
+                        && is_expiry_due(&outcome.effects, *newest);
                     if let Operation::CreateInstance { container, .. }
                     | Operation::StoreNotify { container, .. } = command.operation
                         && let Some(first) = outcome.changes.iter().find_map(first_instance)
@@ -284,6 +286,11 @@ fn failure(response: &ResponsePrimitive) -> String {
     }
 }
 
+/// Returns true if a command has left something that has already expired.
+fn is_expiry_due(effects: &[Effect], now: Timestamp) -> bool {
+    effects.iter().any(|effect| matches!(effect, Effect::Due(due) if *due <= now))
+}
+
 /// Returns the sequence of a new instance.
 fn first_instance(change: &Change) -> Option<u64> {
     match change {
@@ -349,7 +356,7 @@ impl Replica for ShardReplica {
         if !commands.is_empty() {
             staged.write(clock, batch);
         }
-        if mem::take(&mut applied.has_deletion_step) {
+        if mem::take(&mut applied.has_background_step) {
             banyan_storage::internal::mark_background(batch);
         }
         applied.clock = Some(clock);

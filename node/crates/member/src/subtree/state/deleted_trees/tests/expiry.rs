@@ -41,9 +41,7 @@ fn evictions_per_entry(mut shard: TestShard, containers: usize, instances: usize
 
 #[test]
 fn a_backlog_expires_in_small_entries() {
-    with_store(|store| {
-        assert_eq!(evictions_per_entry(TestShard::with_steps(store), 100, 1), [32, 32, 32, 4])
-    });
+    with_store(|store| assert_eq!(evictions_per_entry(TestShard::with_steps(store), 50, 1), [16, 16, 16, 2]));
     with_store(|store| {
         assert_eq!(evictions_per_entry(TestShard::with_steps(store), 1, 2_500), [1_024, 1_024, 452])
     });
