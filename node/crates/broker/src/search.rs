@@ -5,13 +5,17 @@
 //! replica applies no log entry while a view exists.
 
 mod merge;
+mod source;
+mod sweep;
 mod walk;
 
 pub use merge::Merge;
-pub use walk::{Source, Walk};
+pub use source::Source;
+pub use sweep::{Levels, RangeSummary, Summaries};
+pub use walk::Walk;
 
 use crate::{Position, Slots};
-use banyan_model::{Timestamp, envelope, record::Instance};
+use banyan_model::{Path, Timestamp, envelope, record::Instance};
 use banyan_proto::v1;
 
 /// The messages that a search returns.
@@ -30,6 +34,11 @@ pub struct Query {
 }
 
 impl Query {
+    /// Returns the order after which a pattern's messages start in a container.
+    fn position(&self, pattern: usize, container: &Path) -> u64 {
+        self.patterns[pattern].1.at(container.slot())
+    }
+
     /// Returns true if no instance that was stored by `time` has an order above `order`.
     fn precedes(&self, time: Timestamp, order: u64) -> bool {
         time.0.max(self.ahead_until.map_or(i64::MIN, |until| until.0)) < envelope::time_of(order).0 - 1

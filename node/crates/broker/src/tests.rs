@@ -7,7 +7,7 @@ use crate::{
     address::{self, tests::pattern},
     apply,
     records::{self, Hints},
-    search::{Merge, Query, Walk},
+    search::{Levels, Merge, Query, RangeSummary, Summaries, Walk},
 };
 use banyan_model::{
     Body, Command, Entity, Operation, Path, Representation, RequestId, ResourceType, Scl, Timestamp, Value,
@@ -30,6 +30,16 @@ struct Shard {
     now: i64,
     journal: Journal,
     hints: Hints,
+}
+
+struct NoCache;
+
+impl Summaries for NoCache {
+    fn skip(&self, _: Levels, _: &[u8], _: &dyn Fn(&RangeSummary) -> bool) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn offer(&self, _: Levels, _: Vec<u8>, _: RangeSummary) {}
 }
 
 fn path(text: &str) -> Path {
@@ -199,7 +209,7 @@ impl Shard {
         let mut walk = Walk::new(&query);
         let mut sources = Vec::new();
         while !walk.is_done() {
-            sources.extend(walk.step(&self.tree, &self.scl, &query).unwrap());
+            sources.extend(walk.step(&self.tree, &NoCache, &self.scl, &query).unwrap());
         }
         let mut merge = Merge::new(sources);
         let mut payloads = Vec::new();

@@ -23,6 +23,16 @@ pub fn name_index_key(container: &crate::Path) -> crate::key::Key {
     crate::key::Key::name_index(container)
 }
 
+/// Returns the container whose state has this key; `None` for any other key.
+pub fn state_container(key: &[u8]) -> Option<crate::Path> {
+    crate::key::Key::state_container(key)
+}
+
+/// Returns the number of segments in the path of [`state_container`].
+pub fn state_depth(key: &[u8]) -> Option<usize> {
+    crate::key::Key::state_depth(key)
+}
+
 /// Marks a new instance so that it is stored with this readings type. Call it only if the log uses the feature `mqtt-broker`.
 pub fn mark_readings_type(instance: &mut crate::Representation, readings_type: String) {
     crate::forwarded::mark_readings_type(instance, readings_type);

@@ -1,14 +1,15 @@
 //! Follows patterns through the tree. The cost depends on the names below the wildcards, not on the size of the tree.
 //!
-//! Below a container, `#` needs one scan of the containers' states instead of a scan for each topic.
+//! A final wildcard below a subtree root is left to a [`Sweep`].
 
-use super::Query;
+use super::{
+    Query, Source, source,
+    sweep::{Summaries, Sweep},
+};
 use crate::address::{self, COLLECTIONS, ONE, REST};
 use banyan_model::{
-    Path, Scl, TreeView, envelope,
-    internal::nested_containers,
+    Path, Scl, TreeView,
     key::{Key, Range},
-    record::InstancesState,
     tree::Tree,
 };
 use std::ops::ControlFlow;
@@ -23,16 +24,6 @@ pub struct Walk {
     sweep: Option<Sweep>,
 }
 
-/// A scan of all containers below one container.
-#[derive(Debug)]
-struct Sweep {
-    root: Path,
-    /// Index of the pattern in the query.
-    pattern: usize,
-    /// The last container that was examined.
-    after: Path,
-}
-
 #[derive(Debug)]
 struct Visit {
     path: Path,
@@ -42,20 +33,6 @@ struct Visit {
     used: usize,
     /// Set if the path itself was visited before: the last child that was listed.
     listed: Option<String>,
-}
-
-/// A container with messages for a query.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Source {
-    /// The order and the sequence number of its next message.
-    pub(super) order: u64,
-    pub(super) sequence: u64,
-    /// The container.
-    pub container: Path,
-    /// Index of a pattern in the query that matches the container.
-    pub pattern: usize,
-    /// The sequence number of the first instance that is newer than the search.
-    pub(super) end: u64,
 }
 
 impl Walk {
@@ -74,33 +51,35 @@ impl Walk {
     ///
     /// # Errors
     /// The state cannot be read.
-    pub fn step<V: TreeView>(&mut self, view: &V, scl: &Scl, query: &Query) -> Result<Vec<Source>, V::Error> {
+    pub fn step<V: TreeView>(
+        &mut self,
+        view: &V,
+        summaries: &impl Summaries,
+        scl: &Scl,
+        query: &Query,
+    ) -> Result<Vec<Source>, V::Error> {
         let tree = Tree::new(view, scl);
         let mut sources = Vec::new();
         let mut examined = 0;
         while examined < NAMES_MAX {
             if let Some(sweep) = self.sweep.take() {
-                let containers = nested_containers(view, &sweep.root, &sweep.after, NAMES_MAX)?;
-                examined += 1 + containers.len();
-                for (container, state) in &containers {
-                    let found = source(&tree, query, sweep.pattern, container, state)?;
-                    sources.extend(found.filter(|_| address::of(container).is_some()));
-                }
-                self.sweep =
-                    containers.get(NAMES_MAX - 1).map(|(last, _)| Sweep { after: last.clone(), ..sweep });
+                let (count, rest) = sweep.step(&tree, summaries, query, &mut sources)?;
+                examined += 1 + count;
+                self.sweep = rest;
                 continue;
             }
             let Some(visit) = self.stack.pop() else { break };
-            let name = address::names(&query.patterns[visit.pattern].0).nth(visit.used);
-            if visit.listed.is_none()
-                && matches!(name, None | Some(REST))
-                && !visit.path.holds_subtrees()
-                && let Some(state) = tree.instances(&visit.path)?
-            {
-                sources.extend(source(&tree, query, visit.pattern, &visit.path, &state)?);
-                if name == Some(REST) {
-                    self.sweep =
-                        Some(Sweep { root: visit.path.clone(), pattern: visit.pattern, after: visit.path });
+            let mut names = address::names(&query.patterns[visit.pattern].0).skip(visit.used);
+            let name = names.next();
+            if !visit.path.holds_subtrees() {
+                if matches!(name, None | Some(REST))
+                    && let Some(state) = tree.instances(&visit.path)?
+                {
+                    let found = source::find(&tree, query, visit.pattern, &visit.path, &state)?;
+                    sources.extend(found.filter(|found| found.is_due(query)));
+                }
+                if let (Some(wildcard @ (ONE | REST)), None) = (name, names.next()) {
+                    self.sweep = Some(Sweep::new(&visit.path, wildcard, visit.pattern));
                     continue;
                 }
             }
@@ -163,28 +142,4 @@ fn list<V: TreeView>(view: &V, visit: &Visit) -> Result<Vec<String>, V::Error> {
         if names.len() < NAMES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     Ok(names)
-}
-
-/// Returns a container if it has a message for a pattern of the query.
-fn source<V: TreeView>(
-    tree: &Tree<'_, V>,
-    query: &Query,
-    pattern: usize,
-    container: &Path,
-    state: &InstancesState,
-) -> Result<Option<Source>, V::Error> {
-    let after = query.patterns[pattern].1.at(container.slot());
-    let first = if query.is_retained {
-        envelope::retained(tree.view, container, state.next)?
-    } else if state.count == 0 || query.precedes(state.last_modified_time, after) {
-        None
-    } else {
-        let is_before = |instance: &_| envelope::order(instance) <= after;
-        let sequence = tree.first_instance_not(container, (state.oldest, state.next), is_before)?;
-        tree.instance(container, sequence)?
-    };
-    let first = first.map(|first| (envelope::order(&first), first.sequence));
-    Ok(first.filter(|(order, _)| *order > after && !query.is_too_new(*order)).map(|(order, sequence)| {
-        Source { order, sequence, container: container.clone(), pattern, end: state.next }
-    }))
 }

@@ -20,3 +20,6 @@ mod instance_cache;
 mod record_cache;
 mod reply_cache;
 mod subscription_lists;
+mod summary_cache;
+#[cfg(test)]
+mod test_shard;

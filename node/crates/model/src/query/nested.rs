@@ -7,7 +7,7 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Returns at most `count` containers below `root` with their states, starting after `after`, which is `root` at first.
+/// Returns the containers below `root` that sort after `after`, with their states, until `is_last` accepts the key of a state.
 ///
 /// # Errors
 /// The state cannot be read.
@@ -15,7 +15,7 @@ pub fn nested_containers<V: TreeView>(
     view: &V,
     root: &Path,
     after: &Path,
-    count: usize,
+    mut is_last: impl FnMut(&[u8]) -> bool,
 ) -> Result<Vec<(Path, InstancesState)>, V::Error> {
     let mut found = Vec::new();
     let mut corrupt = None;
@@ -24,11 +24,7 @@ pub fn nested_containers<V: TreeView>(
             (Some(path), Record::Instances(state)) => found.push((path, state)),
             _ => corrupt = Some(view.corrupt(key)),
         }
-        if corrupt.is_none() && found.len() < count {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        if corrupt.is_none() && !is_last(key) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     corrupt.map_or(Ok(found), Err)
 }

@@ -128,6 +128,11 @@ impl Key {
         segments(bytes.strip_prefix(&[INSTANCES])?)
     }
 
+    /// Returns the number of segments of [`Key::state_container`], without decoding them.
+    pub(crate) fn state_depth(bytes: &[u8]) -> Option<usize> {
+        Some(bytes.strip_prefix(&[INSTANCES])?.iter().filter(|byte| **byte == 0).count())
+    }
+
     /// `Record::Instance` of a container, by its sequence.
     pub fn instance(container: &Path, sequence: u64) -> Key {
         let mut bytes = path_bytes(INSTANCE, container);

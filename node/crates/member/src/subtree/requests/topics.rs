@@ -101,7 +101,7 @@ impl ShardHandle {
 
     /// Continues a search for containers.
     pub(crate) fn walk(&self, walk: &mut Walk, query: &Query) -> Result<Vec<Source>, ShardError> {
-        self.read_slots(query.slots, |view| walk.step(view, &self.inner.scl, query))
+        self.read_slots(query.slots, |view| walk.step(view, view.summaries(), &self.inner.scl, query))
     }
 
     /// Returns the next messages of a search.

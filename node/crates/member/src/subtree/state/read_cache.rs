@@ -12,7 +12,9 @@
 use super::{
     cache_budget::CacheBudget, deleted_trees::MarkerFilter, instance_cache::InstanceCache,
     record_cache::RecordCache, reply_cache::ReplyCache, subscription_lists::SubscriptionLists,
+    summary_cache::SummaryCache, view::model_bytes,
 };
+use banyan_broker::search::{Levels, RangeSummary, Summaries};
 use banyan_model::record::Record;
 use parking_lot::Mutex;
 use std::{
@@ -50,6 +52,7 @@ struct State {
     records: RecordCache,
     /// Keys that are being changed, and their new values.
     shut: HashMap<Vec<u8>, (CachedRecord, usize)>,
+    summaries: SummaryCache,
     replies: ReplyCache,
     changing: Vec<(u64, u64, bool)>,
 }
@@ -72,8 +75,12 @@ impl ReadCache {
         let instances = self.instances.bytes();
         let subscriptions = self.subscriptions.bytes();
         let replies = self.state.lock().replies.evictable_bytes();
-        let excess = (records + instances + subscriptions + replies).saturating_sub(share).min(bytes);
-        if excess > 0 && replies > records.max(instances).max(subscriptions) {
+        let summaries = self.state.lock().summaries.bytes();
+        let excess =
+            (records + instances + subscriptions + replies + summaries).saturating_sub(share).min(bytes);
+        if summaries > records.max(instances).max(subscriptions).max(replies) {
+            self.state.lock().summaries.shrink_to(summaries.saturating_sub(excess));
+        } else if excess > 0 && replies > records.max(instances).max(subscriptions) {
             self.state.lock().replies.evict();
         } else if records >= instances.max(subscriptions) {
             self.state.lock().records.shrink_to(records.saturating_sub(excess));
@@ -112,6 +119,7 @@ impl ReadCache {
     pub(crate) fn shut(&self, touched: ChangedData) {
         let mut state = self.state.lock();
         for (key, record, stored_bytes) in touched.records {
+            state.summaries.forget(model_bytes(&key));
             // Cache the new value only if the old one was cached; otherwise it may never be read.
             let is_wanted = matches!(state.records.take(&key), Some(Some(_)));
             state.shut.insert(key, (record.filter(|_| is_wanted), stored_bytes));
@@ -143,11 +151,26 @@ impl ReadCache {
     }
 }
 
+impl Summaries for ReadCache {
+    fn skip(&self, levels: Levels, after: &[u8], test: &dyn Fn(&RangeSummary) -> bool) -> Option<Vec<u8>> {
+        self.state.lock().summaries.skip(levels, after, test)
+    }
+
+    fn offer(&self, levels: Levels, last: Vec<u8>, summary: RangeSummary) {
+        let mut state = self.state.lock();
+        // Otherwise a batch may be about to change the range.
+        if state.shut.is_empty() {
+            state.summaries.put(levels, last, summary);
+        }
+    }
+}
+
 impl State {
     fn new(budget: &Arc<CacheBudget>) -> State {
         State {
             records: RecordCache::new(budget),
             shut: HashMap::new(),
+            summaries: SummaryCache::new(budget),
             replies: ReplyCache::new(budget),
             changing: Vec::new(),
         }
@@ -164,7 +187,7 @@ mod tests {
 
     #[test]
     fn changed_keys_miss_the_cache_until_the_batch_is_visible() {
-        let key = vec![1];
+        let key = vec![1; 10];
         for (before, written, after) in [
             (Some(pointer(1)), Some(pointer(2)), Some(pointer(2))),
             (Some(pointer(1)), Some(None), Some(None)),

@@ -11,6 +11,7 @@ use super::{
     subscription_lists::{KEYS_MAX, KeyList},
     territory::{OwnedSlots, Territory},
 };
+use banyan_broker::search::Summaries;
 use banyan_model::{
     Path, ResponsePrimitive, StatusCode, Timestamp, TreeView,
     internal::deletion,
@@ -182,6 +183,11 @@ impl<'a> View<'a> {
     /// Returns true if this view has added a record to the cache.
     pub(crate) fn has_missed_cache(&self) -> bool {
         self.has_missed_cache.get()
+    }
+
+    /// Returns the cache that a search through this view may use.
+    pub(crate) fn summaries(&self) -> &impl Summaries {
+        self.read_cache
     }
 
     /// Sets whether this view, and a staged view on top of it, shows the deleted trees that are still stored.
