@@ -3,6 +3,7 @@
 mod clocks;
 mod forwarding;
 mod full_storage;
+mod hanging_servers;
 mod identity;
 mod large_deletion;
 mod listeners;

@@ -181,3 +181,8 @@ pub(crate) fn refusal(what: &str, status_code: &str, reply: &Reply) -> String {
     schema::assert_valid(what, text);
     body::element(text, "additionalInfo").unwrap_or_default().to_owned()
 }
+
+/// Returns the peak resident memory of a process.
+pub(crate) fn peak_mib(process: u32) -> usize {
+    (cluster_tests::process::peak_resident_bytes(process).expect("the process is running") >> 20) as usize
+}

@@ -5,13 +5,14 @@ use std::time::Duration;
 use banyan_testkit::form::size;
 use cluster_tests::http::Connection;
 use futures_util::future::{join_all, try_join_all};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::client::{Client, Endpoint, Reason, Target, Value};
 use super::columns::{AccessMethod, Column, Role};
 use super::site::{Account, Options, Site};
 use super::wait::eventually;
-use crate::support::early;
+use crate::support::{early, peak_mib};
 
 /// The size of the budget. The long form has that of the chart.
 fn budget_mib() -> usize {
@@ -163,6 +164,46 @@ fn concurrent_queries_for_one_large_page_are_complete_or_rejected() {
     });
 }
 
+#[test]
+#[ignore = "extended: year"]
+fn large_responses_of_a_slow_application_take_turns() {
+    const LINES: usize = 2_000;
+    check(AccessMethod::Http, async |site, bob| {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let uri = format!("http://{}", listener.local_addr().unwrap());
+        let log = bytes::Bytes::from(("a".repeat(999) + "\n").repeat(LINES));
+        tokio::spawn(async move {
+            for is_chunked in [false, true].into_iter().cycle() {
+                tokio::spawn(respond_slowly(listener.accept().await.unwrap().0, log.clone(), is_chunked));
+            }
+        });
+        let contact =
+            serde_json::json!({"application": {"aPoC": uri, "aPoCPaths": {"aPoCPath": [{"path": "log"}]}}});
+        let owner = &bob.container.owner;
+        site.edge()
+            .request("PUT", owner, "application/json", &contact.to_string(), &[200, 204])
+            .await
+            .unwrap();
+        query_concurrently(site, bob, &format!("GET {owner}/log"), LINES, client_count() / 2).await;
+    });
+}
+
+/// Responds to one request, and pauses before the last byte of the body.
+async fn respond_slowly(mut socket: TcpStream, body: bytes::Bytes, is_chunked: bool) -> std::io::Result<()> {
+    let mut head = BufReader::new(&mut socket).lines();
+    while head.next_line().await?.is_some_and(|line| !line.is_empty()) {}
+    let (framing, end) = if is_chunked {
+        (format!("Transfer-Encoding: chunked\r\n\r\n{:x}", body.len()), "\r\n0\r\n\r\n")
+    } else {
+        (format!("Content-Length: {}\r\n", body.len()), "")
+    };
+    socket.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{framing}\r\n").as_bytes()).await?;
+    let (first, last) = body.split_at(body.len() - 1);
+    socket.write_all(first).await?;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    socket.write_all(&[last, end.as_bytes()].concat()).await
+}
+
 async fn store_readings(site: &Site, account: &Account, rows: usize) {
     for start in (0..rows).step_by(10_000) {
         let lines: String =
@@ -214,13 +255,4 @@ fn check_with_budget(budget_mib: usize, way: AccessMethod, load: impl AsyncFnOnc
         println!("{way:?}: the edge has grown from {before} to {peak} MiB");
         assert!(peak <= before + 2 * budget_mib, "the budget is {budget_mib} MiB");
     });
-}
-
-fn peak_mib(process: u32) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("the edge is running");
-    let kib = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"))
-        .expect("Linux reports the peak");
-    kib.trim().parse::<usize>().expect("a number") >> 10
 }

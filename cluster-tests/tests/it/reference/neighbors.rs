@@ -299,7 +299,7 @@ impl Remote {
         self.requests.load(Ordering::Relaxed)
     }
 
-    fn open_requests(&self) -> usize {
+    pub(super) fn open_requests(&self) -> usize {
         Arc::weak_count(&self.requests)
     }
 }

@@ -12,7 +12,6 @@ mod account_watches;
 mod accounts;
 mod device_identity;
 mod identity;
-mod lookup_pool;
 mod memory;
 mod pages;
 mod pools;

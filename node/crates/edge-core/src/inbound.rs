@@ -21,7 +21,7 @@ use banyan_http::{
     self as binding, Binding, Client, Relay, Server, ServerConfig, Service, identity::Identity,
 };
 use banyan_model::{Scl, primitive::ReferencePoint};
-use banyan_net::{Acceptor, Channel, RefusalCounters, tls};
+use banyan_net::{Acceptor, Channel, FairPool, RefusalCounters, tls};
 use std::{
     io,
     net::SocketAddr,
@@ -239,6 +239,7 @@ pub struct ClusterContext {
     config: binding::Config,
     forwarder: Forwarder,
     relay: Relay,
+    relay_shares: FairPool,
     refused: Arc<RefusalCounters>,
 }
 
@@ -251,10 +252,12 @@ impl ClusterContext {
         sender: &Sender,
         forwarder: Forwarder,
     ) -> ClusterContext {
+        let relay = sender.relay(forwarder.timeout);
         ClusterContext {
             public_uri,
             contacts: sender.client(),
-            relay: sender.relay(forwarder.timeout),
+            relay_shares: FairPool::new(relay.room.available_permits()),
+            relay,
             refused: Arc::clone(&forwarder.metrics.refused),
             identity,
             apis: Vec::new(),
@@ -284,6 +287,7 @@ impl ClusterContext {
         let binding = Binding::new(self.config.clone(), identity, self.forwarder.clone());
         let binding = binding.with_rates(self.forwarder.guard.rates());
         let binding = binding::memory::with_budget(binding, self.forwarder.guard.budget());
+        let binding = binding::with_relay_shares(binding, self.relay_shares.clone());
         binding.with_relay(self.relay.clone()).counting(Arc::clone(&self.refused))
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     intake::{self, BufferedBody, RequestBody},
     memory,
     readings::{self, Document},
-    relay::{Hop, Relay, RelayRequest, response_for_requester},
+    relay::{self, Hop, Relay, RelayRequest, response_for_requester},
     request::{claims::Claims, via},
     response::{self, ResponseContext},
     tap::RequestTap,
@@ -29,7 +29,9 @@ use banyan_model::{
     Entity, Method, Path, Refusal, RequestPrimitive, ResponsePrimitive, Scl, StatusCode, channel,
     primitive::{Listing, ReferencePoint},
 };
-use banyan_net::{Budget, Peer, PerSecond, RefusalCounters, RequestRates, Share, TenantId, TenantMemory};
+use banyan_net::{
+    Budget, FairPool, Peer, PerSecond, RefusalCounters, RequestRates, Share, TenantId, TenantMemory,
+};
 use banyan_program::rarely::rarely;
 use bytes::Bytes;
 use head::method_of;
@@ -97,6 +99,7 @@ pub struct Binding<H, I> {
     refused: Arc<RefusalCounters>,
     held_connections: HeldConnections,
     relay: Option<Relay>,
+    pub(super) relay_shares: FairPool,
     reference_point: Option<ReferencePoint>,
     unclaimed_hosts: UnclaimedHosts,
 }
@@ -124,6 +127,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             refused: Arc::default(),
             held_connections: HeldConnections::default(),
             relay: None,
+            relay_shares: FairPool::new(usize::MAX),
             reference_point: None,
             unclaimed_hosts: UnclaimedHosts::default(),
         }
@@ -381,7 +385,10 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let request = RelayRequest { head, bytes, entity: &entity.0, via };
         let reply = match &hop.channel {
             Some(channel) => self.send_through_channel(relay, hop, channel, request).await,
-            None => relay.forward(hop, alternatives, request).await,
+            None => match self.relay_shares.take_for(context.tenant, 1) {
+                Some(_share) => relay.forward(hop, alternatives, request, self.memory(context.tenant)).await,
+                None => Err(relay::busy()),
+            },
         };
         match reply {
             Ok(reply) => HandlerOutcome::Whole(response_for_requester(reply, hop, &head.uri, context)),

@@ -9,21 +9,24 @@
 mod connector;
 mod failover;
 mod forward_failure;
+mod response_memory;
 mod response_stream;
 mod transport;
 mod uplink;
 
 pub use forward_failure::forward_failure;
+pub use response_memory::ResponseMemory;
 pub use transport::Transport;
 pub use uplink::{ConnectFuture, UPLINK_TIMEOUT, Uplink};
 
+use banyan_net::TenantMemory;
 use banyan_program::error_chain::with_causes;
 use bytes::{Bytes, BytesMut};
 use connector::Connector;
 use failover::AddressHistory;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper_util::{
     client::legacy,
     rt::{TokioExecutor, TokioTimer},
@@ -256,9 +259,10 @@ impl Client {
         timeout(limit, exchange).await.unwrap_or(Err(SendError::Timeout { waited: limit }))
     }
 
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, SendError> {
+    async fn exchange(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, SendError> {
+        let memory = request.extensions_mut().remove();
         let (head, incoming) = self.pool.request(request).await.map_err(SendError::Transport)?.into_parts();
-        let body = AnswerBody { incoming, bytes_max: self.answer_bytes_max }.collect().await?;
+        let body = AnswerBody { incoming, bytes_max: self.answer_bytes_max }.collect_within(memory).await?;
         if head.extensions.get::<BrokenHeader>().is_some_and(BrokenHeader::is_set) {
             return Err(SendError::Header);
         }
@@ -291,11 +295,24 @@ impl AnswerBody {
     ///
     /// # Errors
     /// [`SendError::Answer`], [`SendError::TooLarge`].
-    pub async fn collect(mut self) -> Result<Bytes, SendError> {
+    pub async fn collect(self) -> Result<Bytes, SendError> {
+        self.collect_within(None).await
+    }
+
+    /// Like [`AnswerBody::collect`], but pauses a large body until there is memory for it.
+    async fn collect_within(mut self, mut memory: Option<ResponseMemory>) -> Result<Bytes, SendError> {
+        let declared = self.incoming.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+        let length_max = declared.unwrap_or(usize::MAX).min(self.bytes_max);
         let mut bytes = BytesMut::new();
+        let mut _share = None;
         while let Some(data) = self.next().await? {
             if bytes.len() + data.len() > self.bytes_max {
                 return Err(SendError::TooLarge { bytes_max: self.bytes_max });
+            }
+            let known_length = declared.unwrap_or(bytes.len() + data.len());
+            if let Some(memory) = memory.take_if(|_| known_length > TenantMemory::UNCHARGED_BYTES_MAX) {
+                _share = Some(memory.reserve(length_max).await);
+                bytes.reserve(known_length.min(length_max) - bytes.len());
             }
             bytes.extend_from_slice(&data);
         }

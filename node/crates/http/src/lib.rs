@@ -57,14 +57,14 @@ pub use binding::{Binding, Config};
 pub use channel_message::{OutgoingChannelRequest, channel_response, request_notify};
 pub use channel_request::{ReceivedChannelRequest, asked};
 pub use client::{
-    AnswerBody, Client, ClientConfig, ConnectFuture, Reach, SendError, Transport, UPLINK_TIMEOUT, Uplink,
-    forward_failure,
+    AnswerBody, Client, ClientConfig, ConnectFuture, Reach, ResponseMemory, SendError, Transport,
+    UPLINK_TIMEOUT, Uplink, forward_failure,
 };
 pub use handler::Handler;
 pub use intake::{BufferedBody, RequestBody};
 pub use names::CORRELATION_ID;
 pub use outgoing::{Caller, response, status_code};
-pub use relay::{Hop, Relay};
+pub use relay::{Hop, Relay, with_relay_shares};
 pub use request::target::{is_for_apoc, own_channel};
 pub use response::{ErrorText, http_status, refusal, response_notify};
 pub use server::{Server, ServerConfig, Service};

@@ -2,7 +2,7 @@
 //! 12, 13). The requestingEntity stays the same (docs/standard/sources.md D-21); this SCL adds itself to `Via`.
 
 use crate::{
-    Client, Response, SendError, channel_http,
+    Binding, Client, Response, ResponseMemory, SendError, channel_http,
     channel_message::{OutgoingChannelRequest, request_notify},
     events, forward_failure, names,
     outgoing::Caller,
@@ -10,6 +10,7 @@ use crate::{
     response::{ResponseContext, absolute, challenge, sandbox, set},
 };
 use banyan_model::{Method, Path, Refusal, StatusCode, value::Struct};
+use banyan_net::{FairPool, TenantMemory};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header, request::Parts};
 use std::{sync::Arc, time::Duration};
@@ -80,6 +81,17 @@ const FORWARDED_RESPONSE_HEADERS: [HeaderName; 11] = [
     header::RETRY_AFTER,
 ];
 
+/// Limits each tenant to its share of the forwarded requests. A tenant chooses their server, which may never respond.
+pub fn with_relay_shares<H, I>(mut binding: Binding<H, I>, shares: FairPool) -> Binding<H, I> {
+    binding.relay_shares = shares;
+    binding
+}
+
+/// Returns the rejection of a request that exceeds a limit on forwarded requests.
+pub(super) fn busy() -> Refusal {
+    Refusal::new(StatusCode::ServiceUnavailable, "too many requests are being forwarded; retry later")
+}
+
 impl Relay {
     /// Forwards a request and returns the unchanged response; BAD_GATEWAY if there was none, GATEWAY_TIMEOUT after a
     /// timeout. `alternatives`: see [`Client::send_to_any`].
@@ -88,14 +100,11 @@ impl Relay {
         hop: &Hop,
         alternatives: &[String],
         original: RelayRequest<'_>,
+        memory: TenantMemory,
     ) -> Result<http::Response<Bytes>, Refusal> {
-        let Ok(_permit) = self.room.try_acquire() else {
-            return Err(Refusal::new(
-                StatusCode::ServiceUnavailable,
-                "too many requests are being forwarded; retry later",
-            ));
-        };
-        let request = self.request(hop, original)?;
+        let _permit = self.room.try_acquire().map_err(|_| busy())?;
+        let mut request = self.request(hop, original)?;
+        request.extensions_mut().insert(ResponseMemory(memory));
         self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
             let status = match &failure {
                 SendError::Timeout { .. } => StatusCode::GatewayTimeout,

@@ -4,7 +4,7 @@
 //! a connection into a [`Stream`] and a [`Peer`]: [`Plain`], behind a load balancer ([`Proxied`]), over [`tls`], or
 //! with the pre-shared keys of [`mid`], which yield a [`session`]. [`websocket`] carries a stream over HTTP.
 //! [`RequestRates`], [`Budget`] and [`FairPool`] limit requests, memory and long-lived resources. [`TenantMemory`] and
-//! [`ConnectionSlot`] give each tenant a share of the memory and of the connections.
+//! [`ConnectionSlot`] give each tenant a share of the memory and of the connections, and [`FairQueue`] of work that waits.
 //!
 //! This crate is internal: only the paths that `banyan-binding` re-exports are covered by the compatibility promise.
 
@@ -14,6 +14,7 @@ pub mod channel;
 mod peer;
 mod pool;
 mod proxied;
+mod queue;
 mod rates;
 mod refusals;
 mod slots;
@@ -33,6 +34,7 @@ pub use channel::{AcceptFuture, Channel, Plain, Stream};
 pub use peer::Peer;
 pub use pool::{FairPermit, FairPool};
 pub use proxied::Proxied;
+pub use queue::{FairQueue, QueuePermit};
 pub use rates::{PerSecond, Rates, RequestRates, Unmetered, tenant};
 pub use refusals::RefusalCounters;
 pub use slots::ConnectionSlot;

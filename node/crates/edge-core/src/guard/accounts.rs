@@ -3,11 +3,11 @@
 //! An account is cached until the key group reports a change to that device. A credential that does not match is looked
 //! up again, so a new device or secret works immediately. The cache is small, because a connection does not need it.
 
-use super::{ANSWER_WITHIN, RevocableCache, lookup_pool::LookupPool};
+use super::{ANSWER_WITHIN, RevocableCache};
 use aws_lc_rs::digest;
 use banyan_client::{Client, RequestError, registry::Registry};
 use banyan_model::{Path, security::M2mNodeId};
-use banyan_net::ConnectionSlot;
+use banyan_net::{ConnectionSlot, FairQueue, TenantId};
 use banyan_proto::v1::{self, LoginKind, RegistryStatus, registry_operation::Kind};
 use banyan_registry::{Protocol, device};
 use bytes::Bytes;
@@ -34,7 +34,7 @@ pub struct Accounts {
     confirmations: Registry,
     /// `None` is cached only for a resource that is no device.
     pub(super) cache: Mutex<RevocableCache<Option<Arc<Account>>>>,
-    lookups: LookupPool,
+    lookups: FairQueue,
 }
 
 /// A device with its credentials.
@@ -74,7 +74,7 @@ impl Accounts {
             registry: Registry::new(client.clone(), ANSWER_WITHIN),
             confirmations: Registry::new(client, CONFIRMATION_TIMEOUT),
             cache: Mutex::new(RevocableCache::with_capacity(CACHED_MAX)),
-            lookups: LookupPool::new(LOOKUPS_MAX),
+            lookups: FairQueue::new(LOOKUPS_MAX),
         }
     }
 
@@ -203,7 +203,9 @@ impl Accounts {
         &self,
         lookup: impl Future<Output = Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
-        let permit = timeout(ANSWER_WITHIN, self.lookups.acquire(ConnectionSlot::current().source())).await;
+        // A lookup precedes authentication, so sources get the shares. All callers without a source have one together.
+        let source = TenantId::named(ConnectionSlot::current().source());
+        let permit = timeout(ANSWER_WITHIN, self.lookups.acquire(source)).await;
         let _permit = permit.map_err(|_| RequestError::Busy { retry_after: ANSWER_WITHIN })?;
         lookup.await
     }

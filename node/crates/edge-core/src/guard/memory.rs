@@ -6,7 +6,7 @@ use banyan_net::{Budget, TenantId, TenantMemory};
 
 impl Guard {
     /// Returns the budget, for a binding that charges its own requests.
-    pub(crate) fn budget(&self) -> Budget {
+    pub fn budget(&self) -> Budget {
         self.budget.clone()
     }
 

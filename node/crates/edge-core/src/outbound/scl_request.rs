@@ -4,8 +4,9 @@
 use super::{Sender, format, label};
 use crate::cluster::{channel_requests, route};
 use banyan_codec::{Format, Limits};
-use banyan_http::{self as binding, Hop, SendError, channel_http, is_for_apoc};
+use banyan_http::{self as binding, Hop, ResponseMemory, SendError, channel_http, is_for_apoc};
 use banyan_model::{Path, Refusal, RequestPrimitive, ResponsePrimitive, StatusCode, channel};
+use banyan_net::{TenantId, TenantMemory};
 use banyan_proto::convert::{self, ConversionError};
 use bytes::Bytes;
 use http::header;
@@ -49,12 +50,14 @@ impl Sender {
             };
         }
         let uri = hop.as_ref().map_or(contact, |hop| hop.uri.as_str());
+        let memory = TenantMemory::new(&self.budget, TenantId::of(&self.scl, &request.requesting_entity));
         let request = match self.caller.request(&request, uri, format(media)?) {
             Ok(mut request) => {
                 let host = hop.as_ref().and_then(|hop| hop.host.as_deref());
                 if let Some(host) = host.and_then(|host| http::HeaderValue::from_str(host).ok()) {
                     request.headers_mut().insert(header::HOST, host);
                 }
+                request.extensions_mut().insert(ResponseMemory(memory));
                 request
             }
             Err(refusal) => return Ok((refusal.into(), "undeliverable")),

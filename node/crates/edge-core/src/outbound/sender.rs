@@ -9,7 +9,7 @@ use crate::config::{SharedConfig, millis};
 use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
-use banyan_net::tls;
+use banyan_net::{Budget, tls};
 use banyan_program::internal::process_in_turn;
 use banyan_program::rarely::rarely;
 use banyan_proto::{
@@ -28,8 +28,8 @@ const IDLE_PER_HOST_MAX: usize = 64;
 /// Maximum size of a response: it must fit into one message to the node, which accepts 4 MiB.
 const RESPONSE_BYTES_MAX: usize = 3 << 20;
 
-/// Maximum number of concurrently relayed requests; each holds its body and a connection.
-const RELAYED_MAX: usize = 1_024;
+/// Maximum number of concurrently relayed requests; each holds its body and a connection. One tenant's share is 1,024.
+const RELAYED_MAX: usize = 1_366;
 
 /// Sends notifications and requests to external receivers.
 pub struct Sender {
@@ -39,6 +39,9 @@ pub struct Sender {
     pub(super) caller: Caller,
     /// The cluster client, which looks up the routes to registered SCLs.
     pub(super) cluster: Option<banyan_client::Client>,
+    /// The edge's memory budget, which is charged for the responses to requests.
+    pub(super) budget: Budget,
+    pub(super) scl: Scl,
     /// A gateway's connection to its NSCL.
     pub(super) uplink: Option<Arc<dyn Uplink>>,
     pub(super) direct: DirectAuthorities,
@@ -87,6 +90,8 @@ impl Sender {
             requests: client(RESPONSE_BYTES_MAX),
             caller: Caller { scl_id: scl.id.clone(), public_uri: public_uri.to_owned() },
             cluster: None,
+            budget: Budget::new(config.limits.bodies_bytes_max),
+            scl: scl.clone(),
             uplink,
             direct: DirectAuthorities::default(),
             timeout_max: millis(config.egress.timeout_max_ms),
@@ -100,6 +105,11 @@ impl Sender {
     /// Routes requests for registered SCLs to their points of contact.
     pub fn with_cluster(self, cluster: banyan_client::Client) -> Sender {
         Sender { cluster: Some(cluster), ..self }
+    }
+
+    /// Replaces the sender's own memory budget with the one that the listeners share.
+    pub fn with_budget(self, budget: Budget) -> Sender {
+        Sender { budget, ..self }
     }
 
     /// Returns the client for addresses that subscribers and devices choose.

@@ -20,7 +20,7 @@ use super::{
 use banyan_broker::{Position, Slots};
 use banyan_client::Client;
 use banyan_model::{Entity, path::Slot, placement::NodeId};
-use banyan_net::TenantMemory;
+use banyan_net::{FairQueue, TenantMemory};
 use banyan_proto::v1::{self, feed_event::Kind as Event, feed_request::Kind as Request};
 use connections::{Connections, UNCONFIRMED_MAX};
 use filters::Filters;
@@ -33,12 +33,13 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 
 /// Interval of the checks normally, and while a shard is detached or a member is paused.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const ATTACH_INTERVAL: Duration = Duration::from_millis(30);
 /// Maximum number of reads that wait for their first page. After a leader change, all subscribers start one.
+/// A read can wait for a customer's server, so each tenant gets only a share.
 const READS_OPENING_MAX: usize = 128;
 
 /// The feeds of an edge.
@@ -46,7 +47,7 @@ pub(super) struct Feeds {
     pub(super) client: Client,
     /// Identifies this process in the records of its connections.
     pub(super) edge: u64,
-    pub(super) reads_opening: Semaphore,
+    pub(super) reads_opening: FairQueue,
     state: Mutex<State>,
     /// Notified when a shard needs a new attachment.
     detached: Arc<Notify>,
@@ -78,7 +79,7 @@ impl Feeds {
         let feeds = Arc::new(Feeds {
             client,
             edge: rand::random(),
-            reads_opening: Semaphore::new(READS_OPENING_MAX),
+            reads_opening: FairQueue::new(READS_OPENING_MAX),
             state: Mutex::default(),
             detached: Arc::default(),
             inbox_bytes: Arc::default(),

@@ -1,7 +1,11 @@
 //! Reads stored messages from the leaders. A read is retried until it succeeds.
 
-use super::{feed::Feeds, message::Message};
+use super::{
+    feed::{Feeds, Registration},
+    message::Message,
+};
 use banyan_broker::{Slots, address};
+use banyan_net::TenantId;
 use banyan_program::backoff::Backoff;
 use banyan_proto::v1;
 use futures_util::{StreamExt, stream::BoxStream};
@@ -16,6 +20,19 @@ use tokio::sync::oneshot;
 const BACKOFF_MIN: Duration = Duration::from_millis(30);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
+/// The subscriber for which a read is made.
+#[derive(Clone)]
+pub(super) struct Requester {
+    feeds: Arc<Feeds>,
+    tenant: TenantId,
+}
+
+impl Requester {
+    pub(super) fn of(connection: &Registration) -> Requester {
+        Requester { feeds: Arc::clone(&connection.feeds), tenant: connection.inbox.memory.tenant() }
+    }
+}
+
 /// A read that has returned its first page.
 pub(super) struct OpenRead {
     /// The requested slots that one shard owns. They start at the first requested slot.
@@ -26,12 +43,12 @@ pub(super) struct OpenRead {
 }
 
 /// Starts a read of the first shard in `slots`.
-pub(super) async fn open(feeds: Arc<Feeds>, slots: Slots, read: v1::TopicRead) -> OpenRead {
+pub(super) async fn open(requester: Requester, slots: Slots, read: v1::TopicRead) -> OpenRead {
     let (mut sender, opened) = oneshot::channel();
     // A task of its own, because a session that is busy would otherwise keep a permit that all others need.
     tokio::spawn(async move {
         tokio::select! {
-        open = retry(feeds, slots, read) => drop(sender.send(open)),
+        open = retry(requester, slots, read) => drop(sender.send(open)),
         () = sender.closed() => {}
         }
     });
@@ -42,10 +59,10 @@ pub(super) async fn open(feeds: Arc<Feeds>, slots: Slots, read: v1::TopicRead) -
     }
 }
 
-async fn retry(feeds: Arc<Feeds>, slots: Slots, read: v1::TopicRead) -> OpenRead {
+async fn retry(Requester { feeds, tenant }: Requester, slots: Slots, read: v1::TopicRead) -> OpenRead {
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
-        let permit = feeds.reads_opening.acquire().await;
+        let permit = feeds.reads_opening.acquire(tenant).await;
         if let Some(leader) = feeds.leader(slots.first)
             && let Some(slots) = leader.slots.overlap(slots)
         {
@@ -62,7 +79,7 @@ async fn retry(feeds: Arc<Feeds>, slots: Slots, read: v1::TopicRead) -> OpenRead
 
 /// Returns the messages that are in flight to a client and still exist, by their address and order.
 pub(super) async fn in_flight(
-    feeds: Arc<Feeds>,
+    requester: Requester,
     wanted: Vec<v1::MqttInFlight>,
 ) -> HashMap<(String, u64), Arc<Message>> {
     let mut reads: BTreeMap<_, v1::TopicRead> = BTreeMap::new();
@@ -80,7 +97,7 @@ pub(super) async fn in_flight(
         let mut is_complete = false;
         while !is_complete {
             let OpenRead { slots, first, pages } =
-                open(Arc::clone(&feeds), Slots::only(slot), read.clone()).await;
+                open(requester.clone(), Slots::only(slot), read.clone()).await;
             let mut pages = futures_util::stream::iter([first]).chain(pages);
             while let Some(page) = pages.next().await {
                 is_complete = page.is_last;

@@ -7,7 +7,7 @@ use banyan_model::{
     Body, Content, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, ResponsePrimitive,
     StatusCode, Value, value::ContentForm,
 };
-use banyan_net::Peer;
+use banyan_net::{Peer, TenantId, TenantMemory, fair_budget};
 use banyan_proto::v1;
 use bytes::Bytes;
 use http::{HeaderMap, Request, header};
@@ -26,6 +26,9 @@ impl Service for Subscriber {
     async fn call(&self, request: Request<Incoming>, _peer: &Peer) -> Response {
         if request.uri().path() == "/silent" {
             std::future::pending::<()>().await;
+        }
+        if request.uri().path() == "/large" {
+            return Response::new(Bytes::from(vec![b'a'; 20_000]).into());
         }
         let status: u16 = request.uri().path().trim_start_matches('/').parse().expect("a status");
         let (head, body) = request.into_parts();
@@ -300,16 +303,37 @@ async fn the_result_reports_the_status_or_the_transport_error() {
 
 /// Returns the response to a request to `contact`, and its label.
 async fn exchange(contact: &str, timeout_ms: u32) -> (ResponsePrimitive, &'static str) {
+    exchange_by(&sender(), contact, timeout_ms).await
+}
+
+async fn exchange_by(sender: &Sender, contact: &str, timeout_ms: u32) -> (ResponsePrimitive, &'static str) {
     let entity = Entity("/m2m/applications/a".to_owned());
     let mut request = RequestPrimitive::new(Method::Update, Path::scl_base(), entity);
     request.via = vec!["gscl".to_owned()];
     request.body = Body::Representation(Representation::new(ResourceType::Container));
     let what = What::Request(convert::request_to_bytes(&request));
     let Delivery { result, label } =
-        sender().deliver(DeliveryJob { timeout_ms, ..job(contact.to_owned(), what) }).await;
+        sender.deliver(DeliveryJob { timeout_ms, ..job(contact.to_owned(), what) }).await;
     assert_eq!((result.job, result.transport_error.as_str()), (7, ""));
     let response = convert::response_from_bytes(result.response.expect("a response")).expect("a response");
     (response, label)
+}
+
+#[tokio::test]
+async fn a_large_response_waits_only_for_the_memory_of_its_requester() {
+    let (uri, _) = subscriber().await;
+    let budget = fair_budget(1 << 20, 0);
+    let sender = sender().with_budget(budget.clone());
+    for (exhausted, path, timeout_ms, expected) in [
+        ("a", "large", 300, StatusCode::GatewayTimeout),
+        ("a", "200", 30_000, StatusCode::Ok),
+        ("b", "large", 30_000, StatusCode::Ok),
+    ] {
+        let tenant = TenantId::of(&sender.scl, &Entity(format!("/m2m/applications/{exhausted}")));
+        let _share = TenantMemory::new(&budget, tenant).charge_output(1 << 20);
+        let (response, _) = exchange_by(&sender, &format!("{uri}/{path}"), timeout_ms).await;
+        assert_eq!(response.status, expected, "{exhausted}, {path}");
+    }
 }
 
 #[tokio::test]

@@ -103,7 +103,7 @@ impl Session {
         let (read, subscriptions) = self.read_of(&backlog);
         if !read.selectors.is_empty() {
             let source =
-                Source::Opening(reads::open(Arc::clone(&self.feed.feeds), backlog.slots, read).boxed());
+                Source::Opening(reads::open(reads::Requester::of(&self.feed), backlog.slots, read).boxed());
             self.outgoing.reader =
                 Some(Box::new(Reader { backlog, subscriptions, source, page: VecDeque::new() }));
         }

@@ -14,7 +14,6 @@ use futures_util::{FutureExt, future::BoxFuture};
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -114,11 +113,13 @@ impl Session {
 
     fn check(&self, backlog: &Backlog) -> BoxFuture<'static, bool> {
         let delay = (CHECK_INTERVAL / self.outgoing.deferred.slots.len() as u32).max(CHECK_INTERVAL_MIN);
-        let (feeds, slots, (read, _)) = (Arc::clone(&self.feed.feeds), backlog.slots, self.read_of(backlog));
+        let requester = reads::Requester::of(&self.feed);
+        let slots = backlog.slots;
+        let (read, _) = self.read_of(backlog);
         Box::pin(async move {
             tokio::time::sleep(delay).await;
             read.selectors.is_empty()
-                || reads::open(feeds, slots, read).await.first.undecided_slots.is_empty()
+                || reads::open(requester, slots, read).await.first.undecided_slots.is_empty()
         })
     }
 }

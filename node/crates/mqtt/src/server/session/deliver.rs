@@ -346,7 +346,7 @@ impl Session {
         }
         if !unreceived.is_empty() {
             self.outgoing.resending =
-                Some(reads::in_flight(Arc::clone(&self.feed.feeds), unreceived).boxed());
+                Some(reads::in_flight(reads::Requester::of(&self.feed), unreceived).boxed());
         }
     }
 
