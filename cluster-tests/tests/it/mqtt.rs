@@ -18,6 +18,7 @@ mod delivery;
 mod freezes;
 mod limits;
 mod listeners;
+mod many_topics;
 mod quota;
 mod retention;
 mod sessions;
