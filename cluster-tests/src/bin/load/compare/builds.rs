@@ -90,16 +90,18 @@ async fn compare<W: Worker>(
             turns.run_turn(TURN).await?;
         }
     }
+    let error = both[1].ratio_error(&both[0]).map(|error| format!(" (standard error {error:.3})"));
     let [old, new] =
         both.map(|turns| turns.row()).map(|row| Row { what: format!("{} {what}", row.what), ..row });
     let cpu = |row: &Row| {
         row.cpu_us_per_request.ok_or_else(|| format!("{}: no request succeeded: {:?}", row.what, row.errors))
     };
     println!(
-        "c={}, {what}, relative to the baseline: CPU {:.2}, throughput {:.2}, p50 {:.2}, p99 {:.2}",
+        "c={}, {what}, relative to the baseline: CPU {:.2}, throughput {:.2}{}, p50 {:.2}, p99 {:.2}",
         new.connections,
         cpu(&new)? / cpu(&old)?,
         new.per_second / old.per_second,
+        error.unwrap_or_default(),
         new.p50_ms / old.p50_ms,
         new.p99_ms / old.p99_ms,
     );

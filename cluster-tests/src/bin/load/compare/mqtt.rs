@@ -39,6 +39,8 @@ enum Load {
     NonMatching,
     /// A filter that matches ten of few and of many retained topics.
     Retained,
+    /// A filter that matches all of few and of many topics, ten of which are retained.
+    Replies,
     /// Memory per idle connection and per subscription.
     Memory,
 }
@@ -77,7 +79,7 @@ pub(super) struct MqttOptions {
     /// Number of wildcard subscribers in `non-matching`.
     #[arg(long, default_value_t = 10_000, value_parser = positive)]
     non_matching: usize,
-    /// Number of topics in the small and the large store of `retained`.
+    /// Number of topics in the small and the large store of `retained` and `replies`.
     #[arg(long, value_delimiter = ',', default_value = "2000,200000")]
     retained: Vec<usize>,
     /// Number of connections in `memory`.
@@ -122,8 +124,10 @@ pub(super) async fn run(options: &super::Options, dir: &Path) -> Result<(), Stri
     if mqtt.wants(Load::NonMatching) {
         non_matching::run(&setup, &mut report).await;
     }
-    if mqtt.wants(Load::Retained) {
-        retained::run(&setup, stores, &mut report).await;
+    for (load, layout) in [(Load::Retained, &retained::DISCOVERY), (Load::Replies, &retained::REPLIES)] {
+        if mqtt.wants(load) {
+            retained::run(&setup, layout, stores, &mut report).await;
+        }
     }
     if mqtt.wants(Load::Memory) {
         memory::run(&setup, &mut report).await;
@@ -153,7 +157,7 @@ impl MqttOptions {
             Load::OneApplication | Load::ManyApplications => contestants * (self.publishers + 1),
             Load::FanOut => contestants * (self.fan_out + 1),
             Load::NonMatching => self.non_matching + 2 * (self.publishers + 1),
-            Load::Retained => retained::PUBLISHERS,
+            Load::Retained | Load::Replies => retained::PUBLISHERS,
             Load::Memory => self.idle_connections,
         };
         let selected = Load::value_variants().iter().copied().filter(|load| self.wants(*load));

@@ -1,6 +1,6 @@
 //! The cost of a subscription whose filter matches ten retained topics, in a large store relative to a small one.
 //!
-//! Two servers of the same kind take turns, one for each store. The topics are those of Home Assistant's discovery.
+//! Two servers of the same kind take turns, one for each store.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -22,11 +22,34 @@ const WINDOW: usize = 64;
 /// Number of topics that are published within one timeout.
 const TOPICS_PER_STEP: usize = 20_000;
 const TOPICS_PER_DEVICE: usize = 10;
-const FILTER: &str = "homeassistant/+/dev7/+/config";
-/// The numbers of the topics that match the filter.
+/// The numbers of the retained topics that match the filter.
 const MATCHING: Range<usize> = 7 * TOPICS_PER_DEVICE..8 * TOPICS_PER_DEVICE;
 /// The highest acceptable ratio of Banyan's cost in the large store to its cost in the small one.
 const GOAL: f64 = 2.0;
+
+/// The topics of a store.
+pub(super) struct Layout {
+    filter: &'static str,
+    topic: fn(usize) -> String,
+    is_retained: fn(usize) -> bool,
+}
+
+/// Home Assistant's discovery: all topics are retained, and the filter selects one device.
+pub(super) const DISCOVERY: Layout = Layout {
+    filter: "homeassistant/+/dev7/+/config",
+    topic: |number| {
+        let device = number / TOPICS_PER_DEVICE;
+        format!("homeassistant/sensor/dev{device}/e{}/config", number % TOPICS_PER_DEVICE)
+    },
+    is_retained: |_| true,
+};
+
+/// A topic for each reply: the filter matches all topics, and few are retained.
+pub(super) const REPLIES: Layout = Layout {
+    filter: "rpc/#",
+    topic: |number| format!("rpc/response/{:08x}", (number as u32).reverse_bits()),
+    is_retained: |number| MATCHING.contains(&number),
+};
 
 /// Validates the option `--retained`.
 pub(super) fn store_sizes(sizes: &[usize]) -> Result<[usize; 2], String> {
@@ -39,10 +62,10 @@ pub(super) fn store_sizes(sizes: &[usize]) -> Result<[usize; 2], String> {
 }
 
 /// Measures every selected server except NATS, and prints the table.
-pub(super) async fn run(setup: &Setup<'_>, [small, large]: [usize; 2], report: &mut Report) {
+pub(super) async fn run(setup: &Setup<'_>, layout: &Layout, [small, large]: [usize; 2], report: &mut Report) {
     let timeout = setup.options.timeout_seconds;
     print_header(&[
-        format!("CPU per subscription that matches {} retained topics", MATCHING.len()),
+        format!("CPU per subscription to {} with {} retained messages", layout.filter, MATCHING.len()),
         format!("{small} topics"),
         format!("{large} topics"),
         "ratio".to_owned(),
@@ -50,22 +73,33 @@ pub(super) async fn run(setup: &Setup<'_>, [small, large]: [usize; 2], report: &
     for &contestant in setup.contestants.iter().filter(|contestant| **contestant != Contestant::Nats) {
         let name = contestant.name();
         let mut trials: [_; 2] =
-            tokio::join!(start(contestant, small, setup), start(contestant, large, setup)).into();
+            tokio::join!(start(contestant, layout, small, setup), start(contestant, layout, large, setup))
+                .into();
         let turn = async |client: &mut Client, duration| {
-            within(duration + timeout, "waiting for the retained messages", run_turn(client, duration)).await
+            within(
+                duration + timeout,
+                "waiting for the retained messages",
+                run_turn(client, layout, duration),
+            )
+            .await
         };
         let costs = measure(&mut trials, setup.options, turn).await;
         print_row(&[
             name.to_owned(),
-            report.cost(&format!("{name}, {small} retained topics"), &costs[0]),
-            report.cost(&format!("{name}, {large} retained topics"), &costs[1]),
+            report.cost(&format!("{name}, {} among {small} topics", layout.filter), &costs[0]),
+            report.cost(&format!("{name}, {} among {large} topics", layout.filter), &costs[1]),
             ratio(&costs[1], &costs[0], contestant.is_banyan().then_some(GOAL)),
         ]);
     }
 }
 
 /// Starts a server, fills its store, and connects the subscriber.
-async fn start(contestant: Contestant, topics: usize, setup: &Setup<'_>) -> Result<Trial<Client>, Failure> {
+async fn start(
+    contestant: Contestant,
+    layout: &Layout,
+    topics: usize,
+    setup: &Setup<'_>,
+) -> Result<Trial<Client>, Failure> {
     let timeout = setup.options.timeout_seconds;
     let server = Server::start(contestant, setup).await?;
     let connecting = Client::connect_many(&server.address, "publisher", PUBLISHERS);
@@ -75,10 +109,9 @@ async fn start(contestant: Contestant, topics: usize, setup: &Setup<'_>) -> Resu
         let end = topics.min(first + TOPICS_PER_STEP);
         let filling = publishers.iter_mut().enumerate().map(|(index, client)| {
             let own = (first..end).filter(move |number| number / TOPICS_PER_DEVICE % PUBLISHERS == index);
-            publish(client, own, &payloads)
+            publish(client, layout, own, &payloads)
         });
-        within(timeout, &format!("publishing the retained topics {first} to {end}"), try_join_all(filling))
-            .await?;
+        within(timeout, &format!("publishing to the topics {first} to {end}"), try_join_all(filling)).await?;
     }
     server.settle().await?;
     let connecting = Client::connect(&server.address, "subscriber");
@@ -86,9 +119,10 @@ async fn start(contestant: Contestant, topics: usize, setup: &Setup<'_>) -> Resu
     Ok(Trial { server, clients })
 }
 
-/// Publishes a retained message to each of the topics, and waits for all acknowledgements.
+/// Publishes a message to each of the topics, and waits for all acknowledgements.
 async fn publish(
     client: &mut Client,
+    layout: &Layout,
     numbers: impl Iterator<Item = usize>,
     payloads: &Payloads,
 ) -> Result<(), Failure> {
@@ -101,7 +135,7 @@ async fn publish(
             in_flight += 1;
         }
         payloads.write(0, number as u32, &mut payload);
-        client.queue_publish(&topic(number), &payload, true);
+        client.queue_publish(&(layout.topic)(number), &payload, (layout.is_retained)(number));
     }
     for _ in 0..in_flight {
         client.expect(&Packet::PubAck).await?;
@@ -110,10 +144,10 @@ async fn publish(
 }
 
 /// Subscribes, receives the retained messages and unsubscribes, repeatedly. Returns the number of subscriptions.
-async fn run_turn(client: &mut Client, duration: Duration) -> Result<u64, Failure> {
+async fn run_turn(client: &mut Client, layout: &Layout, duration: Duration) -> Result<u64, Failure> {
     let until = Instant::now() + duration;
-    let filters = [FILTER.to_owned()];
-    let matching: Vec<String> = MATCHING.map(topic).collect();
+    let filters = [layout.filter.to_owned()];
+    let matching: Vec<String> = MATCHING.map(layout.topic).collect();
     let mut subscriptions = 0;
     while subscriptions == 0 || Instant::now() < until {
         client.queue_subscribe(&filters, QoS::AtLeastOnce);
@@ -132,13 +166,9 @@ async fn run_turn(client: &mut Client, duration: Duration) -> Result<u64, Failur
                 _ => return Err(unexpected(&packet, "SUBACK and each matching retained message once")),
             }
         }
-        client.queue_unsubscribe(FILTER);
+        client.queue_unsubscribe(layout.filter);
         client.expect(&Packet::UnsubAck).await?;
         subscriptions += 1;
     }
     Ok(subscriptions)
-}
-
-fn topic(number: usize) -> String {
-    format!("homeassistant/sensor/dev{}/e{}/config", number / TOPICS_PER_DEVICE, number % TOPICS_PER_DEVICE)
 }
