@@ -36,9 +36,10 @@ fn a_command_that_does_not_wait_reports_no_completion() {
             let words: Vec<&str> = line.split(' ').chain([address, "--wait-s", "0"]).collect();
             cluster.ctl(&words, 0).await
         };
+        let report = ctl("node drain").await.unwrap();
+        assert!(report.ends_with("is being drained\n"), "{report}");
         let error = ctl("node remove").await.unwrap_err();
         assert!(error.contains("not done yet"), "{error}");
-        assert!(ctl("node drain").await.unwrap().ends_with("is being drained\n"));
         assert!(ctl("node drain -o json").await.unwrap().contains(r#""pending": true"#));
     });
 }
