@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use banyan_testkit::wait::until_async;
 use cluster_tests::binaries;
+use cluster_tests::body;
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::device::Device;
 use cluster_tests::disk::{Disk, Failure};
@@ -15,7 +16,7 @@ use cluster_tests::repeat::Seed;
 use cluster_tests::small_disk::SmallDisk;
 use tokio::time::sleep;
 
-use crate::support::{alone, application, beside, busy, cluster, waiting};
+use crate::support::{alone, application, beside, busy, cluster, expect, waiting};
 
 /// Response timeout for a device. The edge retries the request internally in the meantime.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -214,6 +215,45 @@ fn slow_syncs_only_increase_latency() {
         );
         assert!(histories.iter().flatten().all(|write| write.answer == Answer::Acknowledged));
         assert_eq!(elections.last(), Some(&0), "slow disks cause no elections");
+    });
+}
+
+#[test]
+#[ignore = "extended: disks"]
+fn reads_do_not_wait_for_the_sync_of_another_write() {
+    alone(Duration::from_secs(120), || async {
+        let short_log =
+            Config { snapshot_after_entries: Some(4), log_keep_entries: Some(2), ..Config::default() };
+        let cluster = cluster(Config { disks: true, shards: 1, ..short_log }).await;
+        let (writer, written) = application(&cluster, "writer").await;
+        let (mut reader, read) = application(&cluster, "reader").await;
+        let mut writer = writer.with_timeout(TIMEOUT);
+        let instance = body::content_instance(None, "1");
+        // The first purge of a log waits for the disk. Further ones become due while the syncs hang.
+        for node in 0..cluster.len() {
+            until_async("the log is purged", async || {
+                expect("a write", 201, writer.create(&written, &instance).await);
+                let status = cluster.status(node).await.expect("a response");
+                status.groups.iter().any(|group| group.group == 1 && group.purged_index > 0)
+            })
+            .await;
+        }
+        for _ in 0..10 {
+            expect("a write", 201, writer.create(&written, &instance).await);
+        }
+        let leader = cluster.leader("/m2m/applications/writer").await;
+        let followers = || (0..cluster.len()).filter(|node| *node != leader).map(|node| cluster.disk(node));
+        followers().for_each(|disk| disk.delay_syncs(Duration::from_secs(600)));
+        let reading = async {
+            // The reads outlast the lease that the leader had before the write.
+            for _ in 0..25 {
+                sleep(Duration::from_millis(100)).await;
+                expect("a read", 200, reader.retrieve(&read).await);
+            }
+            followers().for_each(Disk::repair);
+        };
+        let (reply, ()) = tokio::join!(writer.create(&written, &instance), reading);
+        expect("the write", 201, reply);
     });
 }
 

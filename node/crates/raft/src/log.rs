@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use banyan_proto::v1;
-use banyan_storage::GroupLog;
+use banyan_storage::{GroupLog, internal::queue_meta};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
@@ -208,9 +208,44 @@ impl RaftLogStorage<Types> for Log {
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
         // The id is stored first, because a log that starts after an unknown entry could not be reopened.
         let bytes = wire::log_id_to(up_to).encode_to_vec().into();
-        self.log.put_meta(PURGED, bytes).await.map_err(io::Error::other)?;
+        // While this call waits, the replica responds to no heartbeat. It waits only if a crash must not undo the purge:
+        // new members rely on the first one, and one that empties the log may complete a snapshot's installation.
+        if self.purged_index().is_some() && Some(up_to.index) < self.log.bounds().last {
+            queue_meta(&self.log, PURGED, bytes).map_err(io::Error::other)?;
+        } else {
+            self.log.put_meta(PURGED, bytes).await.map_err(io::Error::other)?;
+        }
         self.meta.lock().purged = Some(up_to);
         self.log.purge(up_to.index);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use banyan_storage::{GroupId, Store};
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_first_purge_and_one_that_empties_the_log_wait_for_the_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        for (index, waits) in [(0, true), (3, false), (9, true)] {
+            let open = || Store::open(&directory.path().join("data"), Default::default()).unwrap();
+            let id = wire::log_id_from(v1::LogId { term: 1, index });
+            {
+                let store = open();
+                let stored = store.log(GroupId(1));
+                let mut log = Log::open(stored.clone(), tokio::sync::mpsc::channel(1).0).unwrap();
+                // The callback stops the log writer until the end of this block.
+                let (_resume, resumed) = std::sync::mpsc::channel::<()>();
+                let next = log.end.load(Ordering::Acquire);
+                let entries = (next..next + 3).map(|index| (index, "entry".into())).collect();
+                stored.append(entries, move |_| assert!(resumed.recv().is_err()));
+                assert_eq!(log.purge(id).now_or_never().map(Result::unwrap).is_none(), waits, "{index}");
+            }
+            assert_eq!(purged_id(&open().log(GroupId(1))).unwrap(), Some(id));
+        }
     }
 }

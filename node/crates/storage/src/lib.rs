@@ -55,6 +55,7 @@ mod tests;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::engine::StateStatus;
+    pub use crate::log::queue_meta;
     pub use crate::snapshot::snapshot_rows;
     pub use crate::space::{DiskGauge, DiskLevel};
     pub use crate::state::{committed_bytes, mark_background};

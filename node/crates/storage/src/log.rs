@@ -281,6 +281,15 @@ impl GroupLog {
     }
 }
 
+/// Like [`GroupLog::put_meta`], without waiting for the disk. No later change of the log is on disk before the value.
+///
+/// # Errors
+/// [`Fatal`].
+pub fn queue_meta(log: &GroupLog, key: &'static str, value: Bytes) -> Result<(), Fatal> {
+    let bytes = key.len() + value.len();
+    log.queue(|index| Ok((0, index.put(&name(key), value), bytes)), None)
+}
+
 /// Prefixes a caller's key. Internal keys start with a slash, so the two cannot collide.
 fn name(key: &str) -> String {
     ["m/", key].concat()
