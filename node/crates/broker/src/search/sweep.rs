@@ -85,6 +85,7 @@ impl Sweep {
         if self.after.as_ref().is_some_and(|after| !after.is_below_or_at(&self.collection)) {
             return Ok((0, None));
         }
+        self.skip_sessions();
         let mut count = 0;
         let mut last = None;
         let containers = self.read(tree, |key| {
@@ -124,6 +125,18 @@ impl Sweep {
         };
         if let Some(last) = summaries.skip(self.levels, &Key::instances(after).bytes, &is_irrelevant) {
             *after = state_container(&last).expect("a summary ends with the key of a container");
+        }
+    }
+
+    /// Passes the rest of a tree that has no topics. It has a container for each MQTT session, and those change often.
+    fn skip_sessions(&mut self) {
+        let depth = self.collection.segments().len();
+        if let Some([name, _, ..]) = self.after.as_ref().map(|after| &after.segments()[depth..]) {
+            let top = self.collection.child(name);
+            if address::of(&top).is_none() {
+                // This name sorts after the collection that holds the nested containers.
+                self.after = Some(top.child(char::MAX));
+            }
         }
     }
 

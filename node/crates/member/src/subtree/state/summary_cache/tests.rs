@@ -53,6 +53,21 @@ fn a_repeated_search_reads_only_the_ranges_that_have_changed_or_have_its_message
 }
 
 #[test]
+fn a_search_skips_the_sessions_but_not_the_topics_around_them() {
+    with_store(|store| {
+        let retained = ["!", "a", "a/$b"];
+        let sessions = (0..2_000).map(|number| format!("$mqtt/{number}"));
+        let topics: Vec<_> =
+            retained.into_iter().chain(["$mqtt"]).map(String::from).chain(sessions).collect();
+        let mut shard = start(store, &topics);
+        shard.apply(topics.iter().map(|topic| publish(topic, true)));
+        let (found, reads) = search(&shard, "#", Wanted::Retained);
+        assert_eq!(found, retained.map(container));
+        assert!(reads < topics.len() / 2, "{reads} reads");
+    });
+}
+
+#[test]
 fn searches_find_the_same_containers_as_a_check_of_each_one() {
     let mut rng = StdRng::seed_from_u64(banyan_testkit::form::seed());
     let nested =
