@@ -341,7 +341,8 @@ async fn start_accepting_requests(startup: Startup) {
     let coap = Some(Arc::new(CoapTransport) as _);
     let sender =
         Sender::new(shared, addresses.admin, edge.contact_tls.clone(), uplink, coap, &public_uri, &scl);
-    let sender = sender.with_cluster(client.clone()).with_budget(guard.budget());
+    let sender =
+        sender.with_cluster(client.clone()).with_budget(guard.budget(), Arc::clone(&metrics.refused));
     let timeout = millis(config.request_timeout_ms);
     let unreached = Arc::default();
     let forwarder = Forwarder {

@@ -12,7 +12,7 @@ mod with_body;
 mod without_body;
 
 use crate::{
-    Handler, Response, Service, channel_http, discovery, events, gzip,
+    Handler, Response, ResponseMemory, Service, channel_http, discovery, events, gzip,
     handler::{Exchange, LineStream, Pages},
     hold::HeldConnections,
     identity::Identity,
@@ -386,7 +386,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         let reply = match &hop.channel {
             Some(channel) => self.send_through_channel(relay, hop, channel, request).await,
             None => match self.relay_shares.take_for(context.tenant, 1) {
-                Some(_share) => relay.forward(hop, alternatives, request, self.memory(context.tenant)).await,
+                Some(_share) => {
+                    let memory = ResponseMemory::new(self.memory(context.tenant));
+                    let reply = relay.forward(hop, alternatives, request, memory.clone()).await;
+                    reply.map_err(|refusal| memory.rejection(&self.refused).unwrap_or(refusal))
+                }
                 None => Err(relay::busy()),
             },
         };

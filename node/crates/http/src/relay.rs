@@ -10,7 +10,7 @@ use crate::{
     response::{ResponseContext, absolute, challenge, sandbox, set},
 };
 use banyan_model::{Method, Path, Refusal, StatusCode, value::Struct};
-use banyan_net::{FairPool, TenantMemory};
+use banyan_net::FairPool;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header, request::Parts};
 use std::{sync::Arc, time::Duration};
@@ -100,11 +100,11 @@ impl Relay {
         hop: &Hop,
         alternatives: &[String],
         original: RelayRequest<'_>,
-        memory: TenantMemory,
+        memory: ResponseMemory,
     ) -> Result<http::Response<Bytes>, Refusal> {
         let _permit = self.room.try_acquire().map_err(|_| busy())?;
         let mut request = self.request(hop, original)?;
-        request.extensions_mut().insert(ResponseMemory(memory));
+        request.extensions_mut().insert(memory);
         self.client.send_to_any(request, alternatives, self.timeout).await.map_err(|failure| {
             let status = match &failure {
                 SendError::Timeout { .. } => StatusCode::GatewayTimeout,

@@ -50,14 +50,15 @@ impl Sender {
             };
         }
         let uri = hop.as_ref().map_or(contact, |hop| hop.uri.as_str());
-        let memory = TenantMemory::new(&self.budget, TenantId::of(&self.scl, &request.requesting_entity));
+        let tenant = TenantId::of(&self.scl, &request.requesting_entity);
+        let memory = ResponseMemory::new(TenantMemory::new(&self.budget, tenant));
         let request = match self.caller.request(&request, uri, format(media)?) {
             Ok(mut request) => {
                 let host = hop.as_ref().and_then(|hop| hop.host.as_deref());
                 if let Some(host) = host.and_then(|host| http::HeaderValue::from_str(host).ok()) {
                     request.headers_mut().insert(header::HOST, host);
                 }
-                request.extensions_mut().insert(ResponseMemory(memory));
+                request.extensions_mut().insert(memory.clone());
                 request
             }
             Err(refusal) => return Ok((refusal.into(), "undeliverable")),
@@ -74,7 +75,7 @@ impl Sender {
                     _ => (StatusCode::BadGateway, "unanswered"),
                 };
                 let why = if is_own { failure.to_string() } else { binding::forward_failure(&failure) };
-                (Refusal::new(status, why).into(), label)
+                (memory.rejection(&self.refused).unwrap_or_else(|| Refusal::new(status, why)).into(), label)
             }
         })
     }

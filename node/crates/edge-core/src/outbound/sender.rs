@@ -9,7 +9,7 @@ use crate::config::{SharedConfig, millis};
 use banyan_codec::Edition;
 use banyan_http::{Caller, Client, ClientConfig, Relay, Transport, UPLINK_TIMEOUT, Uplink};
 use banyan_model::Scl;
-use banyan_net::{Budget, tls};
+use banyan_net::{Budget, RefusalCounters, tls};
 use banyan_program::internal::process_in_turn;
 use banyan_program::rarely::rarely;
 use banyan_proto::{
@@ -41,6 +41,7 @@ pub struct Sender {
     pub(super) cluster: Option<banyan_client::Client>,
     /// The edge's memory budget, which is charged for the responses to requests.
     pub(super) budget: Budget,
+    pub(super) refused: Arc<RefusalCounters>,
     pub(super) scl: Scl,
     /// A gateway's connection to its NSCL.
     pub(super) uplink: Option<Arc<dyn Uplink>>,
@@ -91,6 +92,7 @@ impl Sender {
             caller: Caller { scl_id: scl.id.clone(), public_uri: public_uri.to_owned() },
             cluster: None,
             budget: Budget::new(config.limits.bodies_bytes_max),
+            refused: Arc::default(),
             scl: scl.clone(),
             uplink,
             direct: DirectAuthorities::default(),
@@ -107,9 +109,9 @@ impl Sender {
         Sender { cluster: Some(cluster), ..self }
     }
 
-    /// Replaces the sender's own memory budget with the one that the listeners share.
-    pub fn with_budget(self, budget: Budget) -> Sender {
-        Sender { budget, ..self }
+    /// Replaces the sender's own memory budget and its rejection counters with those that the listeners share.
+    pub fn with_budget(self, budget: Budget, refused: Arc<RefusalCounters>) -> Sender {
+        Sender { budget, refused, ..self }
     }
 
     /// Returns the client for addresses that subscribers and devices choose.

@@ -321,11 +321,13 @@ async fn exchange_by(sender: &Sender, contact: &str, timeout_ms: u32) -> (Respon
 
 #[tokio::test]
 async fn a_large_response_waits_only_for_the_memory_of_its_requester() {
+    banyan_testkit::clock::use_stepped();
     let (uri, _) = subscriber().await;
     let budget = fair_budget(1 << 20, 0);
-    let sender = sender().with_budget(budget.clone());
+    let sender = sender().with_budget(budget.clone(), Arc::default());
     for (exhausted, path, timeout_ms, expected) in [
-        ("a", "large", 300, StatusCode::GatewayTimeout),
+        ("a", "large", 500, StatusCode::GatewayTimeout),
+        ("a", "silent", 300, StatusCode::GatewayTimeout),
         ("a", "200", 30_000, StatusCode::Ok),
         ("b", "large", 30_000, StatusCode::Ok),
     ] {
@@ -333,7 +335,10 @@ async fn a_large_response_waits_only_for_the_memory_of_its_requester() {
         let _share = TenantMemory::new(&budget, tenant).charge_output(1 << 20);
         let (response, _) = exchange_by(&sender, &format!("{uri}/{path}"), timeout_ms).await;
         assert_eq!(response.status, expected, "{exhausted}, {path}");
+        let names_limit = format!("{response:?}").contains("limits.bodies_bytes_max");
+        assert_eq!(names_limit, (exhausted, path) == ("a", "large"), "{exhausted}, {path}");
     }
+    assert_eq!(sender.refused.bodies.get(), 1);
 }
 
 #[tokio::test]
