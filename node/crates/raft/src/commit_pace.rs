@@ -25,6 +25,8 @@ const BATCH_ENTRIES: u64 = 64;
 pub(crate) struct CommitPace {
     /// The index after the last entry of the leader's log.
     log_end: Arc<AtomicU64>,
+    /// The index after the last step of background work. A batch of such steps would delay the follower's other shards.
+    background_end: Arc<AtomicU64>,
     /// The index after the last entry that was sent.
     sent_end: u64,
     announced: Option<LogId>,
@@ -36,9 +38,22 @@ pub(crate) struct CommitPace {
 }
 
 impl CommitPace {
-    pub(crate) fn new(log_end: Arc<AtomicU64>, delay: Duration) -> CommitPace {
+    pub(crate) fn new(
+        log_end: Arc<AtomicU64>,
+        background_end: Arc<AtomicU64>,
+        delay: Duration,
+    ) -> CommitPace {
         let due = Box::pin(tokio::time::sleep(Duration::ZERO));
-        CommitPace { log_end, sent_end: 0, announced: None, has_all: false, is_waiting: false, delay, due }
+        CommitPace {
+            log_end,
+            background_end,
+            sent_end: 0,
+            announced: None,
+            has_all: false,
+            is_waiting: false,
+            delay,
+            due,
+        }
     }
 
     /// Records a request that is about to be sent, and lowers its commit index to the last announced one if that can wait.
@@ -50,6 +65,7 @@ impl CommitPace {
         // openraft announces each commit index once. Only an uncommitted entry guarantees that another one follows.
         let can_wait = committed_end < last.next_index()
             && committed_end < self.announced.next_index() + BATCH_ENTRIES
+            && self.background_end.load(Ordering::Acquire) <= self.announced.next_index()
             && Instant::now() < self.due.deadline();
         if can_wait {
             request.leader_commit = self.announced;
@@ -120,7 +136,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_without_entries_waits_for_the_delay_and_a_new_entry_does_not() {
         let log_end = Arc::new(AtomicU64::new(5));
-        let mut pace = CommitPace::new(log_end.clone(), DELAY);
+        let mut pace = CommitPace::new(log_end.clone(), Arc::default(), DELAY);
         assert!(!waits(&mut pace), "the input was not polled yet");
         send(&mut pace, Some(4), 3);
         log_end.store(6, Ordering::Release);
@@ -133,7 +149,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn commits_are_announced_in_batches_and_the_last_one_is_never_withheld() {
-        let mut pace = CommitPace::new(Arc::default(), DELAY);
+        let mut pace = CommitPace::new(Arc::default(), Arc::default(), DELAY);
         for (entry, committed, announced, why) in [
             (Some(2), 1, 1, "the first request"),
             (Some(3), 2, 1, "a small batch"),
@@ -147,5 +163,15 @@ mod tests {
         tokio::time::advance(DELAY).await;
         pace.is_waiting = false;
         assert_eq!(send(&mut pace, Some(71), 70), Some(70), "the delay has passed");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_background_step_is_announced_with_the_next_entry() {
+        let background_end = Arc::new(AtomicU64::new(0));
+        let mut pace = CommitPace::new(Arc::default(), background_end.clone(), DELAY);
+        send(&mut pace, Some(2), 1);
+        background_end.store(3, Ordering::Release);
+        assert_eq!(send(&mut pace, Some(3), 2), Some(2));
+        assert_eq!(send(&mut pace, Some(4), 3), Some(2), "later entries form batches again");
     }
 }

@@ -6,6 +6,7 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use banyan_proto::{
     release::{Release, has},
@@ -193,6 +194,9 @@ impl StateMachine {
         let more_features = self.applied.features.len() > feature_count;
         if more_features {
             self.applied.write_features(self.source.group, &mut batch);
+        }
+        if banyan_storage::internal::is_background(&batch) {
+            self.shared.background_end.store(last.index + 1, Ordering::Release);
         }
         self.source.state.commit(batch);
         self.shared.log_parts.lock().add(last.index, pending.bytes, self.shared.log_bytes_max);

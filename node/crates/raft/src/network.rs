@@ -223,7 +223,7 @@ impl NetStreamAppend<Types> for Peer {
             let connection = connection.ok_or_else(|| unreachable("no link"))?;
             let pace =
                 self.batching.clone().map(|Batching { log_end, commit_delay, contention, epoch }| Pace {
-                    commits: CommitPace::new(log_end, commit_delay),
+                    commits: CommitPace::new(log_end, self.shared.background_end.clone(), commit_delay),
                     spare: SparePace::new(self.shared.followers.clone(), self.target, contention, epoch),
                 });
             let number = self.links.next_stream();

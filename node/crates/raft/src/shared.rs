@@ -68,6 +68,8 @@ pub(crate) struct ReplicaContext {
     pub(crate) features: Mutex<Vec<v1::Feature>>,
     applied_term: AtomicU64,
     pub(crate) applied_log: Mutex<AppliedLog>,
+    /// The index after the last applied step of long background work, such as a deletion.
+    pub(crate) background_end: Arc<AtomicU64>,
     pub(crate) log_bytes_max: usize,
     /// The points at which the log can be purged if it becomes too long.
     pub(crate) log_parts: Mutex<LogParts>,
@@ -113,6 +115,7 @@ impl ReplicaContext {
             features: Mutex::default(),
             applied_term: AtomicU64::new(0),
             applied_log: Mutex::default(),
+            background_end: Arc::default(),
             log_bytes_max: config.log_bytes_max,
             log_parts: Mutex::default(),
             surplus: AtomicU64::new(0),

@@ -58,6 +58,6 @@ pub mod internal {
     pub use crate::log::queue_meta;
     pub use crate::snapshot::snapshot_rows;
     pub use crate::space::{DiskGauge, DiskLevel};
-    pub use crate::state::{committed_bytes, mark_background};
+    pub use crate::state::{committed_bytes, is_background, mark_background};
     pub use crate::store::{disk_gauge, enable_compact_records, state_status};
 }

@@ -44,6 +44,11 @@ pub fn mark_background(batch: &mut Batch) {
     batch.is_background = true;
 }
 
+/// Returns true if [`mark_background`] has marked a batch.
+pub fn is_background(batch: &Batch) -> bool {
+    batch.is_background
+}
+
 /// Returns the size of all keys and values that a group has committed in this process, which bounds its growth by commits.
 pub fn committed_bytes(state: &GroupState) -> u64 {
     state.overlay.committed_bytes.load(std::sync::atomic::Ordering::Relaxed)
