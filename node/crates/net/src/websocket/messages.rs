@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use std::{io, mem, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
+    task::yield_now,
     time::Instant,
 };
 use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
@@ -16,6 +17,8 @@ use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 /// Read sizes between messages, and within a long frame.
 const READ_MIN: usize = 2 << 10;
 const READ_MAX: usize = 16 << 10;
+/// Other tasks run after this many bytes of a message. Tokio alone would allow 128 reads, which take milliseconds.
+const YIELD_BYTES: usize = 128 << 10;
 
 /// Why the server closes a connection, in at most 123 bytes. `None` if the client has closed it, or it is broken.
 pub type CloseReason = Option<(CloseCode, &'static str)>;
@@ -54,7 +57,12 @@ impl MessageSocket {
 
     /// Returns the next message with the memory that it uses, and replies to pings meanwhile. This method is cancel safe.
     pub async fn receive(&mut self) -> Result<(Bytes, Share), CloseReason> {
+        let mut yielded_at = self.message.len();
         while !self.decode()? {
+            if self.message.len() - yielded_at >= YIELD_BYTES {
+                yielded_at = self.message.len();
+                yield_now().await;
+            }
             self.flush().await.map_err(|_| None)?;
             self.input = BytesMut::with_capacity(self.decoder.missing().clamp(READ_MIN, READ_MAX));
             if !self.stream.read_buf(&mut self.input).await.is_ok_and(|length| length > 0) {
@@ -188,6 +196,20 @@ mod tests {
             let (messages, received) = exchange(budget, frames).await;
             assert_eq!((messages.len(), received[0], &received[2..4]), (0, 0x88, &code.to_be_bytes()[..]));
         }
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_while_a_large_message_is_read() {
+        const LENGTH: usize = 4 * YIELD_BYTES;
+        let (mut client, stream) = tokio::io::duplex(2 * LENGTH);
+        let frame = [&[0x82, 0xff], &(LENGTH as u64).to_be_bytes()[..], &[0; 4], &vec![7; LENGTH]].concat();
+        client.write_all(&frame).await.unwrap();
+        let memory = TenantMemory::new(&Budget::new(4 * LENGTH), TenantId::ANONYMOUS);
+        let mut socket = MessageSocket::new(Box::new(stream), memory, LENGTH);
+        let other = tokio::spawn(async {});
+        let (message, _) = socket.receive().await.unwrap();
+        assert!(other.is_finished());
+        assert!(message == vec![7; LENGTH]);
     }
 
     #[test]
