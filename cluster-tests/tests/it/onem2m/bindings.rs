@@ -7,7 +7,7 @@ use banyan_testkit::mqtt::{PUBLISH, clients::read_packet, publish_packet, split_
 use cluster_tests::cluster::{Cluster, Config};
 use cluster_tests::mqtt::{Connection, Login, QoS};
 use cluster_tests::onem2m::Application;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::{SinkExt, StreamExt, future::join_all};
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -449,5 +449,38 @@ fn a_websocket_is_the_route_to_its_application_at_any_edge() {
         {}
         let mut device = WebSocket::connect(&edges[1], &format!("X-M2M-Origin: {id}\r\n")).await;
         while value_in(&device.respond(2000).await) != "last" {}
+    });
+}
+
+#[test]
+fn large_messages_that_wait_for_a_thread_are_executed_in_order() {
+    beside(LIMIT, || async {
+        let cluster = cluster(config()).await;
+        let edge = &cluster.edges()[0];
+        let large = |number: usize| number.to_string().repeat(150_000);
+        let clients = ["Ca", "Cb", "Cc"].map(async |id| {
+            let container = format!("cse-in/{id}/c");
+            let mut requests =
+                vec![create(id, "cse-in", 2, ae(id)), create(id, id, 3, json!({ "m2m:cnt": { "rn": "c" } }))];
+            let instances = (0..4).map(|number| json!({ "m2m:cin": { "con": large(number) } }));
+            requests.extend(instances.map(|instance| create(id, &container, 4, instance)));
+            let mut device = WebSocket::connect(edge, "").await;
+            for (number, request) in requests.iter_mut().enumerate() {
+                request["rqi"] = number.to_string().into();
+                request["rcn"] = 0.into();
+                device.send(request).await;
+            }
+            for request in &requests {
+                let response = device.receive().await;
+                assert_eq!(
+                    (&response["rqi"], &response["rsc"]),
+                    (&request["rqi"], &json!(2001)),
+                    "{response}"
+                );
+            }
+            device.send(&json!({ "op": 2, "fr": id, "to": container + "/la", "rqi": "r", "rvi": "3" })).await;
+            assert!(device.receive().await["pc"]["m2m:cin"]["con"] == large(3));
+        });
+        join_all(clients).await;
     });
 }

@@ -26,7 +26,8 @@ use banyan_management::{
     dm::{self, NextStep, Request, Scheme, Session, UnsentReason, Work},
 };
 use banyan_model::{Path, Scl, query::DeviceState};
-use banyan_net::Peer;
+use banyan_net::{Peer, Source};
+use banyan_program::internal::process_in_turn;
 use banyan_registry::Protocol;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts};
 use lru::LruCache;
@@ -196,7 +197,8 @@ impl Devices {
     pub(crate) async fn respond_dm(&self, scl: &Scl, head: &Parts, body: &[u8], peer: &Peer) -> Response {
         let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
         let media_type = text(header::CONTENT_TYPE.as_str()).unwrap_or_default();
-        let request = match Request::read(media_type, text(HMAC), body) {
+        let read = || Request::read(media_type, text(HMAC), body);
+        let request = match process_in_turn(Source::of(peer.address), body.len(), read).await {
             Ok(request) => request,
             Err(error) => return plain(StatusCode::BAD_REQUEST, &error.to_string()),
         };

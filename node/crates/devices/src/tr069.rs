@@ -33,7 +33,8 @@ use banyan_management::{
     edit::Change,
 };
 use banyan_model::{Path, Scl};
-use banyan_net::Peer;
+use banyan_net::{Peer, Source};
+use banyan_program::internal::process_in_turn;
 use banyan_registry::Protocol;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts};
@@ -67,7 +68,7 @@ impl Devices {
         let envelope = if text.trim().is_empty() {
             None
         } else {
-            match Envelope::read(&text) {
+            match process_in_turn(Source::of(peer.address), text.len(), || Envelope::read(&text)).await {
                 Ok(envelope) => Some(envelope),
                 Err(error) => {
                     let why = error.to_string();

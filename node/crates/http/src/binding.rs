@@ -32,7 +32,7 @@ use banyan_model::{
 use banyan_net::{
     Budget, FairPool, Peer, PerSecond, RefusalCounters, RequestRates, Share, TenantId, TenantMemory,
 };
-use banyan_program::rarely::rarely;
+use banyan_program::{internal::process_in_turn, rarely::rarely};
 use bytes::Bytes;
 use head::method_of;
 use http::{Request, request::Parts};
@@ -451,7 +451,11 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             // Negotiate the format as if the document had been sent with its proper media type.
             context.format = context.accept.choose(typed).unwrap_or(context.format);
         }
-        self.with_body(head, claims, request, body, context.format)
+        let length = body.as_ref().map_or(0, |body| gzip::decoded_length(&head.headers, &body.bytes));
+        process_in_turn(context.tenant, length, || {
+            self.with_body(head, claims, request, body, context.format)
+        })
+        .await
     }
 
     fn memory(&self, tenant: TenantId) -> TenantMemory {

@@ -44,6 +44,12 @@ pub(super) fn is_encoded(request: &HeaderMap) -> bool {
         && codings.next().is_none()
 }
 
+/// Estimates the length that [`decode`] returns. The trailer of gzip declares it, but only for the last member.
+pub(super) fn decoded_length(request: &HeaderMap, body: &[u8]) -> usize {
+    let trailer = body.last_chunk().filter(|_| is_encoded(request));
+    trailer.map_or(0, |length| u32::from_le_bytes(*length) as usize).max(body.len())
+}
+
 /// Returns a request's body without its content coding. `bytes_max` limits the decompressed size.
 pub(super) fn decode(request: &HeaderMap, body: &Bytes, bytes_max: usize) -> Result<Bytes, Refusal> {
     if !is_encoded(request) || body.is_empty() {
@@ -143,6 +149,17 @@ mod tests {
         let mut read = String::new();
         GzDecoder::new(&body[..]).read_to_string(&mut read).unwrap();
         assert_eq!(read, document);
+    }
+
+    #[test]
+    fn the_length_of_an_upload_is_known_before_it_is_decompressed() {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&vec![b'1'; 500_000]).unwrap();
+        let body = encoder.finish().unwrap();
+        let encoded = HeaderMap::from_iter([(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))]);
+        assert_eq!(decoded_length(&encoded, &body), 500_000);
+        assert_eq!(decoded_length(&HeaderMap::new(), &body), body.len());
+        assert_eq!(decoded_length(&encoded, b"abc"), 3);
     }
 
     #[test]

@@ -5,6 +5,6 @@ pub use crate::confirmed_clock::{
     uptime_ms,
 };
 pub use crate::{
-    large_work::{is_large, process_in_turn},
+    large_work::{SpareCore, is_large, process_in_turn},
     query_threads::on_query_threads,
 };

@@ -151,7 +151,8 @@ impl Sender {
         // The response to an asynchronous request has its own correlationID, which a channel cannot carry.
         let may_be_polled =
             self.uplink.is_none() && job.correlation.is_empty() && may_be_polled(&job.contact);
-        let request = match process_in_turn(job.encoded_len(), || self.request(job)).await {
+        // The nodes already share the bandwidth for notifications among the tenants.
+        let request = match process_in_turn("notifications", job.encoded_len(), || self.request(job)).await {
             Ok(request) => request,
             Err(failure) => {
                 debug!(job = number, %failure, "failed to send a notification");

@@ -15,6 +15,7 @@ use banyan_model::{
     readings::{ANY_OVERLAP, MeasuredSpan},
 };
 use banyan_net::{Peer, Share};
+use banyan_program::internal::process_in_turn;
 use bytes::Bytes;
 use http::request::Parts;
 use serde_json::{Value, json};
@@ -38,7 +39,8 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     ) -> ResponsePrimitive {
         let mut share = Share::default();
         let memory = self.memory(self.tenant(peer, &request.requesting_entity));
-        if memory.grow(&mut share, import.count() * READING_BYTES).is_err() {
+        let parsed_bytes = import.count() * READING_BYTES;
+        if memory.grow(&mut share, parsed_bytes).is_err() {
             self.refused.bodies.inc();
             return crate::memory::exhausted();
         }
@@ -62,9 +64,12 @@ impl<H: Handler, I: Identity> Binding<H, I> {
             receipt["replaced"] = replaced.into();
         }
         let parts = import.parts().take(if original.is_some() { 0 } else { usize::MAX });
+        let mut batches = original.into_iter().chain(parts.map(|part| (part.batch, part.bytes.into())));
         let mut stored = 0;
         let mut outcome: Option<ResponsePrimitive> = None;
-        for (batch, bytes) in original.into_iter().chain(parts.map(|part| (part.batch, part.bytes.into()))) {
+        while let Some((batch, bytes)) =
+            process_in_turn(memory.tenant(), parsed_bytes, || batches.next()).await
+        {
             if batch.count < import.count() && request.correlation.is_some() {
                 if !head.headers.contains_key(ACCEPTED) {
                     let why = "too many for an asynchronous request; split the file";

@@ -93,8 +93,10 @@ impl State {
         let topic = Topic::parse(&topic).ok_or_else(invalid_topic)?;
         let serialization = topic.serialization(&payload).ok_or_else(invalid_topic)?;
         let mut request = None;
-        let checked =
-            cse.parse_primitive(serialization, payload).await.map(|parsed| &*request.insert(parsed));
+        let checked = cse
+            .parse_primitive(&self.client, serialization, payload)
+            .await
+            .map(|parsed| &*request.insert(parsed));
         let (text, failure) = match checked.and_then(|request| self.check(&topic, request).map(|()| request))
         {
             Ok(request) => {

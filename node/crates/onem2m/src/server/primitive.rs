@@ -4,13 +4,13 @@ use super::{
     Cse,
     answer::OneM2mResponse,
     head::Head,
-    originator::Client,
+    originator::{Client, Connected},
     parameters::Operation,
     timing::{self, Timing},
 };
 use banyan_codec::onem2m::{Primitive, Serialization, verbatim};
 use banyan_model::Entity;
-use banyan_net::TenantMemory;
+use banyan_net::{TenantId, TenantMemory};
 use banyan_program::internal::process_in_turn;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
@@ -49,11 +49,14 @@ impl Cse {
     /// Parses a message that arrived on a connection.
     pub(super) async fn parse_primitive(
         &self,
+        client: &Connected,
         of: Serialization,
         message: Bytes,
     ) -> Result<Primitive, OneM2mResponse> {
         let json = self.to_json(of, message).await?;
-        Ok(process_in_turn(json.len(), || Primitive::parse(&json)).await?)
+        let tenant =
+            client.entity.as_ref().map_or(TenantId::ANONYMOUS, |entity| TenantId::of(&self.scl, entity));
+        Ok(process_in_turn(tenant, json.len(), || Primitive::parse(&json)).await?)
     }
 
     /// Executes a request that arrived on a connection.

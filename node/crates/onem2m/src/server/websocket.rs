@@ -43,6 +43,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the edge tries to send its close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A message with the memory that it uses.
+type ParsedMessage = (Result<Primitive, OneM2mResponse>, Share);
+
 struct Connection {
     cse: Arc<Cse>,
     client: Connected,
@@ -151,17 +154,18 @@ impl Connection {
         let stop = self.cse.stop.clone();
         let slot = ConnectionSlot::current();
         let mut current = None;
+        let mut parsing = None;
         loop {
             if current.is_none() {
                 current = self.next_request();
             }
-            let is_reading = self.requests.len() < QUEUED_MAX && !slot.is_displaced();
+            let is_reading = parsing.is_none() && self.requests.len() < QUEUED_MAX && !slot.is_displaced();
             tokio::select! {
                 biased;
                 // Nothing is executed or delivered after the credential has become invalid.
                 () = self.credential.ended() => return Err(Some((CloseCode::Policy, "the credential is no longer valid"))),
                 () = stop.cancelled(), if current.is_none() => return Err(Some((CloseCode::Restart, "the edge is stopping"))),
-                () = slot.displaced(), if current.is_none() => return Err(Some((CloseCode::Again, ConnectionSlot::DISPLACED))),
+                () = slot.displaced(), if current.is_none() && parsing.is_none() => return Err(Some((CloseCode::Again, ConnectionSlot::DISPLACED))),
                 Some(Reply { text, application, .. }) = OptionFuture::from(current.as_mut()) => {
                     current = None;
                     self.route_to(application.filter(|_| self.client.entity.is_none()));
@@ -171,19 +175,29 @@ impl Connection {
                 }
                 Some(notification) = self.notifications.1.recv() => self.notify(notification).await?,
                 _ = pings.tick() => self.ping(is_reading).await?,
-                message = self.socket.receive(), if is_reading => {
-                    if let Err(ending) = self.receive(message).await {
-                        // Devices send a value and disconnect without waiting for the response.
-                        self.route = None;
-                        OptionFuture::from(current).await;
-                        while let Some(request) = self.next_request().filter(|_| !self.credential.has_ended()) {
-                            request.await;
-                        }
-                        return Err(ending);
+                // A large message can wait behind the current request for a thread, so both must be polled.
+                Some(parsed) = OptionFuture::from(parsing.as_mut()) => {
+                    parsing = None;
+                    if let Err(ending) = self.accept(parsed).await {
+                        return Err(self.finish(current, ending).await);
                     }
                 }
+                message = self.socket.receive(), if is_reading => match message {
+                    Ok((message, memory)) => parsing = Some(self.parse(message, memory)),
+                    Err(ending) => return Err(self.finish(current, ending).await),
+                },
             }
         }
+    }
+
+    /// Executes the remaining requests, because devices send a value and disconnect without waiting for the response.
+    async fn finish(&mut self, current: Option<BoxFuture<'_, Reply>>, ending: CloseReason) -> CloseReason {
+        self.route = None;
+        OptionFuture::from(current).await;
+        while let Some(request) = self.next_request().filter(|_| !self.credential.has_ended()) {
+            request.await;
+        }
+        ending
     }
 
     /// Returns the execution of the next request, unless the edge is stopping.
@@ -199,10 +213,16 @@ impl Connection {
         }))
     }
 
-    async fn receive(&mut self, message: Result<(Bytes, Share), CloseReason>) -> Result<(), CloseReason> {
-        let (message, memory) = message?;
+    fn parse(&mut self, message: Bytes, memory: Share) -> BoxFuture<'static, ParsedMessage> {
         self.serialization = self.serialization.of_document(&message);
-        match self.cse.parse_primitive(self.serialization, message).await {
+        let serialization = self.serialization;
+        let cse = Arc::clone(&self.cse);
+        let client = self.client.clone();
+        Box::pin(async move { (cse.parse_primitive(&client, serialization, message).await, memory) })
+    }
+
+    async fn accept(&mut self, (primitive, memory): ParsedMessage) -> Result<(), CloseReason> {
+        match primitive {
             Ok(response) if response.is_response() => self.cse.connections.settle(&response),
             Ok(request) => self.requests.push_back((request, memory)),
             Err(error) => self.send_primitive(self.cse.response_primitive(None, error), RESPONSE).await?,

@@ -11,7 +11,7 @@ use super::{
 };
 use banyan_codec::onem2m::{Element, Serialization, Specializations, check_creatable};
 use banyan_model::{
-    Body, Entity, Method, Path, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
+    Body, Entity, Method, Path, Refusal, Representation, RequestPrimitive, ResourceType, StatusCode, Value,
     internal::Reason,
     onem2m::{
         address, copies, extra,
@@ -24,6 +24,8 @@ use banyan_model::{
     onem2m_request::Purpose,
     readings::{MeasuredSpan, ReadingsRequest},
 };
+use banyan_net::TenantId;
+use banyan_program::internal::process_in_turn;
 use serde_json::value::{RawValue, to_raw_value};
 use std::sync::{Arc, LazyLock};
 
@@ -47,14 +49,15 @@ impl Call {
             && !address.names.iter().any(|name| name == "pcu")
             && address.after_fan_out_point().is_none()
             && self.cse.check_feature().is_ok();
-        let element = is_plain.then(|| Element::parse(&self.body))?.ok()?;
-        let instance = self.dialect().create(
-            number::INSTANCE,
-            element,
-            head.name.as_deref(),
-            &self.originator.id,
-            &NONE_ADDED,
-        );
+        if !is_plain {
+            return None;
+        }
+        let instance = process_in_turn(self.originator.tenant, self.body.len(), || {
+            let element = Element::parse(&self.body)?;
+            let name = head.name.as_deref();
+            self.dialect().create(number::INSTANCE, element, name, &self.originator.id, &NONE_ADDED)
+        })
+        .await;
         let body = Body::Representation(instance.ok().filter(|instance| !generic::needs_feature(instance))?);
         self.cse.forwarder.unreached.report_request(&self.originator.entity.0);
         let request = RequestPrimitive { body, ..self.request(Method::Create, Purpose::Operation) };
@@ -70,7 +73,7 @@ impl Call {
         let number = self.parameters.head.number.unwrap_or_default();
         check_creatable(number)?;
         let generated;
-        let mut element = Element::parse(&self.body)?;
+        let mut element = parse_element(self.originator.tenant, &self.body).await?;
         self.parameters.written = element.attribute_names();
         if let Some(time) = self.relative_generation_time(&element) {
             generated = time;
@@ -79,7 +82,8 @@ impl Call {
         let added = self.added_for(&element).await?;
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
         let name = self.parameters.head.name.as_deref();
-        let mut resource = self.dialect().create(number, element, name, &self.originator.id, added)?;
+        let decode = || self.dialect().create(number, element, name, &self.originator.id, added);
+        let mut resource = process_in_turn(self.originator.tenant, self.body.len(), decode).await?;
         if number == number::POLLING_CHANNEL && self.originator.id == ADMINISTRATOR && !self.parameters.is_old
         {
             Box::pin(self.authorize(Method::Create, &address, &resource)).await?;
@@ -132,7 +136,7 @@ impl Call {
     }
 
     pub(super) async fn update(mut self, address: Address) -> Result<OneM2mResponse, OneM2mResponse> {
-        let element = Element::parse(&self.body)?;
+        let element = parse_element(self.originator.tenant, &self.body).await?;
         self.parameters.written = element.attribute_names();
         let added = self.added_for(&element).await?;
         let added = added.as_deref().unwrap_or(&NONE_ADDED);
@@ -142,7 +146,12 @@ impl Call {
         let cnd = target.as_ref().and_then(|target| target.text(generic::SPECIALIZATION));
         let changes = match self.command_execution(&element)? {
             Some(execution) => execution,
-            None => self.dialect().update(element, cnd, added)?,
+            None => {
+                process_in_turn(self.originator.tenant, self.body.len(), || {
+                    self.dialect().update(element, cnd, added)
+                })
+                .await?
+            }
         };
         if devices::may_have_actions(&changes)
             && let Some(response) = Box::pin(self.update_device(&address, &changes)).await?
@@ -332,4 +341,8 @@ impl Call {
         };
         self.execute(address, request).await
     }
+}
+
+async fn parse_element(tenant: TenantId, body: &[u8]) -> Result<Element<'_>, Refusal> {
+    process_in_turn(tenant, body.len(), || Element::parse(body)).await
 }

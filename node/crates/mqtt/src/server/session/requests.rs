@@ -11,7 +11,8 @@ use super::{
 };
 use crate::protocol::{MessageRefusal, Subscription};
 use banyan_broker::Position;
-use banyan_net::Share;
+use banyan_net::{Share, TenantId};
+use banyan_program::internal::{SpareCore, is_large};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{
@@ -42,12 +43,18 @@ impl Request {
             Request::Publish(_) | Request::Release(_) => 0,
         }
     }
+
+    fn is_large(&self) -> bool {
+        matches!(self, Request::Publish(incoming) if is_large(incoming.message.payload.len()))
+    }
 }
 
 /// The result of a step for which the following requests have waited.
 pub(super) enum Continuation {
     /// The rate limits allow the next request.
     Admitted,
+    /// The next request, a large message, may be parsed.
+    CoreAcquired(SpareCore),
     /// An API has executed or rejected a message.
     Executed(Box<Incoming>, Result<(), MessageRefusal>),
     /// The payload of a Sparkplug birth message, by its topic.
@@ -120,24 +127,29 @@ impl Session {
                 self.requests.waiting_for = None;
                 self.continue_with(continuation)?;
             } else if self.is_next_ready(context) {
-                if self.credential.has_ended() {
-                    return Err(Ending::Revoked(CREDENTIAL_ENDED));
-                }
-                self.requests.is_admitted = false;
-                let request = self.requests.queue.pop_front();
-                self.requests.filters -= request.as_ref().map_or(0, Request::filters);
-                match request {
-                    Some(Request::Publish(incoming)) => self.publish(incoming)?,
-                    Some(Request::Release(id)) => self.release(id),
-                    Some(Request::Subscribe(id, subscriptions, _share)) => self.subscribe(id, subscriptions),
-                    Some(Request::Unsubscribe(id, filters, _share)) => self.unsubscribe(id, filters),
-                    None => {}
-                }
+                self.start_next()?;
             } else if self.requests.waiting_for.is_none() {
                 return Ok(has_progressed);
             }
             has_progressed = true;
         }
+    }
+
+    fn start_next(&mut self) -> Result<(), Ending> {
+        if self.credential.has_ended() {
+            return Err(Ending::Revoked(CREDENTIAL_ENDED));
+        }
+        self.requests.is_admitted = false;
+        let request = self.requests.queue.pop_front();
+        self.requests.filters -= request.as_ref().map_or(0, Request::filters);
+        match request {
+            Some(Request::Publish(incoming)) => self.publish(incoming)?,
+            Some(Request::Release(id)) => self.release(id),
+            Some(Request::Subscribe(id, subscriptions, _share)) => self.subscribe(id, subscriptions),
+            Some(Request::Unsubscribe(id, filters, _share)) => self.unsubscribe(id, filters),
+            None => {}
+        }
+        Ok(())
     }
 
     fn continue_with(&mut self, continuation: Continuation) -> Result<(), Ending> {
@@ -147,6 +159,7 @@ impl Session {
                 self.store.form = Form::Record;
                 self.feed.confirm(number, false);
             }
+            Continuation::CoreAcquired(core) => core.run(|| self.start_next())?,
             Continuation::Executed(incoming, outcome) => self.executed(*incoming, outcome),
             Continuation::Birth(topic, payload) => {
                 self.publisher.classifier.learn_birth(&topic, payload.as_deref())
@@ -192,6 +205,10 @@ impl Session {
             return false;
         }
         match birth {
+            None if self.requests.queue.front().is_some_and(Request::is_large) => {
+                let tenant = TenantId::of(&self.cluster.scl, &self.entity);
+                self.requests.wait_for(SpareCore::acquire(tenant).map(Continuation::CoreAcquired));
+            }
             None => return true,
             Some(topic) if are_stored => self.fetch_birth(topic),
             Some(_) => {}
