@@ -1,5 +1,6 @@
 //! The loads of the disturbing customer.
 
+use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -25,6 +26,9 @@ const POLLS_PER_CHANNEL: usize = 4;
 const WEBHOOKS: usize = 1_000;
 const READINGS: usize = 190_000;
 const QUERIES: usize = 8;
+const UPLOADS: usize = 4;
+const UPLOAD_READINGS: usize = 90_000;
+const MESSAGE_READINGS: usize = 10_000;
 const WEBSOCKETS: usize = 600;
 const LARGE_VALUE_BYTES: usize = 900_000;
 const UNREAD_STREAMS: usize = 1_000;
@@ -64,6 +68,10 @@ pub(super) enum Scenario {
     Polls,
     /// Repeat queries that each buffer many rows.
     Queries,
+    /// Repeat dry runs of large imports, which only the edge parses.
+    Uploads,
+    /// Publish large batches of readings with timestamps over MQTT.
+    Batches,
     /// Send a large message over each of many oneM2M WebSockets.
     Websockets,
 }
@@ -111,16 +119,17 @@ impl Neighbor<'_> {
                 }
             }
             Scenario::Queries => {
-                let rows: Vec<String> = (0..self.scaled(READINGS))
-                    .map(|second| format!("{},1\n", 1_700_000_000 + second))
-                    .collect();
-                let files = rows.chunks(10_000).map(|rows| format!("time,power\n{}", rows.concat()));
+                let count = self.scaled(READINGS);
+                let files =
+                    (0..count).step_by(10_000).map(|first| csv_file(first..count.min(first + 10_000)));
                 create(self.customer, "/containers/c/readings", "text/csv", files).await?;
             }
             Scenario::Connections
             | Scenario::Streams
             | Scenario::LargeStreams
             | Scenario::UnreadStreams
+            | Scenario::Uploads
+            | Scenario::Batches
             | Scenario::Websockets => {}
         }
         Ok(None)
@@ -151,6 +160,20 @@ impl Neighbor<'_> {
                 let statuses = try_join_all((0..QUERIES).map(|_| self.query())).await?.concat();
                 let complete = statuses.iter().filter(|status| **status == 200).count();
                 Ok(format!("{complete} of {} queries complete", statuses.len()))
+            }
+            Scenario::Uploads => {
+                let file = csv_file(0..self.scaled(UPLOAD_READINGS));
+                let request = self.customer.post("/containers/c/readings?dry-run", "text/csv", &file);
+                let counts = try_join_all((0..UPLOADS).map(|_| self.upload(&request))).await?;
+                Ok(format!("{} files of {} bytes", counts.iter().sum::<usize>(), file.len()))
+            }
+            Scenario::Batches => {
+                let readings = (0..self.scaled(MESSAGE_READINGS))
+                    .map(|second| json!({"time": 1_700_000_000 + second, "power": 1}));
+                let payload = serde_json::Value::from_iter(readings).to_string();
+                let counts =
+                    try_join_all((0..UPLOADS).map(|client| self.publish_batches(client, &payload))).await?;
+                Ok(format!("{} messages of {} bytes", counts.iter().sum::<usize>(), payload.len()))
             }
             Scenario::Websockets => {
                 let frame = large_frame(&self.customer.name);
@@ -312,13 +335,33 @@ impl Neighbor<'_> {
     /// Repeats a query, and returns the statuses.
     async fn query(&self) -> Fallible<Vec<u16>> {
         let query = "/readings?since=2020-01-01&every=1s&combine=sum&format=jsonl";
+        self.repeat(async || self.customer.download(query, &[200, 503]).await).await
+    }
+
+    /// Repeats an upload, and returns how often it was sent.
+    async fn upload(&self, request: &str) -> Fallible<usize> {
+        let mut connection = Connection::over(self.customer.connect().await?);
+        self.repeat(async || exchange(&mut connection, request, &[200]).await).await.map(|all| all.len())
+    }
+
+    /// Repeats an MQTT message, and returns how often it was sent.
+    async fn publish_batches(&self, client: usize, payload: &str) -> Fallible<usize> {
+        let name = format!("batches{client}");
+        let mut connection = self.customer.connect_mqtt(&name).await?;
+        self.repeat(async || Ok(connection.publish(&name, payload, QoS::AtLeastOnce).await?))
+            .await
+            .map(|all| all.len())
+    }
+
+    /// Repeats a request for the duration of the scenario, with delays of a second, and returns the outcomes.
+    async fn repeat<T>(&self, mut request: impl AsyncFnMut() -> Fallible<T>) -> Fallible<Vec<T>> {
         let start = Instant::now();
-        let mut statuses = Vec::new();
+        let mut outcomes = Vec::new();
         while start.elapsed() < self.duration() {
-            statuses.push(timeout(TIMEOUT, self.customer.download(query, &[200, 503])).await??);
+            outcomes.push(timeout(TIMEOUT, request()).await??);
             sleep(Duration::from_secs(1)).await;
         }
-        Ok(statuses)
+        Ok(outcomes)
     }
 
     /// Opens a WebSocket, sends a frame, and waits for the response.
@@ -337,6 +380,12 @@ impl Neighbor<'_> {
         socket.write_all(frame).await?;
         if socket.read_u8().await? == 0x81 { Ok(socket) } else { Err("the edge closed a WebSocket".into()) }
     }
+}
+
+/// Returns a file with one reading for each of some seconds.
+fn csv_file(seconds: Range<usize>) -> String {
+    let rows: String = seconds.map(|second| format!("{},1\n", 1_700_000_000 + second)).collect();
+    format!("time,power\n{rows}")
 }
 
 /// Returns a WebSocket frame with a large value for a missing container of an application, which keeps the disks small.
