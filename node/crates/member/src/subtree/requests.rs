@@ -14,6 +14,7 @@ pub(super) mod write;
 mod actor;
 mod aggregation;
 mod batch_limit;
+mod content_size;
 mod device_records;
 mod discover;
 mod explain;

@@ -1,7 +1,9 @@
-//! The actor of one subtree: handles its writes in order. It never awaits a commit.
+//! The actor of one subtree: handles its writes in order. It never awaits a commit. A large write awaits a spare core
+//! (docs/decisions/0126).
 
 use super::write::WriteJob;
 use crate::subtree::handle::Inner;
+use banyan_program::internal::{SpareCore, is_large};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::sync::Arc;
 
@@ -37,6 +39,9 @@ impl Actor for SubtreeActor {
         shard: &mut Arc<Inner>,
     ) -> Result<(), ActorProcessingErr> {
         match message {
+            Message::Perform(job) if is_large(job.content_bytes()) => {
+                SpareCore::acquire(&job.subtree).await.run(|| job.perform(shard));
+            }
             Message::Perform(job) => job.perform(shard),
             #[cfg(test)]
             Message::Work(work) => work.await,

@@ -21,7 +21,6 @@ use banyan_model::{
     internal::deletion::deleted_root, key::Key, onem2m::hidden, tree::Tree, validate,
 };
 use banyan_proto::{
-    convert,
     release::LaterFeature,
     v1::{self, BrokerStatus, broker_operation::Kind},
 };
@@ -139,7 +138,7 @@ impl ShardHandle {
     }
 }
 
-/// Replaces the operations that fail or must wait with their results, and returns the log entry for the others.
+/// Replaces the operations that fail or must wait with their results, and proposes the others.
 pub(super) fn decide(
     shard: &Arc<Inner>,
     view: &View<'_>,
@@ -210,7 +209,6 @@ pub(super) fn decide(
         if let Some(Kind::Publish(publish)) = &mut operation.kind {
             publish.creation = None;
             publish.is_will = false;
-            reading_names::mark_message(shard, publish, at);
             if view.has_missed_cache() {
                 reading_names::prefetch_index(view, &address::path(&publish.address))?;
             }
@@ -227,10 +225,7 @@ pub(super) fn decide(
     });
     Ok(match results.collect::<Option<Vec<_>>>().filter(|results| !results.is_empty()) {
         Some(results) => Decision::Answer(response(results)),
-        None => {
-            let entry = v1::BrokerEntry { id: Some((&id).into()), at_ms: at.0, batch: Some(batch) };
-            Decision::ProposeEncoded(convert::broker_entry_to_bytes(entry))
-        }
+        None => Decision::ProposeBatch(batch, at),
     })
 }
 

@@ -13,7 +13,10 @@ use banyan_model::{
     name_index::{self, NameSet, NameTimes},
     tree::Tree,
 };
-use banyan_proto::{release::LaterFeature, v1};
+use banyan_proto::{
+    release::LaterFeature,
+    v1::{self, broker_operation::Kind},
+};
 
 /// Caches the index that `apply` will need. It is stored beside the container's record, which has just been read.
 pub(super) fn prefetch_index(view: &View<'_>, container: &Path) -> Result<(), ViewError> {
@@ -39,8 +42,16 @@ pub(super) fn mark_instances(shard: &Inner, command: &mut Command) {
     }
 }
 
-/// Marks an MQTT message that arrives at this time.
-pub(super) fn mark_message(shard: &Inner, publish: &mut v1::MqttPublish, at: Timestamp) {
+/// Marks the MQTT messages of a batch that arrives at this time.
+pub(super) fn mark_messages(shard: &Inner, batch: &mut v1::BrokerBatch, at: Timestamp) {
+    for operation in &mut batch.operations {
+        if let Some(Kind::Publish(publish)) = &mut operation.kind {
+            mark_message(shard, publish, at);
+        }
+    }
+}
+
+fn mark_message(shard: &Inner, publish: &mut v1::MqttPublish, at: Timestamp) {
     let span = publish.span.and_then(|span| span.try_into().ok());
     let names = || match publish.readings_type.as_deref() {
         Some("") => NameSet::from_iter([]),

@@ -3,7 +3,7 @@
 use super::{
     audit::{Companion, created},
     authorise::{self, CheckOutcome, Leases, Verdict},
-    broker, reading_names, readings,
+    broker, content_size, reading_names, readings,
     scl_removal::SclRemoval,
 };
 use crate::subtree::{
@@ -16,7 +16,7 @@ use crate::subtree::{
 use banyan_client::Permit;
 use banyan_model::{
     Command, Execution, Method, Operation, Path, RequestId, RequestPrimitive, ResourceType,
-    ResponsePrimitive, StatusCode, SubtreeRoot, apply,
+    ResponsePrimitive, StatusCode, SubtreeRoot, Timestamp, apply,
     group::VerifiedMembers,
     internal::deletion,
     path::Slot,
@@ -134,6 +134,14 @@ impl WriteJob {
         WriteJob { subtree, work, id, arrived, deadline, leases, trace, reply }
     }
 
+    /// Returns the size of the content that [`WriteJob::perform`] may parse.
+    pub(crate) fn content_bytes(&self) -> usize {
+        match &self.work {
+            Work::Request(request, _) => content_size::of_body(&request.body),
+            Work::Broker(batch) => content_size::of_batch(batch),
+        }
+    }
+
     /// Authorizes and proposes the write, or responds immediately. Does not wait.
     pub(crate) fn perform(self, shard: &Arc<Inner>) {
         if let Err(error) = shard.may_serve() {
@@ -176,7 +184,7 @@ impl WriteJob {
             }
             shard.limit_usage.sample_write(shard, &view, &subtree, operation).map(|()| decision)
         });
-        // Release the view first, because a response callback or a proposal may run arbitrary code.
+        // The view blocks the commits of the whole shard, so release it before content is parsed or a callback runs.
         drop(view);
         match decision {
             Ok(Decision::Known(recorded)) => reply.answer(Ok(recorded)),
@@ -211,7 +219,10 @@ impl WriteJob {
                 }
                 propose(shard, entry, (step, arrived), for_device, reply);
             }
-            Ok(Decision::ProposeEncoded(entry)) => {
+            Ok(Decision::ProposeBatch(mut batch, at)) => {
+                reading_names::mark_messages(shard, &mut batch, at);
+                let entry = v1::BrokerEntry { id: Some((&id).into()), at_ms: at.0, batch: Some(batch) };
+                let entry = convert::broker_entry_to_bytes(entry);
                 propose(shard, entry, (commit_step(trace, arrived), arrived), None, reply);
             }
             Ok(Decision::Deleting(path, work)) => {
@@ -315,7 +326,8 @@ pub(super) enum Decision {
     /// The subtree has moved to another shard.
     Elsewhere,
     Propose(Command, Option<Box<SclRemoval>>),
-    ProposeEncoded(Bytes),
+    /// A batch of the MQTT broker, with the time of its log entry.
+    ProposeBatch(v1::BrokerBatch, Timestamp),
     Missing(Source, Box<Work>),
     /// The write creates a resource at a path that a deleted tree still occupies.
     Deleting(Path, Box<Work>),
