@@ -246,7 +246,9 @@ fn check(way: AccessMethod, load: impl AsyncFnOnce(&Site, &Account)) {
 /// Runs a load, during which the edge may grow by twice its budget: the allocator keeps freed memory for a while.
 fn check_with_budget(budget_mib: usize, way: AccessMethod, load: impl AsyncFnOnce(&Site, &Account)) {
     early(Duration::from_secs(900), || async {
-        let edge_settings = format!("limits.bodies_bytes_max = {}", budget_mib << 20);
+        // Only the budget may bound the memory. On a slow machine, the edge would otherwise close the first clients during the load.
+        let edge_settings =
+            format!("limits.bodies_bytes_max = {}\nlimits.answer_rate_min = 0", budget_mib << 20);
         let site = Site::start(Options { edge_settings, ..Options::default() }).await;
         let bob = site.account(Column::first(Role::Edge, way)).await.expect("an account");
         let before = peak_mib(site.edge_id());
