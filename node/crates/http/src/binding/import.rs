@@ -39,8 +39,7 @@ impl<H: Handler, I: Identity> Binding<H, I> {
     ) -> ResponsePrimitive {
         let mut share = Share::default();
         let memory = self.memory(self.tenant(peer, &request.requesting_entity));
-        let parsed_bytes = import.count() * READING_BYTES;
-        if memory.grow(&mut share, parsed_bytes).is_err() {
+        if memory.grow(&mut share, import.count() * READING_BYTES).is_err() {
             self.refused.bodies.inc();
             return crate::memory::exhausted();
         }
@@ -63,12 +62,15 @@ impl<H: Handler, I: Identity> Binding<H, I> {
         if !is_influx && let Some(replaced @ 1..) = self.count_replaced(&request, import).await {
             receipt["replaced"] = replaced.into();
         }
-        let parts = import.parts().take(if original.is_some() { 0 } else { usize::MAX });
+        // The original is already encoded, so it need not wait for a core.
+        let to_encode = if original.is_some() { 0 } else { import.count() };
+        let remaining_bytes = |stored: usize| to_encode.saturating_sub(stored) * READING_BYTES;
+        let parts = import.parts().take(to_encode);
         let mut batches = original.into_iter().chain(parts.map(|part| (part.batch, part.bytes.into())));
         let mut stored = 0;
         let mut outcome: Option<ResponsePrimitive> = None;
         while let Some((batch, bytes)) =
-            process_in_turn(memory.tenant(), parsed_bytes, || batches.next()).await
+            process_in_turn(memory.tenant(), remaining_bytes(stored), || batches.next()).await
         {
             if batch.count < import.count() && request.correlation.is_some() {
                 if !head.headers.contains_key(ACCEPTED) {
