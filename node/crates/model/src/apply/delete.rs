@@ -2,7 +2,7 @@
 
 use super::{
     Answer, Effect, announcement, collection, copies, create,
-    deletion_budget::{INLINE_RECORDS_MAX, scan_within},
+    deletion_budget::{INLINE_RECORDS_MAX, scan_within, weight},
     dependent,
     instances::{self, Limits},
     online, retained,
@@ -159,7 +159,7 @@ fn erase_tree<V: TreeView>(
     let mut keys = Vec::new();
     let mut resources = vec![root.clone()];
     for range in Range::subtree(&root.path).into_iter().chain([Range::broker_subtree(&root.path)]) {
-        let next = scan_within(&writer.staged, &range, &mut budget, |key, record| {
+        let next = scan_within(&writer.staged, &range, &mut budget, weight, |key, record| {
             match record {
                 Record::Resource(resource) => resources.push(resource),
                 record => keys.extend(keys_of(&writer.staged, key, &record)?),

@@ -4,6 +4,7 @@ use crate::{
     TreeView, index,
     key::{Key, Range},
     record::{Instance, Record},
+    tables::Category,
 };
 use std::ops::ControlFlow;
 
@@ -11,12 +12,18 @@ use std::ops::ControlFlow;
 pub(super) const INLINE_RECORDS_MAX: usize = 1_024;
 /// The size of a content that counts as one more record.
 const RECORD_BYTES: usize = 4_096;
+/// The time that a step needs for a resource, relative to a small instance. It looks up the resource's subscriptions,
+/// announcements and state, and deletes its index entries.
+const RESOURCE_RECORDS: usize = 8;
+/// The same for a collection, which has no state.
+const COLLECTION_RECORDS: usize = 2;
 
 /// Visits the records of a range until their weights have used up the budget. Returns the first key that is left.
 pub(super) fn scan_within<V: TreeView>(
     view: &V,
     range: &Range,
     budget: &mut usize,
+    weight: fn(&Record) -> usize,
     mut visit: impl FnMut(Key, Record) -> Result<(), V::Error>,
 ) -> Result<Option<Vec<u8>>, V::Error> {
     let mut next = Ok(None);
@@ -33,7 +40,7 @@ pub(super) fn scan_within<V: TreeView>(
 }
 
 /// Returns the cost of reading and deleting a record with its index entries, in small records.
-fn weight(record: &Record) -> usize {
+pub(super) fn weight(record: &Record) -> usize {
     match record {
         Record::Resource(resource) => 1 + index::search_strings(&resource.representation).len(),
         Record::Instance(instance) => instance_weight(instance),
@@ -42,6 +49,14 @@ fn weight(record: &Record) -> usize {
         Record::Queued(_) => 16,
         _ => 1,
     }
+}
+
+/// Returns the weight of a record in a step. Steps repeat for minutes, so a slow one would delay many requests.
+pub(super) fn step_weight(record: &Record) -> usize {
+    let Record::Resource(resource) = record else { return weight(record) };
+    let is_collection = resource.representation.resource_type.def().category == Category::Collection;
+    let own = if is_collection { COLLECTION_RECORDS } else { RESOURCE_RECORDS };
+    own + index::search_strings(&resource.representation).len()
 }
 
 pub(super) fn instance_weight(instance: &Instance) -> usize {

@@ -4,7 +4,10 @@
 //! deletion owes has been queued; a deletion inside a deleted tree finishes first; nothing is created in a deleted tree.
 
 use super::{
-    Journal, Outcome, delete, deletion_budget::scan_within, instances, reply, writer::CommandContext,
+    Journal, Outcome, delete,
+    deletion_budget::{scan_within, step_weight},
+    instances, reply,
+    writer::CommandContext,
 };
 use crate::{
     Path, Refusal, RequestId, ResponsePrimitive, Scl, StatusCode, Timestamp, TreeView,
@@ -82,7 +85,7 @@ fn continue_deletion<V: TreeView>(
     for (pass, mut range) in passes(root).skip(tree.pass.into()) {
         range.from = range.from.max(std::mem::take(&mut tree.cursor));
         let mut records = Vec::new();
-        let next = scan_within(&writer.staged, &range, &mut budget, |key, record| {
+        let next = scan_within(&writer.staged, &range, &mut budget, step_weight, |key, record| {
             records.push((key, record));
             Ok(())
         })?;

@@ -249,6 +249,20 @@ fn no_entry_of_a_deletion_removes_many_keys_or_bytes() {
 }
 
 #[test]
+fn a_step_handles_fewer_resources_than_instances() {
+    with_container(1, 1, |shard, container| {
+        let collection = container.child("subcontainers");
+        let subcontainer =
+            |number| create(&collection.child(format!("c{number}")), ResourceType::Container, Vec::new());
+        assert_eq!(shard.apply((0..1_200).map(subcontainer)), [StatusCode::Created; 1_200]);
+        assert_eq!(shard.apply([delete(container)]), [StatusCode::Ok]);
+        let steps = (0..10_000).take_while(|_| shard.step(64)).count();
+        // Two passes visit each container and its four collections. A step takes 8 containers or 32 collections.
+        assert!((600..650).contains(&steps), "{steps} steps");
+    });
+}
+
+#[test]
 fn a_lowered_limit_evicts_in_steps_while_writes_continue() {
     for (attribute, kept) in [
         (("maxNrOfInstances", Value::Long(30)), 30),
